@@ -134,7 +134,8 @@ sim-test:
 	@echo "testing the simulation of a cluster (compiles for about two minutes the first time)"
 	@$(SIM) test -q --locked
 
-lint: setup ## format and clippy, on all code including tests
+lint: setup ## format, clippy and the checks of the scripts, on all code including tests
+	@bash .ci/lint-scripts "$(CACHE)/lint"
 	cargo fmt --all --check
 	$(SIM) fmt --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings

@@ -8,17 +8,25 @@ import shutil
 import subprocess
 import tempfile
 import time
+from typing import Any
 
 FLAGS = [
-    "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--remote-debugging-pipe", "--hide-scrollbars",
+    "--headless",
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--remote-debugging-pipe",
+    "--hide-scrollbars",
 ]
 
 
 class Browser:
     """One page. The browser ends with it."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         names = [os.environ.get("KELSON_TEST_CHROMIUM"), "chromium", "chromium-browser", "google-chrome"]
         program = next((found for name in names if name and (found := shutil.which(name))), None)
         if not program:
@@ -33,15 +41,18 @@ class Browser:
         flags = FLAGS + [f"--user-data-dir={self.profile.name}"] + (["--no-sandbox"] if os.getuid() == 0 else [])
         self.process = subprocess.Popen(
             ["bash", "-c", script, program, *flags, "about:blank"],
-            pass_fds=[to_browser, from_browser], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            pass_fds=[to_browser, from_browser],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         os.close(to_browser)
         os.close(from_browser)
-        self.buffer, self.calls, self.session = b"", 0, None
+        self.buffer, self.calls, self.session = b"", 0, ""
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         self.call("Page.enable")
 
-    def call(self, method, **params):
+    def call(self, method: str, **params: object) -> Any:
         self.calls += 1
         request = {"id": self.calls, "method": method, "params": params}
         if self.session:
@@ -53,18 +64,18 @@ class Browser:
                 if not read:
                     raise RuntimeError(f"the browser ended during {method}")
                 self.buffer += read
-            answer, self.buffer = self.buffer.split(b"\0", 1)
-            answer = json.loads(answer)
+            text, self.buffer = self.buffer.split(b"\0", 1)
+            answer = json.loads(text)
             if answer.get("id") == self.calls:
                 if "error" in answer:
                     raise RuntimeError(f"{method}: {answer['error']}")
                 return answer["result"]
 
-    def eval(self, expression):
+    def eval(self, expression: str) -> Any:
         result = self.call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
         return result["result"].get("value")
 
-    def wait(self, expression, seconds=60):
+    def wait(self, expression: str, seconds: float = 60) -> None:
         deadline = time.monotonic() + seconds
         while self.eval(expression) is not True:
             if time.monotonic() > deadline:
@@ -72,22 +83,24 @@ class Browser:
                 raise RuntimeError(f"not within {seconds} s: {expression}\n{text}")
             time.sleep(0.05)
 
-    def open(self, url):
+    def open(self, url: str) -> None:
         self.call("Page.navigate", url=url)
         self.wait("document.readyState === 'complete' && location.href !== 'about:blank'")
 
-    def size(self, width, height, is_phone=False):
-        self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=is_phone)
+    def size(self, width: int, height: int, is_phone: bool = False) -> None:
+        self.call(
+            "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=is_phone
+        )
 
-    def theme(self, name):
+    def theme(self, name: str) -> None:
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": name}])
 
-    def screenshot(self, file):
+    def screenshot(self, file: str) -> None:
         image = self.call("Page.captureScreenshot", format="png")["data"]
         with open(file, "wb") as output:
             output.write(base64.b64decode(image))
 
-    def close(self):
+    def close(self) -> None:
         self.process.terminate()
         self.process.wait()
         self.profile.cleanup()

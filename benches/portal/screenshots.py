@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Pictures of the portal's pages.
 
-    screenshots.py LINK FOLDER NAME=PATH[#SCRIPT]...   LINK is the one that `kelson dev` or `kelson cloud` printed.
-    --all                                     each page at two widths, in light and in dark mode
+screenshots.py LINK FOLDER NAME=PATH[#SCRIPT]...   LINK is the one that `kelson dev` or `kelson cloud` printed.
+--all                                     each page at two widths, in light and in dark mode
 """
 
 import sys
@@ -14,7 +14,7 @@ from chromium import Browser
 SIZES = [("", 1280, 800, False), ("-phone", 390, 844, True)]
 
 
-def main():
+def main() -> None:
     arguments = [argument for argument in sys.argv[1:] if argument != "--all"]
     is_all = "--all" in sys.argv
     if len(arguments) < 3:
@@ -33,7 +33,10 @@ def main():
                     browser.theme(theme)
                     browser.open(f"{server.scheme}://{server.netloc}{path}")
                     # Live pages draw once more when their event stream is open.
-                    browser.wait("!document.querySelector('main[data-live]') || document.querySelector('#live').textContent === 'Live'")
+                    browser.wait(
+                        "!document.querySelector('main[data-live]') || "
+                        "document.querySelector('#live').textContent === 'Live'"
+                    )
                     if script:
                         browser.eval(f"{{ {script}; true }}")
                     time.sleep(1.5 if script else 0.5)

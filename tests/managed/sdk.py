@@ -2,6 +2,7 @@
 
 import json
 import sys
+from collections.abc import Callable
 
 from azure.core.exceptions import HttpResponseError, ResourceNotFoundError
 from azure.identity import ClientSecretCredential
@@ -15,7 +16,7 @@ groups = ResourceManagementClient(credential, connection["subscription"], **opti
 aks = ContainerServiceClient(credential, connection["subscription"], **options)
 
 
-def refused(code, call):
+def refused(code: str, call: Callable[[], object]) -> None:
     try:
         call()
     except HttpResponseError as error:
@@ -37,7 +38,10 @@ assert [one.name for one in aks.managed_clusters.list()] == ["c1"]
 pool = aks.agent_pools.get("rg1", "c1", "pool1")
 pool.count = 3
 assert aks.agent_pools.begin_create_or_update("rg1", "c1", "pool1", pool).result().count == 3
-refused("InvalidParameter", lambda: aks.agent_pools.begin_create_or_update("rg1", "c1", "Upper", {"properties": {"count": 1}}))
+refused(
+    "InvalidParameter",
+    lambda: aks.agent_pools.begin_create_or_update("rg1", "c1", "Upper", {"properties": {"count": 1}}),
+)
 
 created = aks.managed_clusters.get("rg1", "c1")
 upgrades = aks.managed_clusters.get_upgrade_profile("rg1", "c1").control_plane_profile.upgrades

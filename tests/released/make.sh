@@ -83,6 +83,7 @@ pack dev dev
 echo "its command line"
 for command in "dev" "apiserver" "controllers" "scheduler" "explain pod" "nodesim" "snapshot save" "snapshot status" "snapshot restore" \
   "migrate" "bench cluster" "bench sched" "bench store" "store"; do
+  # shellcheck disable=SC2086 # A command can be several words.
   "$kelson" $command --help | grep -oE '^ +(-[a-z], )?--[a-z0-9-]+' | grep -oE -- '--[a-z0-9-]+' | sed "s/^/$command /"
 done >"$out/flags.txt"
 ls -l "$out"

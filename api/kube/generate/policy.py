@@ -3,35 +3,52 @@
 
 Run by hand, in api/kube:  python3 generate/policy.py
 """
-import os, subprocess
+
+import os
+import subprocess
+from typing import Any
+
 import yaml
+
+Json = dict[str, Any]
 
 CACHE = subprocess.run(["go", "env", "GOMODCACHE"], capture_output=True, text=True, check=True).stdout.strip()
 DATA = os.path.join(CACHE, "k8s.io/kubernetes@v1.36.3/plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata")
-FILES = ["cluster-roles", "controller-roles", "cluster-role-bindings", "controller-role-bindings", "namespace-roles", "namespace-role-bindings"]
+FILES = [
+    "cluster-roles",
+    "controller-roles",
+    "cluster-role-bindings",
+    "controller-role-bindings",
+    "namespace-roles",
+    "namespace-role-bindings",
+]
 
 
-def words(items):
+def words(items: list[str]) -> str:
     assert all(" " not in item and "," not in item for item in items), items
     return ",".join(item or "core" for item in items)
 
 
-def rule(rule):
+def rule(rule: Json) -> str:
     if rule.get("nonResourceURLs"):
         return f"path {words(rule['verbs'])} {words(rule['nonResourceURLs'])}"
     parts = [rule["verbs"], rule["apiGroups"], rule["resources"], rule.get("resourceNames")]
     return " ".join(["allow", *(words(part) for part in parts if part)])
 
 
-def subject(subject):
+def subject(subject: Json) -> str:
     if subject["kind"] == "ServiceAccount":
         return f"account {subject['namespace']}/{subject['name']}"
     return f"{subject['kind'].lower()} {subject['name']}"
 
 
-def block(item):
+def block(item: Json) -> str:
     metadata, kind = item["metadata"], item["kind"]
-    head = f"{kind} {metadata['namespace']}/{metadata['name']}" if "namespace" in metadata else f"{kind} {metadata['name']}"
+    head = (
+        f"{kind} {metadata['namespace']}/{metadata['name']}"
+        if "namespace" in metadata
+        else f"{kind} {metadata['name']}"
+    )
     if "roleRef" in item:
         head += f" {item['roleRef']['kind']} {item['roleRef']['name']}"
     lines = [f"label {key}" for key in metadata["labels"] if key != "kubernetes.io/bootstrapping"]

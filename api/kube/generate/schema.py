@@ -6,7 +6,18 @@ The sources come from the Go module cache (`go mod download k8s.io/api@v0.36.3`,
 Names, types, tags and markers are read; descriptions are not. Those, and defaults that upstream computes in Go code,
 are in generate/facts.txt.
 """
-import json, os, re, subprocess, sys
+
+import os
+import re
+import subprocess
+import sys
+from typing import Any
+
+# Type, tags and markers of a field in Go.
+GoField = tuple[str, dict[str, str], list[str]]
+# Name, line and protobuf number of a field. That of an embedded structure's field is a pair: outer and inner number.
+Field = tuple[str, str, Any]
+Facts = dict[str, dict[str, str]]
 
 VERSION = "v0.36.3"
 CACHE = subprocess.run(["go", "env", "GOMODCACHE"], capture_output=True, text=True, check=True).stdout.strip()
@@ -15,9 +26,24 @@ CACHE = subprocess.run(["go", "env", "GOMODCACHE"], capture_output=True, text=Tr
 API = "api@" + VERSION
 PACKAGES = [
     ("core", f"{API}/core/v1", "io.k8s.api.core.v1", "v1"),
-    ("admissionregistration", f"{API}/admissionregistration/v1", "io.k8s.api.admissionregistration.v1", "admissionregistration.k8s.io/v1"),
-    ("apiextensions", f"apiextensions-apiserver@{VERSION}/pkg/apis/apiextensions/v1", "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1", "apiextensions.k8s.io/v1"),
-    ("apiregistration", f"kube-aggregator@{VERSION}/pkg/apis/apiregistration/v1", "io.k8s.kube-aggregator.pkg.apis.apiregistration.v1", "apiregistration.k8s.io/v1"),
+    (
+        "admissionregistration",
+        f"{API}/admissionregistration/v1",
+        "io.k8s.api.admissionregistration.v1",
+        "admissionregistration.k8s.io/v1",
+    ),
+    (
+        "apiextensions",
+        f"apiextensions-apiserver@{VERSION}/pkg/apis/apiextensions/v1",
+        "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1",
+        "apiextensions.k8s.io/v1",
+    ),
+    (
+        "apiregistration",
+        f"kube-aggregator@{VERSION}/pkg/apis/apiregistration/v1",
+        "io.k8s.kube-aggregator.pkg.apis.apiregistration.v1",
+        "apiregistration.k8s.io/v1",
+    ),
     ("apps", f"{API}/apps/v1", "io.k8s.api.apps.v1", "apps/v1"),
     ("authentication", f"{API}/authentication/v1", "io.k8s.api.authentication.v1", "authentication.k8s.io/v1"),
     ("authorization", f"{API}/authorization/v1", "io.k8s.api.authorization.v1", "authorization.k8s.io/v1"),
@@ -41,25 +67,60 @@ META = ("meta", f"apimachinery@{VERSION}/pkg/apis/meta/v1", "io.k8s.apimachinery
 # Kinds of a package that clients cannot create, read or list, and their parts.
 META_KINDS = ["DeleteOptions", "Status"]
 
-SCALARS = {"string": "string", "bool": "bool", "int": "int64", "int32": "int32", "int64": "int64", "uint32": "int64", "float64": "float64",
-           "[]byte": "bytes", "metav1.Time": "time", "metav1.MicroTime": "microtime", "Time": "time", "MicroTime": "microtime",
-           "resource.Quantity": "quantity", "intstr.IntOrString": "int-or-string", "runtime.RawExtension": "any", "metav1.FieldsV1": "any",
-           "FieldsV1": "any", "JSON": "any", "JSONSchemaPropsOrArray": "any", "JSONSchemaPropsOrBool": "any",
-           "JSONSchemaPropsOrStringArray": "any", "types.UID": "string(types.UID)"}
+SCALARS = {
+    "string": "string",
+    "bool": "bool",
+    "int": "int64",
+    "int32": "int32",
+    "int64": "int64",
+    "uint32": "int64",
+    "float64": "float64",
+    "[]byte": "bytes",
+    "metav1.Time": "time",
+    "metav1.MicroTime": "microtime",
+    "Time": "time",
+    "MicroTime": "microtime",
+    "resource.Quantity": "quantity",
+    "intstr.IntOrString": "int-or-string",
+    "runtime.RawExtension": "any",
+    "metav1.FieldsV1": "any",
+    "FieldsV1": "any",
+    "JSON": "any",
+    "JSONSchemaPropsOrArray": "any",
+    "JSONSchemaPropsOrBool": "any",
+    "JSONSchemaPropsOrStringArray": "any",
+    "types.UID": "string(types.UID)",
+}
 # Import names of packages in the sources, where they differ from the alias.
-IMPORTS = {"metav1": "meta", "v1": "core", "corev1": "core", "core": "core", "api": "core", "apiv1": "core", "authenticationv1": "authentication", "autoscalingv1": "autoscaling"}
+IMPORTS = {
+    "metav1": "meta",
+    "v1": "core",
+    "corev1": "core",
+    "core": "core",
+    "api": "core",
+    "apiv1": "core",
+    "authenticationv1": "authentication",
+    "autoscalingv1": "autoscaling",
+}
 
 
 class Package:
-    def __init__(self, alias, directory):
-        self.alias, self.structs, self.named = alias, {}, {}
+    def __init__(self, alias: str, directory: str) -> None:
+        self.alias = alias
+        self.structs: dict[str, tuple[list[str], list[GoField]]] = {}
+        self.named: dict[str, str] = {}
         root = os.path.join(CACHE, "k8s.io", directory)
         for name in sorted(os.listdir(root)):
-            if name.endswith(".go") and not name.endswith("_test.go") and not re.match(r"(zz_|generated|register|doc|conversion|defaults|marshal|deepcopy)", name):
+            if (
+                name.endswith(".go")
+                and not name.endswith("_test.go")
+                and not re.match(r"(zz_|generated|register|doc|conversion|defaults|marshal|deepcopy)", name)
+            ):
                 self.read(open(os.path.join(root, name)).read())
 
-    def read(self, text):
-        markers, struct = [], None
+    def read(self, text: str) -> None:
+        markers: list[str] = []
+        struct: list[GoField] | None = None
         for line in text.split("\n"):
             line = line.strip()
             if line.startswith("//"):
@@ -70,7 +131,7 @@ class Package:
             if struct is None:
                 found = re.match(r"type (\w+) struct ?\{(\})?$", line)
                 if found:
-                    fields = []
+                    fields: list[GoField] = []
                     self.structs[found.group(1)] = (markers, fields)
                     struct = None if found.group(2) else fields
                 else:
@@ -91,16 +152,18 @@ class Package:
                 markers = []
 
 
-def load():
+def load() -> dict[str, Package]:
     packages = {alias: Package(alias, directory) for alias, directory, _, _ in [META] + PACKAGES}
     return packages
 
 
 class Writer:
-    def __init__(self, packages, facts):
+    def __init__(self, packages: dict[str, Package], facts: Facts) -> None:
         self.packages, self.facts = packages, facts
+        # Structures that other packages refer to, by package.
+        self.needed: dict[str, set[str]] = {}
 
-    def shape(self, package, go, where):
+    def shape(self, package: Package, go: str, where: str) -> str:
         if go.startswith("*"):
             return self.shape(package, go[1:], where)
         if go in SCALARS:
@@ -122,13 +185,13 @@ class Writer:
             return f"string({version}.{name})"
         return self.shape(owner, named, where)
 
-    def fields(self, package, name):
+    def fields(self, package: Package, name: str) -> list[Field]:
         """Name, line and protobuf number of each field; embedded structures are a part of their parent."""
-        found = []
+        found: list[Field] = []
         for go, tags, markers in package.structs[name][1]:
             tag = tags.get("json", "").split(",")
-            number = re.search(r",(\d+),", tags.get("protobuf", ""))
-            number = number.group(1) if number else None
+            match = re.search(r",(\d+),", tags.get("protobuf", ""))
+            number = match.group(1) if match else None
             if tag[0] == "-":
                 continue
             if not tag[0] and ("inline" in tag[1:] or go.endswith("TypeMeta")):
@@ -137,17 +200,21 @@ class Writer:
                     continue
                 prefix, inner = go.lstrip("*").split(".") if "." in go else ("", go.lstrip("*"))
                 owner = self.packages[IMPORTS.get(prefix, prefix or package.alias)]
-                inner = self.fields(owner, inner)
-                found += [(field, line, (number, inner_number)) for field, line, inner_number in inner]
+                found += [(field, line, (number, nested)) for field, line, nested in self.fields(owner, inner)]
                 continue
             found.append((tag[0], self.line(package, name, go, tags, tag, markers), number))
         return found
 
-    def line(self, package, name, go, tags, tag, markers):
+    def line(
+        self, package: Package, name: str, go: str, tags: dict[str, str], tag: list[str], markers: list[str]
+    ) -> str:
         where = f"{package.alias} {name}.{tag[0]}"
         omitted = "omitempty" in tag or "omitzero" in tag
         required = ("required" in markers) or not omitted and "optional" not in markers
-        words = [tag[0] + ("!" if required else ""), ("*" if go.startswith("*") else "") + self.shape(package, go, where)]
+        words = [
+            tag[0] + ("!" if required else ""),
+            ("*" if go.startswith("*") else "") + self.shape(package, go, where),
+        ]
         if not omitted:
             words.append("keep")
         if "omitzero" in tag:
@@ -165,7 +232,7 @@ class Writer:
         default = self.facts["default"].get(where)
         for marker in markers:
             if marker.startswith("default=") and default is None:
-                value = marker[len("default="):].strip()
+                value = marker[len("default=") :].strip()
                 default = None if value.startswith("ref(") else value
         # A zero value that is not written is no default.
         unwritten = omitted and not go.startswith("*") and default in ('""', "0", "false")
@@ -173,7 +240,7 @@ class Writer:
             words.append("default=" + default)
         return " ".join(words)
 
-    def reachable(self, package, kinds):
+    def reachable(self, package: Package, kinds: set[str]) -> set[str]:
         found, waiting = set(), list(kinds)
         while waiting:
             name = waiting.pop()
@@ -189,10 +256,12 @@ class Writer:
                     self.needed.setdefault(alias, set()).add(inner)
         return found
 
-    def write(self, package, prefix, group_version, kinds):
+    def write(self, package: Package, prefix: str, group_version: str, kinds: set[str]) -> tuple[str, list[str]]:
         names = self.reachable(package, kinds)
         text, numbers = [f"package {package.alias} {prefix} {group_version}", ""], []
-        ordered = sorted(n for n in names if self.is_kind(package, n)) + sorted(n for n in names if not self.is_kind(package, n))
+        ordered = sorted(n for n in names if self.is_kind(package, n)) + sorted(
+            n for n in names if not self.is_kind(package, n)
+        )
         for name in ordered:
             fields = self.fields(package, name)
             if self.is_kind(package, name):
@@ -210,24 +279,30 @@ class Writer:
             numbers.append(" ".join([package.alias, name] + self.numbers(fields)))
         return "\n".join(text).rstrip() + "\n", numbers
 
-    def is_kind(self, package, name):
-        return any(go.endswith("TypeMeta") and "inline" in tags.get("json", "") for go, tags, _ in package.structs[name][1])
+    def is_kind(self, package: Package, name: str) -> bool:
+        return any(
+            go.endswith("TypeMeta") and "inline" in tags.get("json", "") for go, tags, _ in package.structs[name][1]
+        )
 
-    def numbers(self, fields):
+    def numbers(self, fields: list[Field]) -> list[str]:
         """`field=1`, and `2{field=1}` for a message whose fields JSON shows one level up."""
-        words, inner = [], {}
+        words: list[tuple[str, str | None]] = []
+        inner: dict[str, list[Field]] = {}
         for name, _, number in fields:
             if isinstance(number, tuple):
                 if number[0] not in inner:
                     words.append((number[0], None))
-                inner.setdefault(number[0], []).append((name, None, number[1]))
+                inner.setdefault(number[0], []).append((name, "", number[1]))
             elif number:
                 words.append((name, number))
-        return [f"{name}={number}" if number else f"{name}{{{' '.join(self.numbers(inner[name]))}}}" for name, number in words]
+        return [
+            f"{name}={number}" if number else f"{name}{{{' '.join(self.numbers(inner[name]))}}}"
+            for name, number in words
+        ]
 
 
-def read_facts():
-    facts = {"kind": {}, "default": {}}
+def read_facts() -> Facts:
+    facts: Facts = {"kind": {}, "default": {}}
     for line in open("generate/facts.txt"):
         line = line.rstrip("\n")
         if line.startswith("kind "):
@@ -239,16 +314,22 @@ def read_facts():
     return facts
 
 
-def main():
+def main() -> None:
     packages = load()
     writer = Writer(packages, read_facts())
-    writer.needed = {}
     numbers, files = [], {}
     entries = {alias: (packages[alias], prefix, group_version) for alias, _, prefix, group_version in [META] + PACKAGES}
-    roots = {alias: {n for n in entry[0].structs if alias != "meta" and writer.is_kind(entry[0], n)} for alias, entry in entries.items()}
+    roots = {
+        alias: {n for n in entry[0].structs if alias != "meta" and writer.is_kind(entry[0], n)}
+        for alias, entry in entries.items()
+    }
     roots["meta"] = set(META_KINDS) | {"Condition"}
     for alias in roots:
-        roots[alias] -= {n for n in roots[alias] if f"{alias} {n}" in writer.facts["kind"] and writer.facts["kind"][f"{alias} {n}"] == "-"}
+        roots[alias] -= {
+            n
+            for n in roots[alias]
+            if f"{alias} {n}" in writer.facts["kind"] and writer.facts["kind"][f"{alias} {n}"] == "-"
+        }
     # Structures that other packages refer to.
     while True:
         for alias, entry in entries.items():

@@ -3,6 +3,7 @@
 import sys
 import threading
 import time
+from collections.abc import Callable
 
 import etcd3
 import grpc
@@ -14,7 +15,7 @@ HOST, PORT = sys.argv[1].removeprefix("http://").rsplit(":", 1)
 TIMEOUT = 60
 
 
-def connect(user=None, password=None):
+def connect(user: str | None = None, password: str | None = None) -> etcd3.Etcd3Client:
     options = {"grpc.max_receive_message_length": 64 << 20}.items()
     client = etcd3.client(
         host=HOST, port=int(PORT), timeout=TIMEOUT, user=user, password=password, grpc_options=options
@@ -24,7 +25,7 @@ def connect(user=None, password=None):
     return client
 
 
-def refusal(call):
+def refusal(call: Callable[[], object]) -> str:
     """The text of a refusal: the library hides some of them behind errors of its own."""
     try:
         call()
@@ -35,7 +36,7 @@ def refusal(call):
     return "none"
 
 
-def retried(call):
+def retried(call: Callable[[], object]) -> object:
     """Calls until the server is there."""
     end = time.monotonic() + TIMEOUT
     while True:
@@ -47,13 +48,13 @@ def retried(call):
             time.sleep(0.05)
 
 
-def range_of(client, start, end, **options):
+def range_of(client: etcd3.Etcd3Client, start: str, end: str, **options: int) -> etcdrpc.RangeResponse:
     """A range with the options that the library does not pass on."""
     request = etcdrpc.RangeRequest(key=start.encode(), range_end=end.encode(), **options)
     return client.kvstub.Range(request, TIMEOUT)
 
 
-def basics(client):
+def basics(client: etcd3.Etcd3Client) -> None:
     print("put rev", client.put("a", "1").header.revision)
     put = client.put("a", "2", prev_kv=True)
     print("put rev", put.header.revision, "was", put.prev_kv.value.decode())
@@ -84,7 +85,7 @@ def basics(client):
     print("status", client.status().version.rsplit(".", 1)[0], "members", len(list(client.members)))
 
 
-def transactions(client):
+def transactions(client: etcd3.Etcd3Client) -> None:
     of = client.transactions
     done, answers = client.transaction(
         compare=[of.value("a") == "3", of.create("none") == 0],
@@ -100,7 +101,7 @@ def transactions(client):
     print("txn twice:", refusal(lambda: client.transaction(compare=[], success=twice, failure=[])))
 
 
-def sizes(client):
+def sizes(client: etcd3.Etcd3Client) -> None:
     client.put("large", "x" * (1 << 20))
     print("large", len(client.get("large")[0]))
     print("too large:", refusal(lambda: client.put("large", "x" * (3 << 19))))
@@ -111,7 +112,7 @@ def sizes(client):
     client.delete_prefix("large")
 
 
-def leases(client):
+def leases(client: etcd3.Etcd3Client) -> None:
     lease = client.lease(2)
     print("lease for", lease.ttl)
     events, cancel = client.watch("leased")
@@ -136,7 +137,7 @@ def leases(client):
     print("revoked", client.get("leased"))
 
 
-def locks(client):
+def locks(client: etcd3.Etcd3Client) -> None:
     first, second = client.lock("lock", ttl=60), client.lock("lock", ttl=60)
     print("lock", first.acquire(), "held", first.is_acquired())
     print("second", second.acquire(timeout=0.5))
@@ -150,7 +151,7 @@ def locks(client):
     second.release()
 
 
-def restarts(client):
+def restarts(client: etcd3.Etcd3Client) -> None:
     events, cancel = client.watch_prefix("w/")
     client.put("w/1", "before")
     event = next(events)
@@ -171,7 +172,7 @@ def restarts(client):
     print("kept", client.get("a")[0].decode())
 
 
-def auth(client):
+def auth(client: etcd3.Etcd3Client) -> None:
     # The library logs in and sends the token; to manage users it has no calls but the generated ones.
     manage = etcdrpc.AuthStub(client.channel)
     print("enable:", refusal(lambda: manage.AuthEnable(etcdrpc.AuthEnableRequest())))
@@ -196,7 +197,7 @@ def auth(client):
     print("open again", client.get("p/00")[0].decode())
 
 
-def main():
+def main() -> None:
     client = connect()
     parts = {part.__name__: part for part in (basics, transactions, sizes, leases, locks, auth, restarts)}
     for name in sys.argv[2:]:

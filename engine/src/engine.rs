@@ -24,13 +24,15 @@ const WARM_MIN_ENTRIES: u64 = 1 << 18;
 /// Memory limits of the engine, in addition to the index.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
-    /// Records cached for reads, in bytes. The least recently used records are evicted first.
+    /// Records cached for reads, in bytes. The least recently used records are evicted first, and replaced
+    /// versions as soon as their event has left the ring.
     pub cache_bytes: u64,
     /// Blocks of consecutive records cached for large ranges, in bytes. Random blocks are evicted.
     pub runs_bytes: usize,
     /// Number of events kept for watchers. Watchers that are further behind read the history.
     pub ring_events: usize,
-    /// Size of these events in bytes. The cache shares their keys and values.
+    /// Largest size of these events in bytes, which is reached only if watchers fall behind. The cache shares their
+    /// keys and values.
     pub ring_bytes: usize,
     /// Event batches that one watcher has read and that other watchers of the same range can reuse, in bytes. The
     /// oldest batches are evicted first; watchers that come later read for themselves.
@@ -202,7 +204,9 @@ impl Engine {
             applied: self.applied,
             alarms: Arc::clone(self.alarms.list()),
         }));
-        self.ring.shrink();
+        // Watchers read the previous version of an event. Afterwards only reads of old revisions do, which are rare.
+        let cache = &self.shared.cache;
+        self.ring.shrink(|event| event.outdated().for_each(|at| cache.remove(at)));
         if self.compacted != before {
             self.compaction = Some(Compaction::default());
         }

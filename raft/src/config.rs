@@ -79,8 +79,8 @@ pub struct Config {
     /// Number of log bytes after which the state is flushed, if that comes first. Limits how much a restart replays.
     /// Should be close to the size at which the storage engine flushes its memory by itself.
     pub snapshot_bytes: u64,
-    /// Bytes of recent log entries that are cached in memory for application and replication. Entries that are not on
-    /// disk yet are always in memory.
+    /// Most bytes of recent log entries that are cached in memory for application and replication. Entries that are not
+    /// on disk yet are always in memory.
     pub log_tail_bytes: usize,
     /// Timeout of [`Node::propose`](crate::Node::propose) and [`Node::read_barrier`](crate::Node::read_barrier).
     pub request_timeout: Duration,

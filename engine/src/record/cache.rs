@@ -17,13 +17,14 @@ const SLOT_OVERHEAD: u64 = 96;
 
 struct Slot {
     at: Revision,
+    /// Empty after [`Cache::remove`]. The slot stays occupied, because the queue has an entry for it.
     bytes: Bytes,
     recently_read: AtomicBool,
 }
 
 impl Slot {
     fn cost(&self) -> u64 {
-        self.bytes.len() as u64 + SLOT_OVERHEAD
+        if self.bytes.is_empty() { 0 } else { self.bytes.len() as u64 + SLOT_OVERHEAD }
     }
 }
 
@@ -91,6 +92,18 @@ impl Cache {
         }
         drop(slot);
         self.evict();
+    }
+
+    /// Frees a record, unless its slot is in use.
+    pub fn remove(&self, at: Revision) {
+        for slot_index in self.candidate_slots(at) {
+            let Some(mut slot) = self.slots[slot_index].try_write() else { continue };
+            let Some(slot) = slot.as_mut().filter(|slot| slot.at == at) else { continue };
+            self.used.fetch_sub(slot.cost(), Relaxed);
+            // No record has revision 0.
+            *slot = Slot { at: Revision::default(), bytes: Bytes::new(), recently_read: AtomicBool::new(false) };
+            return;
+        }
     }
 
     fn evict(&self) {
@@ -166,6 +179,7 @@ mod tests {
         let cache = Cache::new(40_000);
         for main in 0..10_000 {
             cache.insert(at(main), record(1));
+            cache.remove(at(main - main % 3));
         }
         assert!(cache.order.len() <= cache.slots.len());
         let cost: u64 = cache.slots.iter().filter_map(|slot| slot.read().as_ref().map(Slot::cost)).sum();
@@ -192,6 +206,7 @@ mod tests {
                     for main in 0..20_000 {
                         cache.insert(at(main * 3 + offset), record(main as usize % 700));
                         cache.get(at(main));
+                        cache.remove(at(main * 2));
                     }
                 });
             }

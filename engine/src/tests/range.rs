@@ -155,3 +155,17 @@ fn large_reads_return_all_values() {
     });
     assert_eq!(store.at(0, span("x", "y")).split(' ').count(), 5000);
 }
+
+#[test]
+fn replaced_versions_leave_the_cache_and_stay_readable() {
+    let mut store = Store::with(EngineOptions::default());
+    let value = |number: usize| format!("{number:01000}");
+    let first = store.put("kept", &value(0));
+    for number in 0..12_000 {
+        store.put(&format!("key-{}", number % 10), &value(number));
+    }
+    let cached = store.engine.reader().cache_bytes();
+    assert!(cached < 5 << 20, "{cached} bytes are cached for 11 keys");
+    assert!(store.engine.shared.cache.get(crate::Revision { main: first, sub: 0 }).is_some(), "a live record");
+    assert_eq!(store.at(first + 1, one("key-0")), format!("key-0={}", value(0)));
+}

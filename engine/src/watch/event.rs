@@ -45,6 +45,11 @@ impl Event {
         self.at.main
     }
 
+    /// The records that this event makes history: the previous version, and a tombstone itself.
+    pub(crate) fn outdated(&self) -> impl Iterator<Item = Revision> {
+        self.previous.into_iter().chain((self.kind == EventKind::Delete).then_some(self.at))
+    }
+
     /// Revision of the previous version, if it is not loaded yet.
     pub(crate) fn unresolved(&self) -> Option<Revision> {
         self.previous.filter(|_| self.previous_kv.get().is_none())

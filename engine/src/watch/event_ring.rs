@@ -3,9 +3,10 @@
 //! The ring is a linked list of segments with a fixed number of slots. Each slot and each `next` pointer is set once,
 //! so a reader of a segment only needs atomic loads. The writer drops the oldest segments when the ring has too many
 //! events or bytes. Between polls a watcher only has a weak pointer, so it keeps no memory alive. If its segment was
-//! dropped, it reads the history from the backend.
+//! dropped, it reads the history from the backend, and the ring grows: its size follows how far watchers are behind.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use super::event::Event;
@@ -13,6 +14,10 @@ use crate::sync::{self, ArcSwap, OnceLock};
 
 /// Number of slots of a segment. It is small in loom tests, so that every case crosses segments.
 const SEGMENT_SLOTS: usize = if cfg!(all(test, loom)) { 2 } else { 256 };
+/// Size of the ring in bytes until a watcher misses it.
+const FIRST_BYTES: usize = 2 << 20;
+/// Factor by which the ring grows after a miss.
+const GROWTH: usize = 4;
 
 /// Consecutive events in revision order.
 pub(crate) struct Segment {
@@ -38,14 +43,18 @@ pub(crate) struct RingWriter {
     events: usize,
     bytes: usize,
     max_events: usize,
+    /// Present limit in bytes. It grows up to `max_bytes`.
+    limit: usize,
     max_bytes: usize,
-    oldest: Arc<ArcSwap<Segment>>,
+    ring: Ring,
 }
 
 /// The watchers' part of the ring.
 #[derive(Clone)]
 pub(crate) struct Ring {
     oldest: Arc<ArcSwap<Segment>>,
+    /// Whether a watcher has looked for events that were dropped. Only the size of the ring depends on it.
+    is_missed: Arc<AtomicBool>,
 }
 
 /// A position in the ring. It keeps no memory alive.
@@ -61,19 +70,20 @@ impl RingWriter {
     pub fn new(revision: i64, max_events: usize, max_bytes: usize) -> RingWriter {
         let first = Segment::new(revision + 1);
         RingWriter {
-            oldest: Arc::new(ArcSwap::new(Arc::clone(&first))),
+            ring: Ring { oldest: Arc::new(ArcSwap::new(Arc::clone(&first))), is_missed: Arc::default() },
             segments: VecDeque::from([(first, 0)]),
             filled: 0,
             last_revision: revision,
             events: 0,
             bytes: 0,
             max_events,
+            limit: max_bytes.min(FIRST_BYTES),
             max_bytes,
         }
     }
 
     pub fn reader(&self) -> Ring {
-        Ring { oldest: Arc::clone(&self.oldest) }
+        self.ring.clone()
     }
 
     /// Appends an event. Watchers read it after its revision is published.
@@ -81,7 +91,7 @@ impl RingWriter {
         let cost = event.cost();
         let revision = event.revision();
         let (newest, bytes) = self.segments.back_mut().expect("there is always a newest segment");
-        let newest = if self.filled == SEGMENT_SLOTS || (*bytes > 0 && *bytes + cost > self.max_bytes / 8) {
+        let newest = if self.filled == SEGMENT_SLOTS || (*bytes > 0 && *bytes + cost > self.limit / 8) {
             // A segment that starts within a revision only has all events of later revisions.
             let floor = if revision == self.last_revision { revision + 1 } else { revision };
             let fresh = Segment::new(floor);
@@ -101,17 +111,24 @@ impl RingWriter {
         self.last_revision = revision;
     }
 
-    /// Drops the oldest segments if the ring is too large. Called after publication.
-    pub fn shrink(&mut self) {
+    /// Drops the oldest segments if the ring is too large, and passes their events to `dropped`. Called after
+    /// publication.
+    pub fn shrink(&mut self, mut dropped: impl FnMut(&Event)) {
+        if self.limit < self.max_bytes && self.ring.is_missed.swap(false, Relaxed) {
+            self.limit = self.limit.saturating_mul(GROWTH).min(self.max_bytes);
+        }
         let mut shrunk = false;
-        while self.segments.len() > 1 && (self.events > self.max_events || self.bytes > self.max_bytes) {
+        while self.segments.len() > 1 && (self.events > self.max_events || self.bytes > self.limit) {
             let Some((gone, bytes)) = self.segments.pop_front() else { break };
-            self.events -= gone.slots.iter().take_while(|slot| slot.get().is_some()).count();
+            for event in gone.slots.iter().map_while(OnceLock::get) {
+                dropped(event);
+                self.events -= 1;
+            }
             self.bytes -= bytes;
             shrunk = true;
         }
         if let Some((oldest, _)) = self.segments.front().filter(|_| shrunk) {
-            self.oldest.store(Arc::clone(oldest));
+            self.ring.oldest.store(Arc::clone(oldest));
         }
     }
 }
@@ -121,6 +138,7 @@ impl Ring {
     pub fn find(&self, revision: i64) -> Option<RingPosition> {
         let mut segment = self.oldest.load_full();
         if segment.floor > revision {
+            self.is_missed.store(true, Relaxed);
             return None;
         }
         while let Some(next) = segment.next.get().filter(|next| next.floor <= revision) {
@@ -200,7 +218,7 @@ mod tests {
         let mut position = writer.reader().find(2).unwrap();
         for main in 2..=2000 {
             writer.append(event(main, 0, 0));
-            writer.shrink();
+            writer.shrink(|_| ());
         }
         assert_eq!(read(&mut position, 2000), None);
         assert!(writer.reader().find(2).is_none());
@@ -215,12 +233,32 @@ mod tests {
         let mut writer = RingWriter::new(1, 10_000, 64 << 10);
         for main in 2..=500 {
             writer.append(event(main, 0, if main % 50 == 0 { 100 << 10 } else { 1000 }));
-            writer.shrink();
+            writer.shrink(|_| ());
             assert!(writer.bytes <= (64 << 10) + (110 << 10), "{}", writer.bytes);
         }
         let floor = writer.reader().oldest.load().floor;
         let mut position = writer.reader().find(floor).unwrap();
         assert_eq!(read(&mut position, 500).unwrap(), (floor..=500).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn the_ring_grows_only_after_a_miss() {
+        let mut writer = RingWriter::new(1, 100_000, 6 * FIRST_BYTES);
+        let mut revisions = 2..;
+        let mut fill = |writer: &mut RingWriter| {
+            for main in revisions.by_ref().take(200) {
+                writer.append(event(main, 0, FIRST_BYTES / 16));
+                writer.shrink(|_| ());
+            }
+            writer.bytes.div_ceil(FIRST_BYTES)
+        };
+        assert_eq!(fill(&mut writer), 1);
+        assert!(writer.reader().find(writer.last_revision).is_some());
+        assert_eq!(fill(&mut writer), 1, "a watcher that keeps up");
+        for expected in [GROWTH, 6, 6] {
+            assert!(writer.reader().find(2).is_none());
+            assert_eq!(fill(&mut writer), expected);
+        }
     }
 
     #[test]
@@ -230,7 +268,7 @@ mod tests {
             writer.append(event(2, sub, 0));
         }
         writer.append(event(3, 0, 0));
-        writer.shrink();
+        writer.shrink(|_| ());
         assert!(writer.reader().find(2).is_none(), "the first part of revision 2 is gone");
         assert!(writer.reader().find(3).is_some());
     }

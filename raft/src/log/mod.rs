@@ -42,6 +42,8 @@ use crate::{
 /// Most bytes that application and replication read from the log at once. Other users of the same disk or core wait for
 /// the time that it takes to write and apply these.
 const READ_BYTES: usize = 256 << 10;
+/// The cache of entries begins with this fraction of its largest size. A single member applies each entry at once.
+const FIRST_TAIL_SHARE: usize = 16;
 
 /// The log of one member. Clones share it.
 #[derive(Clone)]
@@ -66,6 +68,8 @@ struct State {
     /// ID of the newest entry, or `purged` if there is none.
     last: Option<LogId>,
     tail: EntryCache,
+    /// Present limit of `tail` in bytes. It doubles up to `tail_bytes` when a reader is too far behind for it.
+    tail_limit: usize,
 }
 
 impl State {
@@ -104,6 +108,7 @@ impl LogStore {
             first: bounds.map(|(first, _)| first),
             last,
             tail: EntryCache::default(),
+            tail_limit: tail_bytes.div_ceil(FIRST_TAIL_SHARE),
         });
         Ok((LogStore(Arc::new(Inner { state, disk, writes, shared, overlaps: OnceLock::new(), tail_bytes })), thread))
     }
@@ -152,10 +157,14 @@ impl LogStore {
     fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         // Only the memory is read under the lock. Entries that are no longer cached are on disk and do not change.
         let (on_disk, in_memory) = {
-            let state = self.0.state.lock();
+            let mut state = self.0.state.lock();
             let start = range.start.max(state.first.unwrap_or(state.next()));
             let end = range.end.min(state.next());
             let split = state.tail.first().unwrap_or(state.next()).clamp(start.min(end), end);
+            // The cache is empty during the replay at the start.
+            if start < split && state.tail.first().is_some() {
+                state.tail_limit = state.tail_limit.saturating_mul(2).min(self.0.tail_bytes);
+            }
             let in_memory = if start < split { Vec::new() } else { state.tail.read(split..end, max_bytes) };
             (start..split, (split..end, in_memory))
         };
@@ -354,7 +363,8 @@ impl RaftLogStorage<Types> for LogStore {
                 state.tail.push(entry.clone());
             }
             let durable = if planted(Bug::ForgottenEarly) { Some(u64::MAX) } else { self.0.shared.durable() };
-            state.tail.shrink(self.0.tail_bytes, durable);
+            let limit = state.tail_limit;
+            state.tail.shrink(limit, durable);
         }
         let append = Request::Append { entries, done: callback };
         match self.0.overlaps.get().is_none_or(|overlaps| overlaps()) {

@@ -1,6 +1,6 @@
 //! The program under the names `kube-apiserver` and `etcd`, as envtest and installers start it.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -45,12 +45,17 @@ fn it_answers_as_kube_apiserver_to_what_tools_ask() {
 struct Plane {
     folder: TempDir,
     kubeconfig: PathBuf,
+    port: u16,
     etcd: Program,
     api: Program,
 }
 
 impl Plane {
     fn start() -> Plane {
+        Plane::with(&[])
+    }
+
+    fn with(flags: &[String]) -> Plane {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let (client, peer, port) = (free_port(), free_port(), free_port());
         let path = |name: &str| folder.path().join(name).display().to_string();
@@ -89,13 +94,13 @@ impl Plane {
             format!("--service-account-signing-key-file={}", path("certificates/sa-signer.key")),
             "--service-cluster-ip-range=10.0.0.0/24".into(),
         ]);
-        let mut api = Program::start("kube-apiserver", &mut api);
+        let mut api = Program::start("kube-apiserver", api.args(flags));
         api.wait_for("Serving securely on", START);
         let user = clients.client("admin", "admin", &["system:masters"]).expect("a certificate");
         let file = folder.path().join("kubeconfig");
         let text = kubeconfig(&format!("https://127.0.0.1:{port}"), serving.certificate(), &user);
         std::fs::write(&file, text).expect("a kubeconfig");
-        Plane { folder, kubeconfig: file, etcd, api }
+        Plane { folder, kubeconfig: file, port, etcd, api }
     }
 }
 
@@ -121,6 +126,57 @@ fn envtest_gets_a_control_plane_that_stops_with_open_watches() {
         program.ended(START);
         assert!(began.elapsed() < STOP, "{:?}\n{}", began.elapsed(), program.output());
     }
+}
+
+impl Plane {
+    /// What OpenSSL's client prints about a handshake and a request. `None` if the handshake fails.
+    fn handshake(&self, flags: &[&str]) -> Option<String> {
+        let mut command = Command::new("openssl");
+        command.args(["s_client", "-ign_eof", "-connect", &format!("127.0.0.1:{}", self.port)]).args(flags);
+        let (mut client, mut input) = Program::start_with_input("openssl", &mut command);
+        // The client has ended if the handshake has failed.
+        let _ = input.write_all(b"GET /livez HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
+        client.ended(START);
+        Some(client.output()).filter(|output| output.contains("HTTP/1.1 200"))
+    }
+}
+
+#[test]
+fn the_flags_of_tls_decide_what_clients_are_offered() {
+    if Command::new("openssl").arg("version").output().is_err() {
+        return eprintln!("SKIPPED: openssl is not on the PATH");
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let certificate = |host: &str| {
+        let (key, mut params) = (rcgen::KeyPair::generate().expect("a key"), rcgen::CertificateParams::default());
+        params.distinguished_name.push(rcgen::DnType::CommonName, host);
+        let path = folder.path().join(host).display().to_string();
+        std::fs::write(format!("{path}.crt"), params.self_signed(&key).expect("a certificate").pem()).expect("a file");
+        std::fs::write(format!("{path}.key"), key.serialize_pem()).expect("a file");
+        format!("--tls-sni-cert-key={path}.crt,{path}.key")
+    };
+    let plane = Plane::with(&[
+        format!("{}:*.example.test", certificate("wildcard")),
+        certificate("api.example.test"),
+        "--tls-cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_128_GCM_SHA256".into(),
+        "--disable-http2-serving".into(),
+        "--strict-transport-security-directives=max-age=60,preload".into(),
+    ]);
+    let output = plane.handshake(&["-tls1_2", "-alpn", "h2,http/1.1"]).expect("TLS 1.2");
+    for expected in ["ECDHE-ECDSA-AES256-GCM-SHA384", "ALPN protocol: http/1.1", "security: max-age=60; preload"] {
+        assert!(output.contains(expected), "{expected}: {output}");
+    }
+    assert_eq!(plane.handshake(&["-tls1_2", "-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"]), None);
+    let subject = |name: &str| {
+        let output = plane.handshake(&["-servername", name]).expect("a response");
+        let line = output.lines().find(|line| line.starts_with("subject=")).expect("a subject");
+        line.rsplit('=').next().unwrap_or_default().trim().to_owned()
+    };
+    assert_eq!([subject("API.example.test"), subject("b.example.test")], ["api.example.test", "wildcard"]);
+    assert_eq!(subject("a.b.example.test"), subject("localhost"));
+
+    let plane = Plane::with(&["--tls-min-version=VersionTLS13".into()]);
+    assert!(plane.handshake(&["-tls1_2"]).is_none() && plane.handshake(&["-tls1_3"]).is_some());
 }
 
 #[test]

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use kelson_kube::KubeletClient;
 use kelson_kube::pki::{Authority, Identity, ServerTls};
 
+use super::serving;
 use super::values::Values;
 
 /// What the server serves with, and which client certificates it accepts. `address` is the advertised one, `service_ip`
@@ -26,7 +27,7 @@ pub fn server_tls(values: &Values, address: IpAddr, service_ip: IpAddr) -> Resul
         none if none.is_empty() => Authority::ephemeral()?.certificate().to_owned(),
         clients => clients,
     };
-    Ok(ServerTls::new(&identity, &clients)?)
+    Ok(ServerTls::with(&identity, &clients, &serving::tls_options(values)?)?)
 }
 
 /// The authorities of client certificates; empty if there are none.

@@ -7,6 +7,7 @@ mod flags;
 mod help;
 mod log;
 mod run;
+mod serving;
 mod settings;
 mod validate;
 mod value;

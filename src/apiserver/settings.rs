@@ -7,7 +7,7 @@ use anyhow::Result;
 use kelson_kube::Config;
 
 use super::values::Values;
-use super::{access, certificates};
+use super::{access, certificates, serving};
 
 /// Open requests after a signal get this long to end. Watches and other streams end at once.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
@@ -33,6 +33,9 @@ pub fn config(values: &Values, advertise: SocketAddr) -> Result<Config> {
         max_writes: limit("max-mutating-requests-inflight"),
         request_timeout: values.duration("request-timeout"),
         shutdown_grace: SHUTDOWN_GRACE,
+        shutdown_delay: values.duration("shutdown-delay-duration"),
+        strict_transport_security: serving::strict_transport_security(values)?,
+        allows_privileged: values.switch("allow-privileged"),
         compaction_interval: values.duration("etcd-compaction-interval"),
         kubelet_client: certificates::kubelet_client(values)?,
         authentication: access::authentication(values)?,

@@ -36,6 +36,12 @@ pub struct Config {
     pub request_timeout: Duration,
     /// How long open connections may take to end at shutdown before they are cut.
     pub shutdown_grace: Duration,
+    /// Time at shutdown in which requests are still served while `/readyz` fails, so that load balancers notice.
+    pub shutdown_delay: Duration,
+    /// Header `Strict-Transport-Security` of all responses.
+    pub strict_transport_security: Option<http::HeaderValue>,
+    /// Whether containers may be privileged.
+    pub allows_privileged: bool,
     /// Interval at which the gateway renews its endpoint and restores missing system namespaces and the `kubernetes`
     /// Service.
     pub keep_interval: Duration,
@@ -88,6 +94,9 @@ impl Default for Config {
             max_body: 3 << 20,
             request_timeout: Duration::from_secs(60),
             shutdown_grace: Duration::from_secs(5),
+            shutdown_delay: Duration::ZERO,
+            strict_transport_security: None,
+            allows_privileged: true,
             keep_interval: Duration::from_secs(10),
             compaction_interval: Duration::from_secs(300),
             bookmark_interval: Duration::from_secs(60),

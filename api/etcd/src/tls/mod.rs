@@ -4,14 +4,13 @@ mod files;
 mod peer_address;
 mod peer_certificates;
 mod peer_dial;
-mod suites;
 
 pub use files::{TlsFiles, TlsOptions, TlsVersion};
 pub use kelson_wire::tls::Allowed;
+pub use kelson_wire::tls::supported_cipher_suites;
 pub(crate) use peer_address::check_address;
 pub use peer_certificates::PeerCertificates;
 pub use peer_dial::{PeerDial, PeerTls};
-pub use suites::supported_cipher_suites;
 
 use std::sync::Arc;
 

@@ -16,6 +16,7 @@ mod plugins;
 mod pod_security;
 mod pods;
 mod priority;
+mod privileged;
 mod quota;
 mod runtime_class;
 mod service_account;
@@ -183,6 +184,9 @@ pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<
     let plugins = attributes.request.gateway.admission.plugins;
     let is_write = matches!(attributes.operation, Operation::Create | Operation::Update);
     if is_write && attributes.exchanged.is_none() {
+        if !attributes.request.gateway.config.allows_privileged {
+            privileged::check(attributes, object)?;
+        }
         if attributes.resource().is("", "pods") {
             pods::validate(attributes, object).await?;
         } else {

@@ -5,6 +5,7 @@
 
 mod file;
 mod kubeconfig;
+mod server_names;
 mod tls;
 
 use std::net::IpAddr;
@@ -22,7 +23,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 pub use kubeconfig::kubeconfig;
-pub use tls::ServerTls;
+pub use tls::{NamedIdentity, ServerTls, TlsOptions};
 
 use crate::Error;
 

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kelson_wire::tls::{Verifier, load_certificate};
-use rustls::ServerConfig;
-use rustls::crypto::ring;
+use kelson_wire::tls::{Verifier, cipher_suites, load_certificate};
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
+use rustls::{ServerConfig, version};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{Authority, Identity, subject_of};
+use super::server_names::ServerNames;
+use super::{Authority, Identity, bad, der, hosts_of, subject_of};
 use crate::Error;
 use crate::User;
 use crate::auth::ClientCertificate;
@@ -22,6 +23,36 @@ use crate::auth::ClientCertificate;
 pub struct ServerTls {
     pub(crate) config: Arc<ServerConfig>,
     clients: Arc<Verifier>,
+}
+
+/// What a server offers to clients. The default is TLS 1.2 and 1.3 with all suites, HTTP/2 and HTTP/1.1.
+#[derive(Clone, Debug, Default)]
+pub struct TlsOptions {
+    pub is_tls13_only: bool,
+    /// Suites of TLS 1.2 by their names in Go. An empty list selects all.
+    pub cipher_suites: Vec<String>,
+    pub is_http1_only: bool,
+    /// Certificates for clients that ask for one of their names. Of two with the same name the first one counts.
+    pub named: Vec<NamedIdentity>,
+}
+
+/// A serving certificate for some host names.
+#[derive(Clone, Debug)]
+pub struct NamedIdentity {
+    pub identity: Identity,
+    /// `*` can stand for the first label. An empty list stands for the names in the certificate.
+    pub names: Vec<String>,
+}
+
+impl NamedIdentity {
+    fn names(&self) -> Result<Vec<String>, Error> {
+        if !self.names.is_empty() {
+            return Ok(self.names.clone());
+        }
+        let der = der(&self.identity.certificate)?;
+        let (_, certificate) = X509Certificate::from_der(&der).map_err(bad("a certificate"))?;
+        Ok([subject_of(&certificate).0].into_iter().chain(hosts_of(&certificate)).collect())
+    }
 }
 
 impl Authority {
@@ -43,14 +74,34 @@ impl ServerTls {
     /// # Errors
     /// If certificate and key do not go together, or `clients` has no certificate.
     pub fn new(identity: &Identity, clients: &str) -> Result<ServerTls, Error> {
+        ServerTls::with(identity, clients, &TlsOptions::default())
+    }
+
+    /// [`ServerTls::new`] with options.
+    ///
+    /// # Errors
+    /// As there, and for an unknown cipher suite.
+    pub fn with(identity: &Identity, clients: &str, options: &TlsOptions) -> Result<ServerTls, Error> {
         let verifier = || verifier(clients);
+        let cipher_suites = cipher_suites(&options.cipher_suites).map_err(bad("the list of cipher suites"))?;
+        let has_tls12 = !options.is_tls13_only && cipher_suites.iter().any(|suite| suite.tls13().is_none());
+        let versions = if has_tls12 { rustls::ALL_VERSIONS } else { &[&version::TLS13] };
+        let provider = CryptoProvider { cipher_suites, ..ring::default_provider() };
+        let mut certificates = ServerNames::new(load(identity)?);
+        for named in &options.named {
+            let certificate = load(&named.identity)?;
+            named.names()?.iter().for_each(|name| certificates.add(name, &certificate));
+        }
         // An unknown client gets 401 over HTTP, as from kube-apiserver, and not a broken connection. The handshake
         // proves that the client has the key; `ServerTls::client` checks the issuer afterwards.
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()?
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(versions)?
             .with_client_cert_verifier(Arc::new(verifier()?.deferred()))
-            .with_cert_resolver(load(identity)?);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            .with_cert_resolver(Arc::new(certificates));
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        if !options.is_http1_only {
+            config.alpn_protocols.insert(0, b"h2".to_vec());
+        }
         Ok(ServerTls { config: Arc::new(config), clients: Arc::new(verifier()?) })
     }
 

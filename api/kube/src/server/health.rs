@@ -1,6 +1,7 @@
 //! `/healthz`, `/livez` and `/readyz`, which need no authentication.
 
 use std::fmt::Write;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ pub async fn answer(gateway: &ServerState, path: &str, query: &Query) -> ApiResu
     checks.push(("etcd", store));
     if endpoint == "readyz" {
         checks.push(("informer-sync", gateway.catalog.load().storages().all(|storage| storage.cache.revision() > 0)));
+        checks.push(("shutdown", !gateway.has_left.load(Ordering::Relaxed)));
     }
     if let Some(single) = single {
         checks.retain(|(name, _)| *name == single);

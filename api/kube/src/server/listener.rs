@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::{Request, Response, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -16,6 +16,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::client::Client;
 use crate::Error;
 use crate::Gateway;
 use crate::audit::trail;
@@ -41,12 +42,37 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 impl Gateway {
-    /// Serves the API on `listener` until `shutdown`. Open requests then get
+    /// Serves the API on `listener` until `shutdown`, and for
+    /// [`Config::shutdown_delay`](crate::Config::shutdown_delay) after it. Open requests then get
     /// [`Config::shutdown_grace`](crate::Config::shutdown_grace) to finish; watches end at once.
     ///
     /// # Errors
     /// None that one connection could cause; those are logged.
     pub async fn serve(self, listener: TcpListener, tls: ServerTls, shutdown: CancellationToken) -> Result<(), Error> {
+        let closing = CancellationToken::new();
+        let end = async {
+            shutdown.cancelled().await;
+            let delay = async {
+                tokio::time::sleep(self.0.config.shutdown_delay).await;
+                closing.cancel();
+            };
+            tokio::join!(self.leave(), delay);
+        };
+        tokio::join!(self.accept(listener, tls, &closing), end);
+        Ok(())
+    }
+
+    /// Removes the endpoint of this server and makes `/readyz` fail, so that clients turn to the other API servers.
+    async fn leave(&self) {
+        match tokio::time::timeout(LEAVE_TIMEOUT, master_lease::leave(self)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "the endpoint of this API server goes when its lease ends"),
+            Err(_) => tracing::warn!("the store is slow: the endpoint of this API server goes when its lease ends"),
+        }
+    }
+
+    /// Serves connections until `shutdown`, and waits for their end.
+    async fn accept(&self, listener: TcpListener, tls: ServerTls, shutdown: &CancellationToken) {
         let acceptor = TlsAcceptor::from(tls.config.clone());
         let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let connections = TaskTracker::new();
@@ -84,18 +110,11 @@ impl Gateway {
                 }
             });
         }
-        // Clients inside the cluster turn to the other API servers first.
-        match tokio::time::timeout(LEAVE_TIMEOUT, master_lease::leave(&self)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the endpoint of this API server goes when its lease ends"),
-            Err(_) => tracing::warn!("the store is slow: the endpoint of this API server goes when its lease ends"),
-        }
         connections.close();
         if tokio::time::timeout(self.0.config.shutdown_grace, connections.wait()).await.is_err() {
             cut.cancel();
             connections.wait().await;
         }
-        Ok(())
     }
 
     /// Answers a request whose body is still on its way.
@@ -154,16 +173,21 @@ impl Connection {
                 return;
             }
         };
-        // One decision for the life of the connection: the certificate cannot change.
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let peer = stream.get_ref().0.peer_addr().ok();
-        let is_proxy = self.gateway.0.authenticator.is_proxy(chain);
-        let identity = Arc::new(ConnectionIdentity { certificate: self.tls.client(chain), is_proxy, peer });
+        let (socket, session) = stream.get_ref();
+        let chain = session.peer_certificates().unwrap_or_default().to_vec();
+        let client = Client::new(chain, socket.peer_addr().ok(), self.tls);
         let gateway = self.gateway.clone();
         let closing = self.shutdown.clone();
         let service = service_fn(move |request: Request<Incoming>| {
-            let (gateway, identity, closing) = (gateway.clone(), identity.clone(), closing.clone());
-            async move { Ok::<_, std::convert::Infallible>(gateway.receive(&identity, &closing, request).await) }
+            let (gateway, identity, closing) =
+                (gateway.clone(), client.identity(&gateway.0.authenticator), closing.clone());
+            async move {
+                let mut response = gateway.receive(&identity, &closing, request).await;
+                if let Some(directives) = &gateway.0.config.strict_transport_security {
+                    response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, directives.clone());
+                }
+                Ok::<_, std::convert::Infallible>(response)
+            }
         });
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);

@@ -224,3 +224,28 @@ async fn broken_configurations_are_refused() {
     let text = reply.body["message"].as_str().unwrap();
     assert!(text.contains("'https' is the only allowed URL scheme") && text.contains("compilation failed"), "{text}");
 }
+
+#[tokio::test]
+async fn privileged_containers_can_be_forbidden() {
+    let cluster = Cluster::with(Config { allows_privileged: false, ..Config::without_controllers() }).await;
+    let spec = |privileged: bool| {
+        let second = json!({"name": "b", "image": "i", "securityContext": {"privileged": privileged}});
+        json!({"containers": [{"name": "a", "image": "i"}, second]})
+    };
+    let refusal = |kind: &str, path: &str| {
+        format!(
+            "{kind} \"p\" is invalid: {path}.containers[1].securityContext.privileged: Forbidden: disallowed by \
+             cluster policy"
+        )
+    };
+    let post = async |resource: &str, object: Value| {
+        let path = format!("/api/v1/namespaces/default/{resource}");
+        cluster.send(Method::POST, &path, "application/json", object.to_string()).await
+    };
+    post("pods", json!({"metadata": {"name": "p"}, "spec": spec(true)})).await.fails(422, &refusal("Pod", "spec"));
+    post("podtemplates", json!({"metadata": {"name": "p"}, "template": {"spec": spec(false)}})).await.ok();
+    let patch = json!({"template": {"spec": spec(true)}}).to_string();
+    let path = "/api/v1/namespaces/default/podtemplates/p";
+    let patched = cluster.send(Method::PATCH, path, "application/merge-patch+json", patch).await;
+    patched.fails(422, &refusal("PodTemplate", "template.spec"));
+}

@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
+use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -67,6 +68,44 @@ async fn only_certificates_of_the_cluster_are_believed() {
     // A serving certificate is not a client's.
     let serving = server.authority.server(&[], "10.96.0.1".parse().unwrap()).unwrap();
     assert_eq!(get(&server.client(Some(&serving)), "/api/v1/pods").await.0, 401);
+}
+
+#[tokio::test]
+async fn an_open_connection_follows_the_validity_of_its_certificate() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = Cluster::new().await;
+    let server = Server::new(&cluster, Authority::open(directory.path()).unwrap()).await;
+    let key = KeyPair::from_pem(&std::fs::read_to_string(directory.path().join("ca.key")).unwrap()).unwrap();
+    let issuer = Issuer::from_ca_cert_pem(server.authority.certificate(), key).unwrap();
+    let client = |seconds: std::ops::Range<i64>| {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(DnType::OrganizationName, "system:masters");
+        let after = |seconds| time::OffsetDateTime::now_utc() + time::Duration::seconds(seconds);
+        (params.not_before, params.not_after) = (after(seconds.start), after(seconds.end));
+        let certificate = params.signed_by(&key, &issuer).unwrap().pem();
+        server.client(Some(&Identity { certificate, key: key.serialize_pem() }))
+    };
+    // Both connections must begin before the change, which takes another attempt on a slow machine.
+    for seconds in [2, 5, 15] {
+        let (expiring, early) = (client(-60..seconds), client(seconds..600));
+        let codes = async || (get(&expiring, MAPS).await.0, get(&early, MAPS).await.0);
+        if codes().await == (200, 401) {
+            return poll::until(async || codes().await == (401, 200)).await;
+        }
+    }
+    panic!("the valid certificate is refused, or the early one is accepted");
+}
+
+#[tokio::test]
+async fn requests_are_served_during_the_shutdown_delay() {
+    let config = Config { shutdown_delay: Duration::from_secs(3600), ..Config::without_controllers() };
+    let cluster = Cluster::with(config).await;
+    let server = Server::new(&cluster, Authority::ephemeral().unwrap()).await;
+    let client = || server.client(Some(&server.authority.admin().unwrap()));
+    assert_eq!(get(&client(), "/readyz").await.0, 200);
+    server.shutdown.cancel();
+    poll::until(async || get(&client(), "/readyz").await.0 == 500).await;
+    assert_eq!((get(&client(), "/livez").await.0, get(&client(), MAPS).await.0), (200, 200));
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 /// A certificate or key that cannot be used. The text names the file, the problem and, where possible, the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct TlsError(String);
+pub struct TlsError(pub(super) String);
 
 impl TlsError {
     /// `what`: a file or an option.

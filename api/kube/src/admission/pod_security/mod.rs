@@ -9,6 +9,7 @@ use rustc_hash::FxHashSet;
 use serde_json::Value;
 
 use super::{Attributes, Operation};
+use crate::registry::Resource;
 use crate::registry::Subresource;
 use crate::request::ServerState;
 use crate::status::{ApiResult, Cause, StatusError};
@@ -46,15 +47,7 @@ pub fn check_pod(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
 /// # Errors
 /// None: the pods themselves are refused.
 pub fn check_workload(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let resource = attributes.resource();
-    let pointer = match (resource.group.as_str(), resource.plural.as_str()) {
-        ("", "podtemplates") => "/template",
-        ("", "replicationcontrollers")
-        | ("apps", "daemonsets" | "deployments" | "replicasets" | "statefulsets")
-        | ("batch", "jobs") => "/spec/template",
-        ("batch", "cronjobs") => "/spec/jobTemplate/spec/template",
-        _ => return Ok(()),
-    };
+    let Some(pointer) = template_pointer(attributes.resource()) else { return Ok(()) };
     let Some((policy, errors)) = policy(attributes) else { return Ok(()) };
     if errors.is_empty() && policy.warn.level == Level::Privileged && policy.audit.level == Level::Privileged {
         return Ok(());
@@ -62,6 +55,18 @@ pub fn check_workload(attributes: &Attributes<'_>, object: &Value) -> ApiResult<
     match object.pointer(pointer) {
         Some(template) => evaluate(attributes, &policy, &errors, template, object, false),
         None => Ok(()),
+    }
+}
+
+/// JSON pointer of the pod template in the objects of a resource.
+pub(super) fn template_pointer(resource: &Resource) -> Option<&'static str> {
+    match (resource.group.as_str(), resource.plural.as_str()) {
+        ("", "podtemplates") => Some("/template"),
+        ("", "replicationcontrollers")
+        | ("apps", "daemonsets" | "deployments" | "replicasets" | "statefulsets")
+        | ("batch", "jobs") => Some("/spec/template"),
+        ("batch", "cronjobs") => Some("/spec/jobTemplate/spec/template"),
+        _ => None,
     }
 }
 

@@ -1,8 +1,8 @@
 //! From the credentials of a request to its user.
 //!
-//! A client certificate is checked once for each connection, everything else for each request. As in kube-apiserver,
-//! the first credentials that are accepted count. Refused credentials end in 401 even if anonymous requests are
-//! allowed.
+//! A client certificate is checked by its connection (`server/client.rs`), everything else for each request. As in
+//! kube-apiserver, the first credentials that are accepted count. Refused credentials end in 401 even if anonymous
+//! requests are allowed.
 
 mod bootstrap_token;
 mod request_header;

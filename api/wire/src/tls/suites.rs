@@ -1,9 +1,9 @@
-//! Cipher suites by their names in Go, which etcd's `cipher-suites` uses.
+//! Cipher suites by their names in Go, which the flags of etcd and kube-apiserver use.
 
 use rustls::SupportedCipherSuite;
 use rustls::crypto::ring::cipher_suite as ring;
 
-use crate::Error;
+use super::TlsError;
 
 /// Name and cipher suite; some have two names.
 const SUITES: &[(&str, SupportedCipherSuite)] = &[
@@ -20,7 +20,7 @@ const SUITES: &[(&str, SupportedCipherSuite)] = &[
     ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", ring::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
 ];
 
-/// Valid names for `cipher-suites`.
+/// Names of all cipher suites that can be selected.
 pub fn supported_cipher_suites() -> impl Iterator<Item = &'static str> {
     SUITES.iter().map(|(name, _)| *name)
 }
@@ -28,7 +28,10 @@ pub fn supported_cipher_suites() -> impl Iterator<Item = &'static str> {
 /// Selects cipher suites by name; an empty list selects all.
 ///
 /// As in Go, the list applies only to TLS 1.2. The suites of TLS 1.3 are always enabled.
-pub(super) fn select(names: &[String]) -> Result<Vec<SupportedCipherSuite>, Error> {
+///
+/// # Errors
+/// For an unknown name.
+pub fn cipher_suites(names: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsError> {
     if names.is_empty() {
         return Ok(ring_suites());
     }
@@ -36,10 +39,7 @@ pub(super) fn select(names: &[String]) -> Result<Vec<SupportedCipherSuite>, Erro
     for name in names {
         let Some((_, suite)) = SUITES.iter().find(|(known, _)| known == name) else {
             let known: Vec<_> = supported_cipher_suites().collect();
-            return Err(Error::Tls(format!(
-                "unexpected TLS cipher suite {name:?}; supported are {}",
-                known.join(", ")
-            )));
+            return Err(TlsError(format!("unexpected TLS cipher suite {name:?}; supported are {}", known.join(", "))));
         };
         if !chosen.contains(suite) {
             chosen.push(*suite);
@@ -60,12 +60,12 @@ mod tests {
     fn a_list_bounds_tls_1_2_alone_and_strange_names_are_refused() {
         let names = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         let both = names(&["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"]);
-        let chosen = select(&both).unwrap();
+        let chosen = cipher_suites(&both).unwrap();
         assert_eq!(chosen.iter().filter(|suite| suite.tls13().is_some()).count(), 3);
         assert_eq!(chosen.len(), 4);
-        assert_eq!(select(&names(&["TLS_AES_128_GCM_SHA256"])).unwrap().len(), 3);
-        assert_eq!(select(&[]).unwrap().len(), 9);
-        let refused = select(&names(&["TLS_RSA_WITH_AES_128_CBC_SHA"])).unwrap_err().to_string();
+        assert_eq!(cipher_suites(&names(&["TLS_AES_128_GCM_SHA256"])).unwrap().len(), 3);
+        assert_eq!(cipher_suites(&[]).unwrap().len(), 9);
+        let refused = cipher_suites(&names(&["TLS_RSA_WITH_AES_128_CBC_SHA"])).unwrap_err().to_string();
         assert!(refused.contains(r#"unexpected TLS cipher suite "TLS_RSA_WITH_AES_128_CBC_SHA""#), "{refused}");
         assert!(refused.contains("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"), "{refused}");
     }

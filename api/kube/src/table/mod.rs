@@ -16,10 +16,10 @@ use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use rustc_hash::FxHashMap;
-use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
+use serde::Deserializer;
 use serde_json::{Value, json};
 
+use crate::json_scan;
 use view::{Cells, View};
 
 /// What of the object comes along with each row (`includeObject`).
@@ -117,26 +117,6 @@ pub(crate) fn age(at: &str, now: SystemTime) -> String {
     duration::since(Some(at), now)
 }
 
-/// The metadata of an object as JSON text.
-#[derive(Default, Deserialize)]
-struct Metadata<'a> {
-    #[serde(borrow)]
-    metadata: Option<&'a RawValue>,
-}
-
-/// The phase of a pod, which its row has beside the cells.
-#[derive(Deserialize)]
-struct Status<'a> {
-    #[serde(borrow, default)]
-    status: Option<Phase<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Phase<'a> {
-    #[serde(borrow, default)]
-    phase: Option<view::Text<'a>>,
-}
-
 /// Appends one row of a table (`{"cells":[…],"object":{…}}`) made from an object's stored JSON.
 ///
 /// # Errors
@@ -149,21 +129,19 @@ pub fn write_row(
     include: Include,
     out: &mut Vec<u8>,
 ) -> Result<(), serde_json::Error> {
-    if !has_view(group, plural) {
-        let object_value: Value = serde_json::from_slice(object)?;
-        return write_cells(&row(group, plural, &object_value, now), object, include, out);
+    let is_pod = (group, plural) == ("", "pods");
+    if is_pod && let Ok(pod) = serde_json::from_slice::<pod::Pod<'_>>(object) {
+        return write_parts(&pod.cells(now), Some(pod.phase()), object, include, out);
     }
-    let cells = match cells(group, plural, &mut serde_json::Deserializer::from_slice(object), now) {
-        Ok(cells) => cells,
-        Err(_) => {
-            let object: Value = serde_json::from_slice(object)?;
-            row(group, plural, &object, now)
-        }
-    };
-    if (group, plural) == ("", "pods") {
-        return write_pod(&cells, object, include, out);
+    if !is_pod
+        && has_view(group, plural)
+        && let Ok(cells) = cells(group, plural, &mut serde_json::Deserializer::from_slice(object), now)
+    {
+        return write_cells(&cells, object, include, out);
     }
-    write_cells(&cells, object, include, out)
+    let value = Value::Object(serde_json::from_slice(object)?);
+    let phase = value.pointer("/status/phase").and_then(Value::as_str).filter(|_| is_pod);
+    write_parts(&row(group, plural, &value, now), phase, object, include, out)
 }
 
 /// Whether the kind has a view that borrows from the object's text.
@@ -180,10 +158,10 @@ fn has_view(group: &str, plural: &str) -> bool {
     }
 }
 
-/// Appends a row with these cells.
+/// Appends a row with these cells. `object` is valid JSON.
 ///
 /// # Errors
-/// If the object is no JSON object.
+/// Those of the serialization.
 pub(crate) fn write_cells(
     cells: &[Value],
     object: &[u8],
@@ -193,13 +171,7 @@ pub(crate) fn write_cells(
     write_parts(cells, None, object, include, out)
 }
 
-/// Appends the row of a pod, which has a condition when the pod has ended.
-fn write_pod(cells: &[Value], object: &[u8], include: Include, out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
-    let pod: Status<'_> = serde_json::from_slice(object)?;
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    write_parts(cells, phase, object, include, out)
-}
-
+/// The row of a pod has a condition when the pod has ended.
 fn write_parts(
     cells: &[Value],
     pod_phase: Option<&str>,
@@ -207,9 +179,6 @@ fn write_parts(
     include: Include,
     out: &mut Vec<u8>,
 ) -> Result<(), serde_json::Error> {
-    // An error must not leave half a row.
-    let parts: Metadata<'_> =
-        if include == Include::Metadata { serde_json::from_slice(object)? } else { Metadata::default() };
     out.extend_from_slice(b"{\"cells\":");
     serde_json::to_writer(&mut *out, cells)?;
     if let Some((reason, message)) = pod_phase.and_then(pod::completed) {
@@ -221,7 +190,7 @@ fn write_parts(
         out.extend_from_slice(
             b",\"object\":{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"meta.k8s.io/v1\",\"metadata\":",
         );
-        out.extend_from_slice(parts.metadata.map_or("{}", RawValue::get).as_bytes());
+        out.extend_from_slice(json_scan::member(object, 0, "metadata").map_or(b"{}", |found| &object[found]));
         out.push(b'}');
     }
     if include == Include::Object {

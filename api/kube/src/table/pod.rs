@@ -162,6 +162,10 @@ struct Summary<'b> {
 }
 
 impl Pod<'_> {
+    pub(super) fn phase(&self) -> &str {
+        &self.status.phase
+    }
+
     fn is_sidecar(&self, name: &str) -> bool {
         let container = self.spec.init_containers.iter().find(|container| &*container.name == name);
         container.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))

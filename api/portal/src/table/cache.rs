@@ -10,7 +10,6 @@ use http_body_util::BodyExt;
 use kelson_wire::kube::ApiError;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -221,8 +220,8 @@ async fn list(api: &Api, path: &str, state: &State) -> Result<String, ApiError> 
 struct Event<'a> {
     #[serde(rename = "type")]
     kind: &'a str,
-    #[serde(borrow)]
-    object: &'a RawValue,
+    /// The `Status` of an error reads as an empty table.
+    object: TableResponse,
 }
 
 /// Applies changes until the server ends the watch.
@@ -239,21 +238,17 @@ async fn watch(api: &Api, path: &str, state: &State, version: &mut String) -> Re
         let Some(end) = buffer.iter().rposition(|byte| *byte == b'\n') else { continue };
         let lines = buffer.split_to(end + 1).freeze();
         let mut changes = Vec::new();
-        for line in lines[..].split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-            let event: Event = serde_json::from_slice(line)?;
-            if event.kind == "ERROR" {
-                return Err(ApiError::Status {
-                    code: 410,
-                    reason: "Expired".into(),
-                    message: event.object.get().into(),
-                });
+        for event in serde_json::Deserializer::from_slice(&lines).into_iter() {
+            let Event { kind, object: table } = event?;
+            if kind == "ERROR" {
+                let message = "the watch cannot go on".into();
+                return Err(ApiError::Status { code: 410, reason: "Expired".into(), message });
             }
-            let table: TableResponse = serde_json::from_str(event.object.get())?;
             if !table.metadata.resource_version.is_empty() {
                 version.clone_from(&table.metadata.resource_version);
             }
-            if event.kind != "BOOKMARK" {
-                changes.push((event.kind == "DELETED", table));
+            if kind != "BOOKMARK" {
+                changes.push((kind == "DELETED", table));
             }
         }
         if !changes.is_empty() {

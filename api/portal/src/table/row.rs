@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use kelson_wire::kube::meta::StringMap;
+use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::{LabelSelector, OwnerReference};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::time;
@@ -89,7 +90,7 @@ pub struct TableResponse {
     pub metadata: ListMeta,
     #[serde(default)]
     column_definitions: Vec<Definition>,
-    #[serde(default, deserialize_with = "kelson_wire::kube::meta::null_default")]
+    #[serde(default, deserialize_with = "null_default")]
     rows: Vec<RawRow>,
 }
 
@@ -121,7 +122,22 @@ struct RawRow {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RawObject {
-    metadata: kelson_wire::kube::ObjectMeta,
+    metadata: RawMetadata,
+}
+
+/// The part of `metadata` that a row keeps.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct RawMetadata {
+    name: Box<str>,
+    namespace: Box<str>,
+    uid: Box<str>,
+    creation_timestamp: Option<String>,
+    deletion_timestamp: Option<IgnoredAny>,
+    #[serde(deserialize_with = "null_default")]
+    labels: StringMap,
+    #[serde(deserialize_with = "null_default")]
+    owner_references: Vec<OwnerReference>,
 }
 
 impl TableResponse {
@@ -156,21 +172,27 @@ impl RawRow {
                 Value::Null => String::new(),
                 other => other.to_string(),
             };
-            match (column.meaning, time::parse_duration(&text)) {
-                (Meaning::Age, _) if created > 0 => Cell::Time(created),
-                (Meaning::Age | Meaning::Since, Some(age)) => Cell::Time(now - age),
+            match column.meaning {
+                Meaning::Age if created > 0 => Cell::Time(created),
+                Meaning::Age | Meaning::Since if let Some(age) = time::parse_duration(&text) => Cell::Time(now - age),
                 _ => Cell::Text(text.into()),
             }
         };
-        let labels: Vec<String> = meta.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let mut labels =
+            String::with_capacity(meta.labels.iter().map(|(key, value)| key.len() + value.len() + 2).sum());
+        for (key, value) in &meta.labels {
+            labels.extend([key, "=", value, ","]);
+        }
+        labels.pop();
+        let controller = meta.owner_references.iter().position(|owner| owner.controller == Some(true));
         Row {
-            namespace: (&*meta.namespace).into(),
-            name: (&*meta.name).into(),
-            uid: (&*meta.uid).into(),
+            namespace: meta.namespace,
+            name: meta.name,
+            uid: meta.uid,
             created,
-            is_terminating: meta.is_terminating(),
-            labels: labels.join(",").into(),
-            owner: meta.controller().or(meta.owner_references.first()).cloned().map(Arc::new),
+            is_terminating: meta.deletion_timestamp.is_some(),
+            labels: labels.into(),
+            owner: meta.owner_references.into_iter().nth(controller.unwrap_or(0)).map(Arc::new),
             cells: self.cells.into_iter().zip(columns).map(cell).collect(),
         }
     }

@@ -255,10 +255,12 @@ fn a_machine_joins_and_leaves() {
     let server = ["pidof", "coredns"];
     machine.run("/bin/busybox", &server).expect("CoreDNS runs");
     let leave: Vec<&str> = ["node", "leave"].into_iter().chain(folders).collect();
+    assert!(machine.run("iptables-save", &[]).expect("rules").contains(":CNI-"), "CoreDNS has a chain");
     machine.run(KELSON, &leave).expect("the machine leaves");
     assert!(machine.run("/bin/busybox", &server).is_err(), "CoreDNS has ended");
     assert!(!Path::new(&folder).exists());
     let rules = machine.run("iptables-save", &[]).expect("rules");
     assert!(!rules.contains("KUBE-SERVICES") && machine.run("ip", &["link", "show", "kelson0"]).is_err(), "{rules}");
+    assert!(!rules.contains(":CNI-"), "{rules}");
     machine.stop();
 }

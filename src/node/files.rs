@@ -10,6 +10,8 @@ use super::machine::Machine;
 
 /// Bridge to which the pods of this machine are connected.
 pub const BRIDGE: &str = "kelson0";
+/// Name of the pod network in the configuration of the network plugins.
+pub const NETWORK: &str = "kelson";
 
 /// Paths in the node's folder.
 #[derive(Clone, Debug)]
@@ -188,7 +190,7 @@ pub fn network(layout: &Layout) -> String {
     let ranges = "RANGES";
     let config = json!({
         "cniVersion": "1.0.0",
-        "name": "kelson",
+        "name": NETWORK,
         "plugins": [
             {
                 "type": "bridge",

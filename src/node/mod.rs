@@ -8,6 +8,7 @@ mod join;
 mod machine;
 mod manifests;
 mod mounts;
+mod nat;
 mod pause;
 mod programs;
 mod routes;

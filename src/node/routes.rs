@@ -12,6 +12,7 @@ use tokio::process::Command;
 
 use super::files::BRIDGE;
 use super::machine::Machine;
+use super::nat;
 use super::programs::Programs;
 
 /// Time between two looks at the nodes.
@@ -34,8 +35,11 @@ pub fn prepare() -> Result<()> {
     std::fs::write(forward, "1").with_context(|| format!("cannot write {forward}"))
 }
 
-/// Removes the rules of Services and the bridge of pods. The address of a Service may mean another machine later.
+/// Removes the rules of Services and pods, and the bridge. Their addresses may mean another machine later.
 pub async fn remove(programs: &Programs) {
+    if let Err(error) = nat::remove(programs).await {
+        tracing::warn!("NAT rules of pods remain, see `iptables -t nat -S`: {error:#}");
+    }
     for (program, arguments) in [("kube-proxy", &["--cleanup"][..]), ("ip", &["link", "delete", BRIDGE])] {
         let mut command = Command::new(programs.path(program));
         command.args(arguments).env("PATH", programs.search_path()).stdin(Stdio::null()).kill_on_drop(true);

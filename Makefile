@@ -28,6 +28,7 @@ export KELSON_TEST_KUBECTL = $(wildcard $(KUBECTL))
 export KELSON_TEST_ETCD = $(wildcard $(PEERS)/etcd)
 export KELSON_TEST_ETCDCTL = $(wildcard $(PEERS)/etcdctl)
 export KELSON_TEST_ETCDUTL = $(wildcard $(PEERS)/etcdutl)
+export KELSON_TEST_KUBE_APISERVER = $(wildcard $(PEERS)/kube-apiserver)
 export KELSON_TEST_PEERS = $(wildcard $(PEERS))
 export KELSON_TEST_AXE = $(wildcard $(PEERS)/axe/node_modules/axe-core/axe.min.js)
 

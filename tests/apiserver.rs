@@ -144,7 +144,8 @@ impl Plane {
 #[test]
 fn the_flags_of_tls_decide_what_clients_are_offered() {
     if Command::new("openssl").arg("version").output().is_err() {
-        return eprintln!("SKIPPED: openssl is not on the PATH");
+        let _ = writeln!(std::io::stderr(), "SKIPPED: the flags of TLS (openssl is not on the PATH)");
+        return;
     }
     let folder = tempfile::tempdir().expect("a temporary folder");
     let certificate = |host: &str| {

@@ -23,7 +23,7 @@ pub fn peer(variable: &str, what: &str) -> Option<PathBuf> {
         None => {
             // Written to standard error directly: the test harness hides the output of passing tests.
             use std::io::Write;
-            let _ = writeln!(std::io::stderr(), "SKIPPED: {what} ({variable} names no program; `make test` sets it)");
+            let _ = writeln!(std::io::stderr(), "SKIPPED: {what} ({variable} names no program; see docs/testing.md)");
             None
         }
     }

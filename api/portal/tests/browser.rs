@@ -48,7 +48,7 @@ impl Browser {
     /// `None`, with a printed reason, if there is no browser on this machine.
     pub async fn start() -> Option<Browser> {
         let Some(program) = program() else {
-            eprintln!("skipped: there is no chromium on the PATH, and KELSON_TEST_CHROMIUM names none");
+            crate::skip("there is no chromium on the PATH, and KELSON_TEST_CHROMIUM names none");
             return None;
         };
         let profile = tempfile::tempdir().unwrap();

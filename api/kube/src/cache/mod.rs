@@ -177,8 +177,8 @@ impl Cache {
         self.page(prefix, start, limit, None)
     }
 
-    /// [`Cache::snapshot`]. `left`: number of objects from `start` on, where it is known. Without it they are counted one
-    /// by one, which would make the cost of a list in pages quadratic.
+    /// [`Cache::snapshot`]. `left`: number of objects from `start` on, where it is known. Without it they are counted
+    /// one by one, which would make the cost of a list in pages quadratic.
     fn page(&self, prefix: &[u8], start: &[u8], limit: usize, left: Option<usize>) -> Snapshot {
         let state = self.state.read();
         let from = if start.is_empty() { prefix } else { start };
@@ -198,8 +198,8 @@ impl Cache {
         Snapshot { revision: state.revision, entries, remaining }
     }
 
-    /// [`Cache::snapshot`] as of `revision`, if nothing has changed since. `left`: number of objects from `start` on, where
-    /// it is known.
+    /// [`Cache::snapshot`] as of `revision`, if nothing has changed since. `left`: number of objects from `start` on,
+    /// where it is known.
     pub fn snapshot_at(
         &self,
         revision: i64,

@@ -1,6 +1,20 @@
-//! Build script: packages and installations keep RocksDB's library in a directory of their own beside the program.
+//! Build script: options of the linker for the program.
+
+use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=src/build.rs");
+    // Packages and installations keep RocksDB's library in a directory of their own beside the program.
     println!("cargo::rustc-link-arg-bins=-Wl,-rpath,$ORIGIN/../lib/kelson");
+    // Each start reads the table of relocations, which has 3.6 MiB in its plain form.
+    if std::env::var("HOST") == std::env::var("TARGET") && glibc_version().is_some_and(|version| version >= (2, 36)) {
+        println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    }
+}
+
+/// Major and minor version of this machine's C library, if that is glibc.
+fn glibc_version() -> Option<(u32, u32)> {
+    let output = String::from_utf8(Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?.stdout).ok()?;
+    let mut numbers = output.trim().strip_prefix("glibc ")?.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }

@@ -8,6 +8,7 @@ mod large;
 pub mod linear;
 mod links;
 mod load;
+mod memory;
 pub mod order;
 mod quorum;
 mod run;

@@ -11,29 +11,29 @@ event, as the portal's script does.
 
 import argparse
 import base64
-import contextlib
 import http.client
 import itertools
 import json
 import os
 import re
 import signal
-import socket
 import ssl
 import subprocess
 import tempfile
 import threading
 import time
 import urllib.parse
-from collections.abc import Iterator
 from typing import Any
 
 from chromium import Browser
 
 REPLICAS = 1000
-# Connections that change pods, and the interval in seconds at which each sends its requests together.
-WRITERS = 8
-TICK = 0.02
+# Changes in one transaction.
+BATCH = 50
+# Seconds of load before a measurement, and of the measurement.
+WARM_UP = 5
+WINDOW = 15
+PODS = b"/registry/pods/default"
 NAMES = "/list/core/v1/pods"
 # Notes when the first row of the list is drawn.
 FIRST_ROW = """
@@ -87,36 +87,55 @@ class Api:
         deployments = self.call("GET", "/apis/apps/v1/namespaces/default/deployments")["items"]
         return sum(one["status"].get("readyReplicas", 0) for one in deployments)
 
-    def revision(self) -> int:
-        return int(self.call("GET", "/api/v1/namespaces?limit=1")["metadata"]["resourceVersion"])
 
-    def pods(self) -> list[str]:
-        return [pod["metadata"]["name"] for pod in self.call("GET", "/api/v1/namespaces/default/pods")["items"]]
+class Store:
+    """The JSON gateway of the store. Changes are written here, as by a second API server: as requests to this one they
+    would take both cores of a small machine.
+    """
+
+    def __init__(self, address: str) -> None:
+        self.connection = http.client.HTTPConnection(address)
+
+    def call(self, method: str, body: bytes) -> Any:
+        self.connection.request("POST", f"/v3/kv/{method}", body)
+        answer = self.connection.getresponse()
+        text = answer.read()
+        if answer.status != 200:
+            raise RuntimeError(f"{method}: {text[:300]!r}")
+        return json.loads(text)
+
+    def pods(self) -> list[tuple[bytes, bytes]]:
+        """Keys in base64, and objects."""
+        found: list[tuple[bytes, bytes]] = []
+        start, end = PODS + b"/", base64.b64encode(PODS + b"0").decode()
+        while True:
+            request = {"key": base64.b64encode(start).decode(), "range_end": end, "limit": 1000}
+            page = self.call("range", json.dumps(request).encode())
+            found += [(pair["key"].encode(), base64.b64decode(pair["value"])) for pair in page["kvs"]]
+            if not page.get("more"):
+                return found
+            start = base64.b64decode(found[-1][0]) + b"\0"
 
 
 class Writer(threading.Thread):
-    """Changes a label of its pods in turn, `rate` times per second, with pipelined requests on one connection."""
+    """Changes a label of its pods in turn, `rate` times per second."""
 
-    def __init__(self, api: Api, pods: list[str], rate: float) -> None:
+    def __init__(self, store: Store, pods: list[tuple[bytes, bytes]], rate: float) -> None:
         super().__init__(daemon=True)
-        self.api, self.pods, self.rate, self.is_over = api, pods, rate, False
+        self.store, self.pods, self.rate, self.is_over, self.changes = store, pods, rate, False, 0
 
     def run(self) -> None:
-        host, port = self.api.address.rsplit(":", 1)
-        stream = self.api.context.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host)
-        pods, due = itertools.cycle(self.pods), time.monotonic()
+        pods, due, size = itertools.cycle(self.pods), time.monotonic(), min(BATCH, len(self.pods))
         while not self.is_over:
-            body = json.dumps({"metadata": {"labels": {"at": str(time.time_ns())}}})
-            rest = f"Content-Type: application/merge-patch+json\r\nContent-Length: {len(body)}\r\n\r\n{body}"
-            names = list(itertools.islice(pods, max(1, round(self.rate * TICK))))
-            requests = (f"PATCH /api/v1/namespaces/default/pods/{name} HTTP/1.1\r\nHost: {host}\r\n" for name in names)
-            stream.sendall("".join(request + rest for request in requests).encode())
-            answers = b""
-            while answers.count(b"HTTP/1.1 ") < len(names):
-                answers += stream.recv(1 << 20)
-            if answers.count(b"HTTP/1.1 200") < len(names):
-                raise RuntimeError(f"a change was refused: {answers[:300]!r}")
-            due += len(names) / self.rate
+            label = b'"labels":{"at":"%d",' % time.time_ns()
+            puts = [
+                b'{"request_put":{"key":"%s","value":"%s"}}'
+                % (key, base64.b64encode(pod.replace(b'"labels":{', label, 1)))
+                for key, pod in itertools.islice(pods, size)
+            ]
+            self.store.call("txn", b'{"success":[%s]}' % b",".join(puts))
+            self.changes += size
+            due += size / self.rate
             time.sleep(max(0, due - time.monotonic()))
 
 
@@ -185,25 +204,19 @@ def create(api: Api, pods: int) -> None:
     print(f"\r{wanted} pods run" + " " * 20)
 
 
-def window(api: Api, server: int, seconds: float) -> tuple[float, float]:
-    """CPU share of the server and changes per second over a time."""
-    used, revision, started = cpu(server), api.revision(), time.monotonic()
-    time.sleep(seconds)
-    passed = time.monotonic() - started
-    return (cpu(server) - used) / passed, (api.revision() - revision) / passed
-
-
-@contextlib.contextmanager
-def changing(api: Api, pods: list[str], rate: int) -> Iterator[None]:
-    """Changes pods for the duration of the block."""
-    writers = [Writer(api, pods[first::WRITERS], rate / WRITERS) for first in range(WRITERS)]
-    for writer in writers:
-        writer.start()
-    yield
-    for writer in writers:
-        writer.is_over = True
-    for writer in writers:
-        writer.join()
+def load(store: str, pods: list[tuple[bytes, bytes]], rate: int, server: int) -> tuple[float, float]:
+    """Changes pods for a while. Returns the server's percentage of a core for `rate` changes, and the rate reached."""
+    writer = Writer(Store(store), pods, rate)
+    writer.start()
+    time.sleep(WARM_UP)
+    used, changes, started = cpu(server), writer.changes, time.monotonic()
+    time.sleep(WINDOW)
+    used, changes, passed = cpu(server) - used, writer.changes - changes, time.monotonic() - started
+    if not writer.is_alive():
+        raise SystemExit("the changes ended early")
+    writer.is_over = True
+    writer.join()
+    return used / changes * rate * 100, changes / passed
 
 
 def measure(options: argparse.Namespace, folder: str) -> None:
@@ -216,6 +229,8 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         "--portal-listen",
         "127.0.0.1:0",
     ]
+    # The history of the changes would fill the store.
+    flags += ["--etcd-compaction-interval", "5s"]
     kubeconfig = f"{folder}/config"
     command = [options.kelson, "dev", "--nodes", str(options.nodes), "--kubeconfig", kubeconfig, *flags]
     server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "KELSON_LOG": "off"})
@@ -231,12 +246,11 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         address = urllib.parse.urlsplit(link).netloc
         api = Api(kubeconfig, folder)
         create(api, options.pods)
-        pods = api.pods()
+        store = re.findall(r"etcd API +http://(\S+)", output)[0]
+        pods = Store(store).pods()
         # The portal follows a table for a minute after its last viewer, so this comes first.
-        with changing(api, pods, options.rate):
-            window(api, server.pid, 12)
-            alone, changes = window(api, server.pid, 10)
-        print(f"without a viewer: {alone * 100:.0f} % of a core at {changes:.0f} changes per second")
+        alone, changes = load(store, pods, options.rate, server.pid)
+        print(f"without a viewer: {alone:.0f} % of a core at {changes:.0f} changes per second")
 
         connection = http.client.HTTPConnection(address)
         connection.request("GET", link.split(address, 1)[1])
@@ -254,19 +268,17 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         print(f"first rows: {times[0]:.0f} ms at the first visit, then {sorted(times[1:])[2]:.0f} ms (median of 5)")
         print(f"scrolling: {browser.eval(FRAMES):.0f} frames per second")
 
-        with changing(api, pods, options.rate):
-            window(api, server.pid, 12)
-            one, changes = window(api, server.pid, 10)
-            print(f"with the browser: {one * 100:.0f} % at {changes:.0f} changes per second")
-            viewers = [Viewer(address, cookie) for _ in range(options.viewers)]
-            for viewer in viewers:
-                viewer.start()
-            many, changes = window(api, server.pid, 10)
-            reads = sum(viewer.reads for viewer in viewers) / len(viewers) / 10
-        print(f"with {len(viewers)} more viewers: {many * 100:.0f} % at {changes:.0f} changes per second")
+        one, changes = load(store, pods, options.rate, server.pid)
+        print(f"with the browser: {one:.0f} % at {changes:.0f} changes per second")
+        viewers = [Viewer(address, cookie) for _ in range(options.viewers)]
+        for viewer in viewers:
+            viewer.start()
+        many, changes = load(store, pods, options.rate, server.pid)
+        reads = sum(viewer.reads for viewer in viewers) / len(viewers) / (WARM_UP + WINDOW)
+        print(f"with {len(viewers)} more viewers: {many:.0f} % at {changes:.0f} changes per second")
         print(
-            f"the first viewer costs {(one - alone) * 100:.1f} % of a core, each further one "
-            f"{(many - one) / len(viewers) * 100:.1f} %; each reads its page {reads:.1f} times a second"
+            f"the first viewer costs {one - alone:.1f} % of a core, each further one "
+            f"{(many - one) / len(viewers):.1f} %; each reads its page {reads:.1f} times a second"
         )
         page, whole = memory(browser)
         print(f"browser: {page:.0f} MiB for the page, {whole:.0f} MiB with all its processes")
@@ -287,4 +299,5 @@ def main() -> None:
         measure(parser.parse_args(), folder)
 
 
-main()
+if __name__ == "__main__":
+    main()

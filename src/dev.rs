@@ -23,7 +23,7 @@ use crate::folder::Folder;
 use crate::node::Local;
 use crate::progress::Progress;
 use crate::tasks::Tasks;
-use crate::{kubeconfig, listen, logs, memory, parts, portal, shutdown};
+use crate::{kubeconfig, listen, logs, parts, portal, shutdown};
 
 /// Pause between two looks at how many nodes are Ready.
 const LOOK: Duration = Duration::from_millis(50);
@@ -33,10 +33,6 @@ const QUOTA_BYTES: i64 = 8 << 30;
 
 /// Runs until a signal, or until a part fails.
 pub async fn run(options: Dev) -> Result<()> {
-    // Containers would inherit the small pages.
-    if !options.real_node {
-        memory::use_small_pages_while_small();
-    }
     let stop = shutdown::token()?;
     options.kubeconfig.as_deref().map_or(Ok(()), kubeconfig::check)?;
     let real_node = options.real_node.then(|| Local::new(&options.program_dir, options.image)).transpose()?;

@@ -271,8 +271,6 @@ fn advise(settings: &Settings) {
     if settings.unsafe_no_fsync {
         crate::memory::use_small_pages();
         log::warn("--unsafe-no-fsync is set: a power cut will lose acknowledged writes", &[]);
-    } else {
-        crate::memory::use_small_pages_while_small();
     }
     if settings.max_request_bytes > 10 << 20 {
         log::warn(

@@ -8,7 +8,6 @@ mod large;
 pub mod linear;
 mod links;
 mod load;
-mod memory;
 pub mod order;
 mod quorum;
 mod run;

@@ -1,4 +1,4 @@
-//! DirectFile writes (`O_DIRECT`).
+//! Direct writes (`O_DIRECT`).
 //!
 //! A frame is written once, synced at once and rarely read. The page cache would only add a copy and a search for dirty
 //! pages at each sync. Some file systems do not support direct writes, or not for sectors of 512 bytes. The page cache
@@ -11,12 +11,46 @@ use std::{
     path::Path,
 };
 
-use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+use aligned_vec::{AVec, RuntimeAlign};
+use rustix::{
+    io::{Errno, ReadWriteFlags, pwritev2},
+    mm::{Advice, madvise},
+};
 
 /// Required alignment in bytes of the written memory.
 pub(super) const ALIGNMENT: usize = 4096;
+/// Size of a huge page in bytes.
+const HUGE_PAGE: usize = 2 << 20;
+/// Most bytes of a buffer in small pages.
+const SMALL_BUFFER: usize = 64 << 10;
 
-/// DirectFile access to the current file.
+/// Memory for direct writes.
+pub(super) type Buffer = AVec<u8, RuntimeAlign>;
+
+/// Makes room for `more` bytes in the buffer of direct writes.
+///
+/// A large buffer asks for huge pages. The disk gets each small page as a segment of its own, which makes a write of
+/// 256 KiB take half as long again on a virtual disk.
+pub(super) fn reserve(buffer: &mut Buffer, more: usize) {
+    let needed = buffer.len() + more;
+    if needed <= SMALL_BUFFER {
+        return buffer.reserve(more);
+    }
+    if needed <= buffer.capacity() && buffer.alignment() == HUGE_PAGE {
+        return;
+    }
+    let size = needed.next_power_of_two().max(HUGE_PAGE);
+    let mut larger = Buffer::with_capacity(HUGE_PAGE, size);
+    // The second advice drops small pages from an earlier use of the memory. Without huge pages both change nothing.
+    for advice in [Advice::LinuxHugepage, Advice::LinuxDontNeed] {
+        // SAFETY: the range consists of whole pages that the empty vector owns, and their content is not used.
+        let _ = unsafe { madvise(larger.as_mut_ptr().cast(), size, advice) };
+    }
+    larger.extend_from_slice(buffer);
+    *buffer = larger;
+}
+
+/// Direct access to the current file.
 #[derive(Debug, Default)]
 pub(super) struct DirectFile {
     file: Option<Filled>,
@@ -103,16 +137,27 @@ impl Filled {
 
 #[cfg(test)]
 mod tests {
-    use aligned_vec::{AVec, ConstAlign};
-
     use super::*;
+
+    #[test]
+    fn a_buffer_keeps_its_content_when_it_moves_to_huge_pages() {
+        let (mut buffer, mut expected) = (Buffer::new(ALIGNMENT), Vec::new());
+        for (fill, more) in [(1, 100), (2, SMALL_BUFFER - 100), (3, 1), (4, HUGE_PAGE), (5, 1)] {
+            reserve(&mut buffer, more);
+            assert!(buffer.capacity() >= buffer.len() + more);
+            buffer.resize(buffer.len() + more, fill);
+            expected.resize(expected.len() + more, fill);
+            assert!(buffer[..] == expected[..]);
+            assert_eq!(buffer.alignment(), if fill < 3 { ALIGNMENT } else { HUGE_PAGE });
+        }
+    }
 
     #[test]
     fn what_is_written_is_there_and_what_is_not_taken_is_left_to_others() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         std::fs::write(&path, [1; 2048]).unwrap();
-        let mut raw: AVec<u8, ConstAlign<ALIGNMENT>> = AVec::new(ALIGNMENT);
+        let mut raw = Buffer::new(ALIGNMENT);
         raw.resize(1024, 7);
         let mut direct = DirectFile::default();
         let before = std::fs::read(&path).unwrap();

@@ -6,9 +6,7 @@
 //! endian, padded with zeros to the end of its last sector, with the tag in the last four bytes of each sector. Frame
 //! numbers increase by one.
 
-use aligned_vec::{AVec, ConstAlign};
-
-use super::direct::ALIGNMENT;
+use super::direct::{self, ALIGNMENT, Buffer};
 
 pub(super) const SECTOR: usize = 512;
 /// Bytes of a sector before its tag.
@@ -37,7 +35,7 @@ fn sectors(length: usize) -> usize {
 /// A frame under construction. Its memory is reused for the next one.
 #[derive(Debug)]
 pub(super) struct Frame {
-    raw: AVec<u8, ConstAlign<ALIGNMENT>>,
+    raw: Buffer,
     tag: [u8; 4],
     number: u64,
     length: usize,
@@ -45,7 +43,7 @@ pub(super) struct Frame {
 
 impl Default for Frame {
     fn default() -> Self {
-        Frame { raw: AVec::new(ALIGNMENT), tag: [0; 4], number: 0, length: 0 }
+        Frame { raw: Buffer::new(ALIGNMENT), tag: [0; 4], number: 0, length: 0 }
     }
 }
 
@@ -61,7 +59,7 @@ impl Frame {
     /// Appends bytes to the body.
     pub(super) fn push(&mut self, mut bytes: &[u8]) {
         self.length += bytes.len();
-        self.raw.reserve(bytes.len() / DATA * SECTOR + SECTOR);
+        direct::reserve(&mut self.raw, bytes.len() / DATA * SECTOR + SECTOR);
         loop {
             let room = DATA - self.raw.len() % SECTOR;
             let Some((fits, rest)) = bytes.split_at_checked(room) else { break };

@@ -153,16 +153,10 @@ async fn a_missing_permission_is_named() {
     }
 }
 
-/// Says why a test does not run. The test harness would hide `eprintln!` of a passing test.
-fn skip(reason: &str) {
-    use std::io::Write;
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-}
-
 /// The text of axe-core, if `KELSON_TEST_AXE` names its `axe.min.js`.
 fn axe() -> Option<String> {
     let Some(file) = std::env::var_os("KELSON_TEST_AXE").filter(|file| !file.is_empty()) else {
-        skip("KELSON_TEST_AXE names no axe.min.js");
+        browser::skip("KELSON_TEST_AXE names no axe.min.js");
         return None;
     };
     Some(std::fs::read_to_string(file).unwrap())

@@ -42,8 +42,8 @@ use crate::{
 /// Most bytes that application and replication read from the log at once. Other users of the same disk or core wait for
 /// the time that it takes to write and apply these.
 const READ_BYTES: usize = 256 << 10;
-/// The cache of entries begins with this fraction of its largest size. A single member applies each entry at once.
-const FIRST_TAIL_SHARE: usize = 16;
+/// Size of the cache of entries in bytes until a reader misses it. A single member applies each entry at once.
+const FIRST_TAIL_BYTES: usize = 512 << 10;
 
 /// The log of one member. Clones share it.
 #[derive(Clone)]
@@ -108,7 +108,7 @@ impl LogStore {
             first: bounds.map(|(first, _)| first),
             last,
             tail: EntryCache::default(),
-            tail_limit: tail_bytes.div_ceil(FIRST_TAIL_SHARE),
+            tail_limit: tail_bytes.min(FIRST_TAIL_BYTES),
         });
         Ok((LogStore(Arc::new(Inner { state, disk, writes, shared, overlaps: OnceLock::new(), tail_bytes })), thread))
     }

@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use kelson_engine::Command;
-use kelson_raft::Node;
+use kelson_raft::{Error, Node};
 use tokio::task::JoinSet;
 
 use crate::{
+    aim::leader,
     poll::{pause, until},
     world::World,
 };
@@ -23,7 +24,7 @@ const LED: Duration = Duration::from_secs(5);
 /// Checks that no lease expires.
 pub async fn holds(world: &Arc<World>) {
     let dice = world.dice.fork(4);
-    let Some(node) = dice.pick(&with_vote(world)) else { return };
+    let Some(mut node) = dice.pick(&with_vote(world)) else { return };
     let leases: Vec<i64> = (0..world.settings.crowd).map(|_| world.number() as i64).collect();
     let mut granting = JoinSet::new();
     for id in leases.iter().copied() {
@@ -39,7 +40,7 @@ pub async fn holds(world: &Arc<World>) {
     let begun = world.now();
     while world.now() < begun + LASTING {
         let round = world.now();
-        if let Err(why) = renew(&node, &leases).await {
+        if let Err(why) = renew(world, &mut node, &leases).await {
             return world.violate("crowd", format!("{why}, {} ms after the grants", (world.now() - begun).as_millis()));
         }
         if dice.percent(20) {
@@ -49,9 +50,15 @@ pub async fn holds(world: &Arc<World>) {
     }
 }
 
-/// Renews the leases like the stream of one client: all waiting requests together.
-async fn renew(node: &Node, leases: &[i64]) -> Result<(), String> {
-    let renewed = node.lease_renew_all(leases.to_vec()).await.map_err(|error| error.to_string())?;
+/// Renews the leases like the stream of one client: all waiting requests together. A member that restarts from a
+/// received snapshot ends the stream, and the client goes on at the leader.
+async fn renew(world: &World, node: &mut Node, leases: &[i64]) -> Result<(), String> {
+    let mut renewed = node.lease_renew_all(leases.to_vec()).await;
+    if let (Err(Error::Replaced), Some((_, other))) = (&renewed, leader(world)) {
+        *node = other;
+        renewed = node.lease_renew_all(leases.to_vec()).await;
+    }
+    let renewed = renewed.map_err(|error| error.to_string())?;
     match renewed.iter().filter(|renewed| renewed.is_none()).count() {
         0 => Ok(()),
         gone => Err(format!("{gone} leases are gone")),
@@ -59,7 +66,7 @@ async fn renew(node: &Node, leases: &[i64]) -> Result<(), String> {
 }
 
 /// Members that serve clients.
-fn with_vote(world: &World) -> Vec<Node> {
+pub fn with_vote(world: &World) -> Vec<Node> {
     let running = world.members().into_iter().filter_map(|member| Some(member.running()?.0));
     running.filter(|node| !node.is_learner()).collect()
 }

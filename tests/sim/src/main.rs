@@ -7,6 +7,7 @@ mod chaos;
 mod client;
 mod crowd;
 mod dice;
+mod handover;
 mod invariant;
 #[path = "../../faults/linear.rs"]
 mod linear;

@@ -82,6 +82,7 @@ async fn live(world: &Arc<World>) {
     if world.settings.crowd > 0 {
         crowd::holds(world).await;
     }
+    crate::handover::holds(world).await;
     liveness::quiet(world).await;
     watching.abort();
     // Lets tasks that are about to panic do so.

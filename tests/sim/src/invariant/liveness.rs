@@ -42,17 +42,7 @@ pub async fn recovers(world: &Arc<World>) {
     let Some(members) = members_of(world).await else {
         return world.violate("liveness", format!("nobody leads after a replacement: {}", states(world)));
     };
-    // A member whose addition had no response may not have been started.
-    for id in members.iter().filter(|id| world.member(**id).is_none()) {
-        world.start(Vec::new(), *id);
-    }
-    // A removed member may not learn that by itself, because no other member calls it.
-    for other in world.members() {
-        if !members.contains(&other.id) {
-            world.remove(other.id);
-            other.retire(world);
-        }
-    }
+    run_only(world, &members);
     if until(TOGETHER, || together(world)).await.is_none() {
         let states = states(world);
         return world.violate("liveness", format!("the members do not come together: {states}"));
@@ -64,6 +54,21 @@ pub async fn recovers(world: &Arc<World>) {
         carries(world).await;
     }
     defragments(world).await;
+}
+
+/// Starts and retires members until these are the ones that run.
+fn run_only(world: &Arc<World>, members: &[u64]) {
+    // A member whose addition had no response may not have been started.
+    for id in members.iter().filter(|id| world.member(**id).is_none()) {
+        world.start(Vec::new(), *id);
+    }
+    // A removed member may not learn that by itself, because no other member calls it.
+    for other in world.members() {
+        if !members.contains(&other.id) {
+            world.remove(other.id);
+            other.retire(world);
+        }
+    }
 }
 
 /// IDs of the members, from a leader that a quorum has confirmed.
@@ -202,6 +207,10 @@ pub async fn quiet(world: &Arc<World>) {
         world.violate("liveness", format!("the members have different states: {hashes:?}"));
     }
     world.note(format!("at rest: {hashes:?}"));
+    // A change of the members without a response may have taken effect since the recovery.
+    if let Some((_, ids)) = leader(world) {
+        run_only(world, &ids);
+    }
     // Restarts all members from their disks once more.
     for member in world.members() {
         member.kill(world, Crash::Power { kept: 0 }, Duration::ZERO);

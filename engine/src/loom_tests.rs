@@ -215,7 +215,7 @@ fn loom_ring_readers_skip_nothing_and_detect_dropped_segments() {
                 for main in 2..=LAST {
                     writer.append(event(main));
                     published.store(main, Release);
-                    writer.shrink();
+                    writer.shrink(|_| ());
                 }
                 writer
             }

@@ -2,6 +2,7 @@
 """Writes src/registry/resources.txt and src/table/columns.txt.
 
 Run by hand, in api/kube:  python3 generate/resources.py
+The committed files have a few lines that generate/facts.txt lacks: keep them when you review the diff.
 Names, scopes, verbs and subresources come from the discovery documents of k8s.io/kubernetes in the Go module cache,
 columns from its printers. The `resource` lines of generate/facts.txt add what upstream has in Go code: storage paths,
 selectable fields, and the rules of creation, update and deletion.
@@ -17,8 +18,6 @@ from typing import Any
 CACHE = subprocess.run(["go", "env", "GOMODCACHE"], capture_output=True, text=True, check=True).stdout.strip()
 KUBERNETES = os.path.join(CACHE, "k8s.io/kubernetes@v1.36.3")
 ALL = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]
-# Subresources that are connections and not objects. src/subresources/connect serves them.
-CONNECTIONS = {"attach", "exec", "portforward", "proxy"}
 # The printers' names for resources whose Go type is called otherwise.
 PRINTERS = {
     "mutatingWebhookConfiguration": "mutatingWebhook",
@@ -77,7 +76,6 @@ def resources() -> str:
             below = sorted(
                 other.split("/")[1] for other in entries if other.startswith(name + "/") and other.count("/") == 1
             )
-            below = [name for name in below if name not in CONNECTIONS]
             if below:
                 text.append("  subresources " + " ".join(below))
             if entry["verbs"] == ["create"]:

@@ -2,6 +2,7 @@
 """Writes src/schema/data/*.txt and src/protobuf/numbers.txt from the Go types of Kubernetes.
 
 Run by hand, in api/kube:  python3 generate/schema.py
+The committed files have a few lines that generate/facts.txt lacks: keep them when you review the diff.
 The sources come from the Go module cache (`go mod download k8s.io/api@v0.36.3`, and the same for the other modules).
 Names, types, tags and markers are read; descriptions are not. Those, and defaults that upstream computes in Go code,
 are in generate/facts.txt.

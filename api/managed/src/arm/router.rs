@@ -3,14 +3,31 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::request::{Reply, Request};
 use super::{cluster_webhooks, deployments, directory, dispatch, login, logs};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{Region, now};
 
-/// Responds to one request.
+/// Changes that can outlast their clients at a time. Further ones end with their client.
+static DETACHED: Semaphore = Semaphore::const_new(1_000);
+
+/// Responds to one request. A change is completed although the caller is cancelled: one that ended between two records
+/// would leave a cluster with an operation that no task drives.
 pub async fn handle(region: &Arc<Region>, request: http::Request<Bytes>) -> http::Response<Bytes> {
+    let Some(Ok(place)) = (!request.method().is_safe()).then(|| DETACHED.try_acquire()) else {
+        return respond(region, request).await;
+    };
+    let region = region.clone();
+    let responded = tokio::spawn(async move {
+        let _place = place;
+        respond(&region, request).await
+    });
+    responded.await.unwrap_or_else(|error| Reply::error(&ArmError::internal(error.to_string())).response())
+}
+
+async fn respond(region: &Arc<Region>, request: http::Request<Bytes>) -> http::Response<Bytes> {
     let reply = match route(region, Request::new(request)).await {
         Ok(reply) => reply,
         Err(error) => {

@@ -9,6 +9,8 @@ const CALLER: &str = "11111111-1111-1111-1111-111111111111";
 #[async_trait::async_trait]
 impl BackupHost for FakeHost {
     async fn backups(&self, _: &str) -> Result<Vec<Backup>, HostError> {
+        // A request that reads the backups takes more than one poll.
+        tokio::task::yield_now().await;
         Ok(vec![Backup { name: "damaged".into(), time: 1, revision: 1, end: Some(1) }])
     }
 
@@ -105,6 +107,7 @@ async fn wrong_requests_and_a_damaged_backup_leave_a_cluster_as_it_is() {
         ("DELETE", "backups/scheduled-1", json!({}), "400 InvalidParameter"),
         ("PUT", "backups/damaged", json!({}), "409 BackupExists"),
         ("PUT", "backupPolicies/default", json!({"properties": {"interval": "0s"}}), "400 InvalidParameter"),
+        ("PUT", "backupPolicies/default", json!({"properties": {"maxSizeMiB": 0}}), "400 InvalidParameter"),
         ("PUT", "sleepPolicies/default", json!({"properties": {"idleTimeout": "-1h"}}), "400 InvalidParameter"),
     ] {
         assert_eq!(api.code(method, &format!("{CLUSTER}/{path}"), body).await, expected, "{method} {path}");
@@ -118,6 +121,20 @@ async fn wrong_requests_and_a_damaged_backup_leave_a_cluster_as_it_is() {
     let part = json!({"group": "", "version": "v1", "resource": "secrets", "isCustom": false, "objects": [secret]});
     api.ok("POST", &format!("{CLUSTER}2/upload"), json!({"upload": "u", "part": part})).await;
     assert_eq!(api.host.0.lock().objects["upload"][0]["data"], json!({"key": ""}));
+}
+
+#[tokio::test]
+async fn a_change_is_completed_although_its_client_gives_up() {
+    let api = Api::start().await;
+    api.create(json!({})).await;
+    let (path, copy) = (format!("{CLUSTER}/fork"), format!("{CLUSTER}2"));
+    tokio::select! {
+        biased;
+        code = api.code("POST", &path, json!({"name": "c2", "backup": "damaged"})) => panic!("answered at once: {code}"),
+        () = std::future::ready(()) => {}
+    }
+    until("the fork exists", async || (api.code("GET", &copy, Value::Null).await == "200").then_some(())).await;
+    assert_eq!(api.settled(&copy).await["properties"]["provisioningState"], "Succeeded");
 }
 
 #[tokio::test]

@@ -133,12 +133,14 @@ impl Backends {
         }
     }
 
-    /// Checks the API servers for as long as there are several.
-    async fn watch(&self) {
+    /// Checks the API servers for as long as there are several. Otherwise it waits for `changed`, so that a sleeping
+    /// cluster has no timer.
+    async fn watch(&self, changed: &Notify) {
         loop {
             sleep(INTERVAL).await;
             let backends = self.all();
             if backends.len() < 2 {
+                changed.notified().await;
                 continue;
             }
             join_all(backends.iter().map(|backend| backend.check())).await;
@@ -154,6 +156,8 @@ impl Backends {
 /// The ports of a cluster. They close when this is dropped, with all their connections.
 pub struct Balancer {
     backends: Arc<Backends>,
+    /// Notified of each new list of API servers.
+    changed: Arc<Notify>,
     clients: Arc<Clients>,
     internal_port: u16,
     _tasks: [AbortOnDropHandle<()>; 3],
@@ -173,10 +177,11 @@ impl Balancer {
         let clients = Arc::new(Clients::default());
         let accepting = tokio::spawn(accept(listener, backends.clone(), clients.clone(), Some(ranges)));
         let internal = tokio::spawn(accept(internal, backends.clone(), Arc::default(), None));
-        let watching = backends.clone();
-        let watching = tokio::spawn(async move { watching.watch().await });
+        let changed = Arc::new(Notify::new());
+        let (watched, change) = (backends.clone(), changed.clone());
+        let watching = tokio::spawn(async move { watched.watch(&change).await });
         let _tasks = [accepting, internal, watching].map(AbortOnDropHandle::new);
-        Ok(Balancer { backends, clients, internal_port, _tasks })
+        Ok(Balancer { backends, changed, clients, internal_port, _tasks })
     }
 
     /// The connections to the cluster's port. Those to the internal port do not count.
@@ -209,6 +214,7 @@ impl Balancer {
             None => Backend::new(port, credentials).map(Arc::new),
         });
         *backends = next.collect::<Result<_>>()?;
+        self.changed.notify_one();
         Ok(())
     }
 }

@@ -338,6 +338,15 @@ impl Node {
         timeout(self.inner.config.election * 2, moved).await.unwrap_or(Err(Error::TransferTimeout))
     }
 
+    /// Starts an election without waiting for the election timeout, for members that start at the same time. It begins
+    /// with a pre-vote, so it has no effect on a cluster that has a leader.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`], or the error that stopped the node.
+    pub async fn campaign(&self) -> Result<(), Error> {
+        self.inner.handles.raft.trigger().elect(true).await.map_err(|_| self.explain(Error::Stopped))
+    }
+
     /// Returns when this member takes part in the cluster: there is a leader, all entries that were committed before
     /// the call are applied here, and the membership has this member's name and client URLs. There is no timeout.
     ///

@@ -16,6 +16,9 @@ use crate::listen;
 
 /// Pause before a change of the membership is tried again.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Time between the campaigns of two members after a start, and the campaigns of each. Timeouts lead to later ones.
+const CAMPAIGN_STEP: Duration = Duration::from_millis(40);
+const CAMPAIGNS: u32 = 6;
 
 /// The id of a member's store, which follows from its name.
 fn id(member: &Member) -> u64 {
@@ -75,7 +78,10 @@ pub async fn join(node: &Node, settings: &Settings) -> Result<()> {
     if !settings.has_peers {
         return Ok(());
     }
-    node.joined().await?;
+    tokio::select! {
+        joined = node.joined() => joined?,
+        Err(error) = campaign(node, settings) => return Err(error),
+    }
     if settings.is_first()? {
         while let Some(change) = next_change(node, settings)? {
             match node.change_members(change.clone()).await {
@@ -89,6 +95,22 @@ pub async fn join(node: &Node, settings: &Settings) -> Result<()> {
                 }
             }
         }
+    }
+    Ok(())
+}
+
+/// The members of a cluster that wakes start together, and would wait for an election timeout. They take turns,
+/// because only one with the longest log can win, until an election has begun.
+async fn campaign(node: &Node, settings: &Settings) -> Result<()> {
+    let place = settings.members.iter().position(|member| member.name == settings.name).unwrap_or_default();
+    let (term, mut steps) = (node.status().term, place);
+    for _ in 0..CAMPAIGNS {
+        tokio::time::sleep(CAMPAIGN_STEP * u32::try_from(steps)?).await;
+        if node.status().term != term {
+            break;
+        }
+        node.campaign().await?;
+        steps = settings.members.len();
     }
     Ok(())
 }

@@ -69,6 +69,38 @@ async fn writes_go_on_without_the_leader_and_it_catches_up() {
     cluster.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_campaign_elects_a_leader_before_the_election_timeout() {
+    let mut cluster = Cluster::found(&THREE, |config| config).await;
+    for id in THREE {
+        cluster.node(id).joined().await.unwrap();
+    }
+    for id in THREE {
+        cluster.net.isolate(id, &THREE);
+    }
+    for id in THREE {
+        cluster.stop(id).await.unwrap();
+    }
+    cluster.net.heal();
+    cluster.change = |config| Config { election: Duration::from_secs(3600), ..config };
+    for id in THREE {
+        cluster.start(id).await.unwrap();
+    }
+    // Only a member with the longest log can win.
+    let longest = cluster.node(THREE.into_iter().max_by_key(|id| cluster.node(*id).status().index).unwrap());
+    let term = longest.status().term;
+    let campaign = async || {
+        let is_begun = longest.status().term > term;
+        if is_begun { Ok(()) } else { longest.campaign().await.and(Err(Error::NoLeader)) }
+    };
+    insist("an election", Error::NoLeader, campaign).await.unwrap();
+    eventually("a leader", || longest.is_leader()).await;
+    // The leader stays: at its end it would wait an election timeout for a successor.
+    for id in followers(longest.status().member_id) {
+        cluster.stop(id).await.unwrap();
+    }
+}
+
 /// A member that refuses connections is dialled a few times per heartbeat, not continuously.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_down_is_dialled_at_a_bounded_rate() {

@@ -56,6 +56,9 @@ pub enum BackupCommand {
         /// Most scheduled backups.
         #[arg(long, value_name = "N")]
         max_backups: Option<u32>,
+        /// Most disk space that earlier scheduled backups add to the newest one.
+        #[arg(long, value_name = "MIB")]
+        max_size_mib: Option<u32>,
     },
     /// Bring the objects of a cluster back to a backup or a time. Its pools and credentials stay.
     #[command(group = ArgGroup::new("restored").args(["backup", "time"]).required(true))]
@@ -160,10 +163,10 @@ impl BackupCommand {
                 let table = tables::backups(backups.as_array().map_or(&[][..], Vec::as_slice));
                 (backups, table.to_string())
             }
-            BackupCommand::BackupPolicy { name, enabled, interval, retention, max_backups } => {
+            BackupCommand::BackupPolicy { name, enabled, interval, retention, max_backups, max_size_mib } => {
                 let change = json!({
                     "enabled": enabled, "interval": go_text(*interval), "retention": go_text(*retention),
-                    "maxBackups": max_backups,
+                    "maxBackups": max_backups, "maxSizeMiB": max_size_mib,
                 });
                 let policy = clusters.backup_policy(name, change).await?;
                 let text = serde_json::to_string_pretty(&policy["properties"])?;

@@ -40,11 +40,15 @@ class Server:
     def connect(self) -> http.client.HTTPSConnection:
         return http.client.HTTPSConnection("127.0.0.1", self.port, context=self.context, timeout=REQUEST_SECONDS)
 
-    def send(self, connection: http.client.HTTPSConnection, method: str, path: str, body: Any = None) -> Any:
+    def request(self, connection: http.client.HTTPSConnection, method: str, path: str, body: Any = None) -> None:
+        """Sends a request without waiting for its response."""
         headers = {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
         if self.token:
             headers["Authorization"] = f"Bearer {self.token}"
         connection.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers)
+
+    def send(self, connection: http.client.HTTPSConnection, method: str, path: str, body: Any = None) -> Any:
+        self.request(connection, method, path, body)
         response = connection.getresponse()
         text = response.read().decode()
         if response.status >= 400:
@@ -114,9 +118,12 @@ class Region:
         assert done.returncode == 0, f"{arguments}: {done.stderr}"
         return done.stdout + done.stderr
 
+    def path(self, below: str) -> str:
+        return f"{self.subscription}{CLUSTERS}/{below}"
+
     def call(self, method: str, path: str, body: Any = None) -> Any:
         """Sends a request for a cluster, or for a path below it."""
-        return self.api.call(method, f"{self.subscription}{CLUSTERS}/{path}", body)
+        return self.api.call(method, self.path(path), body)
 
     def client(self, name: str) -> Server:
         """Returns a client with the administrator's certificate."""

@@ -30,6 +30,8 @@ WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfiguration
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 CONTAINERS = [{"name": "web", "image": "nginx"}]
 HIDDEN = "a-value-that-must-stay"
+# Seconds from a request to the kill of the region. They spread over the steps of a fork, and each must do no harm.
+KILL_DELAYS = (0.0, 0.03, 0.1, 0.3, 0.8)
 
 
 def named(name: str, **fields: Any) -> dict[str, Any]:
@@ -124,6 +126,51 @@ def restores(region: Region) -> None:
     poll(lambda: kept() == ({"prepared"}, 3), "new backups in place of the old ones")
     region.run("backup", "c", "prepared", "--delete")
     assert "prepared" not in region.run("backups", "c")
+
+
+def accidents(region: Region) -> None:
+    region.run("create", "c", "--nodes", "1")
+    cluster = region.client("c")
+    cluster.call("POST", MAPS, named("first"))
+
+    def restart() -> None:
+        region.end(signal.SIGKILL)
+        region.start()
+
+    def is_settled(name: str) -> bool:
+        return bool(region.call("GET", name)["properties"]["provisioningState"] == "Succeeded")
+
+    def check_copy(name: str) -> None:
+        poll(lambda: region.api.status("GET", region.path(name)) == 200 and is_settled(name), f"the fork {name}")
+        assert "first" in region.client(name).items(MAPS)
+        region.run("delete", name)
+
+    for delay in KILL_DELAYS:
+        region.call("POST", "c/fork", {"name": "killed"})
+        time.sleep(delay)
+        restart()
+        check_copy("killed")
+        with contextlib.closing(region.api.connect()) as connection:
+            region.api.request(connection, "POST", region.path("c/sleep"))
+            time.sleep(delay / 4)
+            restart()
+        poll(lambda: region.command("credentials", "c").returncode == 0, "the port")
+        assert "first" in cluster.items(MAPS)
+        poll(lambda: not region.is_asleep("c") and len(region.children()) == 2, "the processes of one cluster")
+
+    region.run("backup", "c", "damaged")
+    cluster.call("POST", MAPS, named("second"))
+    (folder,) = region.folder.glob("cloud/clusters/*")
+    table = max(folder.glob("backups/damaged/state/*.sst"), key=lambda file: file.stat().st_size)
+    content = bytearray(table.read_bytes())
+    content[100] ^= 1
+    # A new file, because the store shares the old one.
+    table.unlink()
+    table.write_bytes(content)
+    refused = region.command("restore", "c", "--backup", "damaged")
+    assert refused.returncode != 0 and "The backup cannot be used" in refused.stderr, refused.stderr
+    assert "second" in cluster.items(MAPS) and not (folder / ".seed").exists()
+    assert json.loads(region.run("backup-policy", "c", "--max-size-mib", "7"))["maxSizeMiB"] == 7
 
 
 def forks(region: Region) -> None:
@@ -287,7 +334,9 @@ def sleeps(region: Region) -> None:
     assert not region.children() and region.command("sleep", "c").returncode != 0
 
 
-SCENARIOS: dict[str, Callable[[Region], None]] = {one.__name__: one for one in (restores, forks, imports, sleeps)}
+SCENARIOS: dict[str, Callable[[Region], None]] = {
+    one.__name__: one for one in (restores, forks, imports, sleeps, accidents)
+}
 
 
 def main() -> bool:

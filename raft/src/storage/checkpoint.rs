@@ -22,6 +22,25 @@ impl Node {
     }
 }
 
+#[cfg(feature = "rocksdb")]
+impl crate::DataImport {
+    /// Reads all of a checkpoint as a start does, and changes no file.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if no member could start from it.
+    pub fn check_checkpoint(checkpoint: &Path) -> Result<(), Error> {
+        use kelson_engine::{Engine, RocksBackend, backend::remedy};
+
+        // The remedies are those for the data of a member.
+        let unusable = |error: kelson_engine::Error| {
+            Error::Storage(error.to_string().split(remedy::SEPARATOR).next().unwrap_or_default().to_owned())
+        };
+        let backend = RocksBackend::inspect(checkpoint).map_err(unusable)?;
+        let backend = backend.ok_or_else(|| Error::Storage(format!("{} has no state", checkpoint.display())))?;
+        Engine::inspect(std::sync::Arc::new(backend)).map(drop).map_err(unusable)
+    }
+}
+
 /// Fills the new directory `state` from a checkpoint. Tables never change, so they are shared where links are possible.
 pub(super) fn copy(checkpoint: &Path, state: &Path) -> io::Result<()> {
     dir::create(state)?;

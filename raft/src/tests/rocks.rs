@@ -221,3 +221,24 @@ async fn a_member_that_starts_from_a_checkpoint_is_independent() {
         copy.shutdown().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_checkpoint_with_a_damaged_or_missing_table_fails_its_check() {
+    let dir = tempfile::tempdir().unwrap();
+    let checkpoint = dir.path().join("checkpoint");
+    let node = Node::open(in_dir(&dir.path().join("original"))).await.unwrap();
+    write(&node, "key", (0..2000).map(|number| format!("{number} ")).collect::<String>()).await;
+    node.checkpoint(checkpoint.clone()).await.unwrap();
+    node.shutdown().await.unwrap();
+    let check = || crate::DataImport::check_checkpoint(&checkpoint);
+    check().unwrap();
+    let files = fs::read_dir(&checkpoint).unwrap().map(|file| file.unwrap().path());
+    let tables = files.filter(|file| file.extension().is_some_and(|end| end == "sst"));
+    let table = tables.max_by_key(|table| table.metadata().unwrap().len()).unwrap();
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[100] ^= 1;
+    fs::write(&table, bytes).unwrap();
+    assert!(check().is_err());
+    fs::remove_file(&table).unwrap();
+    assert!(check().is_err());
+}

@@ -5,6 +5,7 @@ use kelson_host::backup::{Archive, MemberRequest, PendingSeed, SeedOptions, Stag
 use kelson_host::member_list::MemberList;
 use kelson_managed::backup::{Backup, BackupPolicy, RestorePoint, Seed, UploadPart};
 use kelson_managed::region::{BackupHost, Host, HostError, async_trait};
+use kelson_raft::DataImport;
 
 use super::{Machine, Processes, failed};
 
@@ -36,8 +37,36 @@ impl Machine {
         // The lock admits one named backup at a time.
         let (processes, archive) = (running.processes.lock().await, self.archive(uid));
         anyhow::ensure!(processes.control_plane.is_some(), "the control plane does not run");
-        let revision = processes.request(&MemberRequest::Checkpoint(archive.begin(false)?)).await?;
-        blocking(move || archive.finish(&name, revision.unwrap_or_default())).await
+        let made = async {
+            let revision = processes.request(&MemberRequest::Checkpoint(archive.begin(false)?)).await?;
+            blocking(move || archive.finish(&name, revision.unwrap_or_default())).await
+        };
+        made.await.inspect_err(|_| self.archive(uid).abandon(false))
+    }
+
+    async fn stage(&self, uid: &str, seed: &Seed, staged: &StagedSeed) -> Result<()> {
+        let take_backup = |source: &str, point: &RestorePoint| {
+            let (staged, archive, point) = (staged.clone(), self.archive(source), point.clone());
+            blocking(move || staged.take_backup(&archive, &point))
+        };
+        match seed {
+            Seed::Restore(point) => {
+                // The start deletes the present data, so it must not be the first to find a full disk or a damage.
+                self.check_room()?;
+                take_backup(uid, point).await?;
+                let checkpoint = staged.checkpoint();
+                blocking(move || Ok(DataImport::check_checkpoint(&checkpoint)?)).await
+            }
+            Seed::Fork { uid: source, point: Some(point), .. } => take_backup(source, point).await,
+            Seed::Fork { uid: source, point: None, .. } => {
+                let taken = self.request(source, &MemberRequest::Checkpoint(staged.checkpoint())).await?;
+                taken.map(drop).context("the control plane of the source does not run")
+            }
+            Seed::Upload(id) => {
+                let (uploads, id, staged) = (self.uploads(), id.clone(), staged.clone());
+                blocking(move || uploads.stage(&id, &staged)).await
+            }
+        }
     }
 
     /// The cluster is stopped only when its new data is complete.
@@ -48,22 +77,7 @@ impl Machine {
             return Ok(());
         }
         let staged = StagedSeed::begin(&folder)?;
-        let take_backup = |source: &str, point: &RestorePoint| {
-            let (staged, archive, point) = (staged.clone(), self.archive(source), point.clone());
-            blocking(move || staged.take_backup(&archive, &point))
-        };
-        match seed {
-            Seed::Restore(point) => take_backup(uid, point).await?,
-            Seed::Fork { uid: source, point: Some(point), .. } => take_backup(source, point).await?,
-            Seed::Fork { uid: source, point: None, .. } => {
-                let taken = self.request(source, &MemberRequest::Checkpoint(staged.checkpoint())).await?;
-                taken.context("the control plane of the source does not run")?;
-            }
-            Seed::Upload(id) => {
-                let (uploads, id, staged) = (uploads.clone(), id.clone(), staged.clone());
-                blocking(move || uploads.stage(&id, &staged)).await?;
-            }
-        }
+        self.stage(uid, seed, &staged).await.inspect_err(|_| staged.discard())?;
         self.stop(uid).await;
         blocking(move || staged.commit(SeedOptions { min_revision, is_fork })).await?;
         // The first member founds the store again, and new members join it.

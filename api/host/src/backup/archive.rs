@@ -1,6 +1,8 @@
 //! The backups of one cluster on disk. A backup appears with one rename, and counts while it has its description.
 
+use std::collections::HashSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -72,6 +74,11 @@ impl Archive {
         Ok(self.unfinished(is_scheduled).join(STATE))
     }
 
+    /// Deletes what a backup that has failed leaves. Its links would keep tables that the store has replaced.
+    pub fn abandon(&self, is_scheduled: bool) {
+        files::discard_folder(&self.unfinished(is_scheduled));
+    }
+
     /// Completes the backup whose checkpoint was just written.
     pub fn finish(&self, name: &str, revision: i64) -> Result<Backup> {
         let time = micros(SystemTime::now());
@@ -100,16 +107,27 @@ impl Archive {
         files::write_json(&self.folder.join(&backup.name).join(DESCRIPTION), &closed)
     }
 
-    /// Deletes the scheduled backups that no time within the retention needs, and the oldest ones beyond the limit.
+    /// Deletes the scheduled backups that no time within the retention needs, and the oldest ones beyond the limits.
     pub(super) fn prune(&self, policy: BackupPolicy, now: SystemTime) -> Result<()> {
         let oldest = now.checked_sub(policy.retention).map_or(0, micros);
         let backups = self.list()?;
+        let (mut counted, mut bytes) = (HashSet::new(), 0);
         for (newer, backup) in backups.iter().rev().filter(|backup| backup.is_scheduled()).enumerate() {
-            if backup.end.is_some_and(|end| end < oldest || newer >= policy.max_backups) {
+            let added = self.added_bytes(backup, &mut counted);
+            // The newest backup has the size of the store, and stays whatever that is.
+            bytes += if newer == 0 { 0 } else { added };
+            if backup.end.is_some_and(|end| end < oldest || newer >= policy.max_backups || bytes > policy.max_bytes) {
                 self.remove(&backup.name)?;
             }
         }
         Ok(())
+    }
+
+    /// Size of the files of a backup whose inodes are not `counted` yet. They are from now on.
+    fn added_bytes(&self, backup: &Backup, counted: &mut HashSet<u64>) -> u64 {
+        let tables = fs::read_dir(self.checkpoint(backup)).into_iter().flatten().flatten().map(|file| file.metadata());
+        let files = tables.chain([fs::metadata(self.journal(backup))]).flatten();
+        files.filter(|file| counted.insert(file.ino())).map(|file| file.len()).sum()
     }
 
     pub(super) fn checkpoint(&self, backup: &Backup) -> PathBuf {

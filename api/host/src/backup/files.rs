@@ -42,6 +42,13 @@ pub fn remove_folder(path: &Path) -> Result<()> {
     unless_absent(fs::remove_dir_all(path)).map(drop).with_context(|| format!("cannot delete {}", path.display()))
 }
 
+/// Removes a folder after another failure, which is the one to return.
+pub fn discard_folder(path: &Path) {
+    if let Err(error) = remove_folder(path) {
+        tracing::warn!("{error:#}");
+    }
+}
+
 /// Removes a folder that counts only while it has the file `mark`. That goes first, in case of a crash.
 pub fn remove_marked_folder(path: &Path, mark: &str) -> Result<()> {
     let mark = path.join(mark);

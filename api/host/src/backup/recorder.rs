@@ -85,6 +85,7 @@ impl Recorder {
                 return;
             };
             tracing::warn!("backups are interrupted, and tried again: {error:#}");
+            self.archive.abandon(true);
             let refuse = async { while syncs.recv().await.is_some() {} };
             let pause = async { tokio::join!(timeout(RETRY, refuse), sleep(RETRY)) };
             if stop.run_until_cancelled(pause).await.is_none() {

@@ -72,6 +72,11 @@ impl StagedSeed {
         Ok(file.write_all(&changes).and_then(|()| file.sync_all())?)
     }
 
+    /// Deletes a seed that cannot be completed. Its links would keep the tables of deleted backups.
+    pub fn discard(&self) {
+        files::discard_folder(&self.folder);
+    }
+
     /// Takes a file of changes.
     pub(super) fn take_changes(&self, file: &Path) -> Result<()> {
         files::link(file, &self.folder.join(CHANGES))

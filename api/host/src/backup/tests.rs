@@ -155,6 +155,31 @@ fn retention_keeps_named_backups_and_what_its_times_need() {
     assert_eq!(left(policy, now + policy.retention + Duration::from_secs(1)), ["named", "scheduled-3"]);
 }
 
+#[test]
+fn the_size_limit_counts_journals_and_shared_tables_once_and_spares_the_newest_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = Archive::of(folder.path());
+    for table in ["a", "b", "c"] {
+        std::fs::write(folder.path().join(table), [0; 1000]).unwrap();
+    }
+    for (name, tables) in [("scheduled-1", "a"), ("scheduled-2", "b"), ("scheduled-3", "bc"), ("scheduled-4", "c")] {
+        let state = archive.begin(true).unwrap();
+        std::fs::create_dir(&state).unwrap();
+        for table in tables.chars().map(String::from) {
+            std::fs::hard_link(folder.path().join(&table), state.join(&table)).unwrap();
+        }
+        let backup = archive.finish(name, 1).unwrap();
+        std::fs::write(archive.journal(&backup), [0; 100]).unwrap();
+        while micros(SystemTime::now()) == backup.time {}
+    }
+    let left = |max_bytes| {
+        archive.prune(BackupPolicy { max_bytes, ..BackupPolicy::default() }, SystemTime::now()).unwrap();
+        archive.list().unwrap().len()
+    };
+    assert_eq!([2300, 2299, 1200, 1199, 1].map(left), [4, 3, 3, 2, 1]);
+    assert_eq!(archive.list().unwrap()[0].name, "scheduled-4");
+}
+
 #[tokio::test]
 async fn a_fork_has_neither_servers_nor_credentials_of_its_source() {
     let folder = tempfile::tempdir().unwrap();

@@ -42,11 +42,20 @@ pub struct BackupPolicy {
     pub retention: Duration,
     /// Most scheduled backups. The oldest one goes first, also within the retention.
     pub max_backups: usize,
+    /// Most bytes that the earlier scheduled backups add to the newest one. The oldest one goes first.
+    #[serde(default = "default_max_bytes")]
+    pub max_bytes: u64,
+}
+
+/// The quota of a store.
+fn default_max_bytes() -> u64 {
+    2 << 30
 }
 
 impl Default for BackupPolicy {
     fn default() -> BackupPolicy {
-        BackupPolicy { is_enabled: true, interval: DAY, retention: 7 * DAY, max_backups: 32 }
+        let max_bytes = default_max_bytes();
+        BackupPolicy { is_enabled: true, interval: DAY, retention: 7 * DAY, max_backups: 32, max_bytes }
     }
 }
 

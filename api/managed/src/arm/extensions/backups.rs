@@ -26,6 +26,8 @@ struct PolicyChange {
     interval: Option<String>,
     retention: Option<String>,
     max_backups: Option<usize>,
+    #[serde(rename = "maxSizeMiB")]
+    max_size_mib: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -110,6 +112,7 @@ pub async fn policy(region: &Region, cluster: &Cluster) -> ArmResult<Reply> {
         "type": "Microsoft.ContainerService/managedClusters/backupPolicies",
         "properties": {
             "provisioningState": "Succeeded", "enabled": policy.is_enabled, "maxBackups": policy.max_backups,
+            "maxSizeMiB": policy.max_bytes >> 20,
             "interval": GoDuration::from(policy.interval).to_string(),
             "retention": GoDuration::from(policy.retention).to_string(),
             "earliestRestoreTime": backups.first().map(|backup| format_time(backup.time)),
@@ -134,6 +137,11 @@ pub async fn set_policy(region: &Region, request: &Request, cluster: &Cluster) -
     if !(1..=MAX_SCHEDULED).contains(&changed.max_backups) {
         return Err(ArmError::parameter("maxBackups", format!("maxBackups must be from 1 to {MAX_SCHEDULED}.")));
     }
+    // Many programs take 0 for no limit, and here it would delete backups.
+    if change.max_size_mib == Some(0) {
+        return Err(ArmError::parameter("maxSizeMiB", "maxSizeMiB must be at least 1."));
+    }
+    changed.max_bytes = change.max_size_mib.map_or(changed.max_bytes, |size| u64::from(size) << 20);
     host.set_backup_policy(&cluster.uid, changed).await.map_err(failed)?;
     policy(region, cluster).await
 }

@@ -1,10 +1,12 @@
 """Measures the time of a fork and of a wake, and the memory of many clusters. Fails if a figure misses its target.
 
-The targets hold for the default sizes and an optimised build.
+The targets hold for the default sizes and an optimised build. Each part has a region of its own.
 """
 
 import argparse
 import contextlib
+import hashlib
+import os
 import statistics
 import sys
 import tempfile
@@ -12,9 +14,9 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from control_plane import is_isolated, poll, restart_isolated
+from control_plane import is_isolated, restart_isolated
 from fork_region import Refused, Region, Server, started_region
 
 FORK_SECONDS = 2.0
@@ -29,11 +31,21 @@ NODES = 3
 POD_SHARE = 10
 POLL_SECONDS = 0.01
 GIVE_UP_SECONDS = 300
+# Time over which the CPU use of idle clusters is measured.
+IDLE_SECONDS = 10
+
+
+class Timing(NamedTuple):
+    """Seconds of one run. `cpu` is that of the region and of all its clusters."""
+
+    wall: float
+    cpu: float
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kelson", type=Path)
+    parser.add_argument("--only", choices=PARTS, action="append", help="a part to run; by default all")
     parser.add_argument("--objects", type=int, default=100_000, help="objects of the cluster that is forked")
     parser.add_argument("--sleeping", type=int, default=1000, help="sleeping clusters")
     parser.add_argument("--running", type=int, default=50, help="running clusters")
@@ -46,73 +58,120 @@ def parse_arguments() -> argparse.Namespace:
     return options
 
 
+def wait(region: Region, method: str, path: str, is_done: Callable[[Any], bool], pause: float) -> None:
+    """Repeats a request on one connection, so that the waiting costs little CPU. A conflict is no result."""
+    deadline = time.monotonic() + GIVE_UP_SECONDS
+    with contextlib.closing(region.api.connect()) as connection:
+        while time.monotonic() < deadline:
+            try:
+                if is_done(region.api.send(connection, method, region.path(path))):
+                    return
+            except Refused as refused:
+                if refused.status != 409:
+                    raise
+            time.sleep(pause)
+    raise TimeoutError(path)
+
+
 def settled(region: Region, name: str) -> None:
-    poll(lambda: region.call("GET", name)["properties"]["provisioningState"] == "Succeeded", f"the cluster {name}")
+    wait(region, "GET", name, lambda found: found["properties"]["provisioningState"] == "Succeeded", 10 * POLL_SECONDS)
+
+
+def create(region: Region, name: str, tier: str = "Free") -> None:
+    # The cores of 3,150 VMs must fit into the default quota.
+    pool = {"name": "system", "count": NODES, "vmSize": "Standard_D2s_v5"}
+    region.call("PUT", name, {"sku": {"name": "Base", "tier": tier}, "properties": {"agentPoolProfiles": [pool]}})
+    settled(region, name)
 
 
 def fill(cluster: Server, count: int) -> None:
+    """The order of the names is not that of the writes, as with generated names, so a list reads all over the store."""
+
     def write(first: int) -> None:
         with contextlib.closing(cluster.connect()) as connection:
             for number in range(first, count, WRITERS):
-                body: dict[str, Any] = {
-                    "metadata": {"name": f"object-{number}", "labels": {"group": str(number % 100)}}
-                }
-                is_pod = number % POD_SHARE == 0
-                # The gate keeps pods pending, so that their number does not depend on the nodes.
-                spec = {"containers": [{"name": "web", "image": "nginx"}], "schedulingGates": [{"name": "bench"}]}
-                text = "".join(f"{number * 2654435761 + word * 40503:015x} " for word in range(64))
-                body |= {"spec": spec} if is_pod else {"data": {"text": text}}
-                cluster.send(connection, "POST", PODS if is_pod else MAPS, body)
+                text = hashlib.shake_128(str(number).encode()).hexdigest(512)
+                metadata = {"name": f"object-{text[:16]}", "labels": {"group": str(number % 100)}}
+                if number % POD_SHARE == 0:
+                    # The gate keeps pods pending, so that their number does not depend on the nodes.
+                    spec = {"containers": [{"name": "web", "image": "nginx"}], "schedulingGates": [{"name": "bench"}]}
+                    cluster.send(connection, "POST", PODS, {"metadata": metadata, "spec": spec})
+                else:
+                    cluster.send(connection, "POST", MAPS, {"metadata": metadata, "data": {"text": text}})
 
     with ThreadPoolExecutor(WRITERS) as writers:
         list(writers.map(write, range(WRITERS)))
 
 
-def timed(work: Callable[[], object]) -> float:
+def cpu_seconds(processes: list[int]) -> float:
+    """Includes their children that have ended."""
+    fields = (Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15] for pid in processes)
+    return sum(int(ticks) for times in fields for ticks in times) / os.sysconf("SC_CLK_TCK")
+
+
+def timed(region: Region, work: Callable[[], object]) -> Timing:
+    cpu = cpu_seconds([region.process.pid, *region.children()])
     begun = time.monotonic()
     work()
-    return time.monotonic() - begun
+    wall = time.monotonic() - begun
+    return Timing(wall, cpu_seconds([region.process.pid, *region.children()]) - cpu)
 
 
-def time_fork(region: Region, count: int) -> float:
-    """From the request for a fork until that has returned its credentials and a list, and has taken a write."""
+def report_times(what: str, times: list[Timing], target: float) -> bool:
+    walls, cpu = [one.wall for one in times], statistics.median(one.cpu for one in times)
+    print(
+        f"{what}: median {statistics.median(walls):.2f} s, longest {max(walls):.2f} s of {len(walls)}; "
+        f"{cpu:.2f} s of CPU; load {os.getloadavg()[0]:.1f}; target {target} s",
+        flush=True,
+    )
+    return max(walls) <= target
+
+
+def time_fork(region: Region, count: int) -> Timing:
+    """From the request for a fork until that has returned its credentials and two lists, and has taken a write."""
+    pods = len(range(0, count, POD_SHARE))
 
     def fork() -> None:
         region.call("POST", "large/fork", {"name": "copy"})
-        deadline, cluster = time.monotonic() + GIVE_UP_SECONDS, None
-        while cluster is None:
-            try:
-                cluster = region.client("copy")
-            except Refused as refused:
-                if refused.status != 409 or time.monotonic() > deadline:
-                    raise
-                time.sleep(POLL_SECONDS)
-        page = cluster.call("GET", f"{PODS}?limit=1")
-        assert 1 + page["metadata"].get("remainingItemCount", 0) == len(range(0, count, POD_SHARE)), page["metadata"]
+        wait(region, "POST", "copy/listClusterAdminCredential", bool, POLL_SECONDS)
+        cluster = region.client("copy")
+        # The namespace also has the ConfigMap with the cluster's certificate.
+        for path, expected in ((PODS, pods), (MAPS, count - pods + 1)):
+            page = cluster.call("GET", f"{path}?limit=1")
+            assert 1 + page["metadata"].get("remainingItemCount", 0) == expected, page["metadata"]
         cluster.call("POST", MAPS, {"metadata": {"name": "own"}})
 
-    seconds = timed(fork)
+    timing = timed(region, fork)
     settled(region, "copy")
     region.run("delete", "copy")
-    return seconds
+    return timing
 
 
-def create(region: Region, name: str, is_asleep: bool) -> None:
-    # The cores of 3,150 VMs must fit into the default quota.
-    pool = {"name": "system", "count": NODES, "vmSize": "Standard_D2s_v5"}
-    region.call("PUT", name, {"properties": {"agentPoolProfiles": [pool]}})
-    settled(region, name)
-    if is_asleep:
-        region.call("POST", f"{name}/sleep")
+def measure_fork(region: Region, options: argparse.Namespace) -> bool:
+    create(region, "large")
+    fill(region.client("large"), options.objects)
+    times = [time_fork(region, options.objects) for _ in range(options.runs)]
+    return report_times(f"fork of {options.objects} objects", times, FORK_SECONDS)
 
 
-def time_wake(region: Region, name: str) -> float:
+def time_wake(region: Region, name: str) -> Timing:
     """From the connection to a sleeping cluster until it has listed its nodes."""
-    cluster = region.client(name)
-    assert region.is_asleep(name)
-    seconds = timed(lambda: cluster.call("GET", "/api/v1/nodes"))
     region.call("POST", f"{name}/sleep")
-    return seconds
+    cluster = region.client(name)
+    timing = timed(region, lambda: cluster.call("GET", "/api/v1/nodes"))
+    # This returns when its nodes run, too.
+    region.call("POST", f"{name}/wake")
+    return timing
+
+
+def measure_wake(region: Region, options: argparse.Namespace) -> bool:
+    results = []
+    for tier in ("Free", "Standard"):
+        create(region, tier.lower(), tier)
+        times = [time_wake(region, tier.lower()) for _ in range(options.runs)]
+        results.append(report_times(f"wake in the tier {tier}", times, WAKE_SECONDS))
+        region.run("delete", tier.lower())
+    return all(results)
 
 
 def memory_mib(processes: list[int]) -> float:
@@ -121,51 +180,66 @@ def memory_mib(processes: list[int]) -> float:
     return sum(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
 
 
-def report_times(what: str, times: list[float], target: float) -> bool:
-    median = statistics.median(times)
-    print(f"{what}: median {median:.2f} s, longest {max(times):.2f} s of {len(times)}; target {target} s", flush=True)
-    return max(times) <= target
+def disk_mib(folder: Path) -> float:
+    """Counts a file with several links once."""
+    blocks = {status.st_ino: status.st_blocks for status in map(Path.lstat, folder.rglob("*"))}
+    return sum(blocks.values()) / 2048
 
 
-def measure(region: Region, options: argparse.Namespace) -> bool:
-    region.run("create", "large", "--nodes", str(NODES), "--no-context")
-    fill(region.client("large"), options.objects)
-    times = [time_fork(region, options.objects) for _ in range(options.runs)]
-    results = [report_times(f"fork of {options.objects} objects", times, FORK_SECONDS)]
-    region.run("delete", "large")
-
+def measure_memory(region: Region, options: argparse.Namespace) -> bool:
     def add(number: int) -> None:
-        if number % 100 == 99:
-            print(f"{number + 1} clusters", file=sys.stderr, flush=True)
-        create(region, f"c{number}", number < options.sleeping)
+        create(region, f"c{number}")
+        if number < options.sleeping:
+            region.call("POST", f"c{number}/sleep")
 
-    total = options.sleeping + options.running
-    with ThreadPoolExecutor(CREATORS) as creators:
-        for first in range(0, total, 100):
-            region.log_in()
-            list(creators.map(add, range(first, min(first + 100, total))))
-    times = [time_wake(region, f"c{run % options.sleeping}") for run in range(options.runs)]
-    results.append(report_times("wake", times, WAKE_SECONDS))
+    def add_all(numbers: range) -> None:
+        with ThreadPoolExecutor(CREATORS) as creators:
+            for first in range(0, len(numbers), 100):
+                region.log_in()
+                list(creators.map(add, numbers[first : first + 100]))
+                print(f"{min(numbers[first] + 100, numbers.stop)} clusters", file=sys.stderr, flush=True)
+
+    pid = region.process.pid
+    add_all(range(options.sleeping))
+    assert not region.children(), "a sleeping cluster has no process"
+    idle = timed(region, lambda: time.sleep(IDLE_SECONDS))
+    disk, descriptors = disk_mib(region.folder / "cloud/clusters"), len(os.listdir(f"/proc/{pid}/fd"))
+    print(
+        f"{options.sleeping} sleeping clusters: {memory_mib([pid]):.0f} MiB, {descriptors} descriptors, "
+        f"{idle.cpu / idle.wall:.1%} of a core, {disk / options.sleeping:.2f} MiB of disk each",
+        flush=True,
+    )
+    times = [time_wake(region, "c0") for _ in range(options.runs)]
+    report_times("wake of one of them", times, WAKE_SECONDS)
+    region.call("POST", "c0/sleep")
+    add_all(range(options.sleeping, options.sleeping + options.running))
     time.sleep(options.settle)
-    children = region.children()
+    idle, children = timed(region, lambda: time.sleep(IDLE_SECONDS)), region.children()
     assert len(children) == 2 * options.running, f"{len(children)} processes"
-    own, clusters = memory_mib([region.process.pid]), memory_mib(children)
+    own, clusters = memory_mib([pid]), memory_mib(children)
     print(
         f"{options.sleeping} sleeping and {options.running} running clusters: {own + clusters:.0f} MiB "
-        f"(region {own:.0f}, each running cluster {clusters / max(options.running, 1):.0f}); target {MEMORY_MIB} MiB"
+        f"(region {own:.0f}, each running cluster {clusters / max(options.running, 1):.0f}), "
+        f"{idle.cpu / idle.wall:.1%} of a core; target {MEMORY_MIB} MiB"
     )
-    return all(results) and own + clusters <= MEMORY_MIB
+    return own + clusters <= MEMORY_MIB
+
+
+PARTS = {"fork": measure_fork, "wake": measure_wake, "memory": measure_memory}
 
 
 def main() -> bool:
     options = parse_arguments()
     if not is_isolated():
         restart_isolated()
-    with (
-        tempfile.TemporaryDirectory(dir=options.folder) as folder,
-        started_region(options.kelson, Path(folder)) as region,
-    ):
-        return measure(region, options)
+    results = []
+    for part in options.only or PARTS:
+        with (
+            tempfile.TemporaryDirectory(dir=options.folder) as folder,
+            started_region(options.kelson, Path(folder)) as region,
+        ):
+            results.append(PARTS[part](region, options))
+    return all(results)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,7 @@
 //! Worker that places pods on the shared state, with its own node rankings.
 
+use std::sync::atomic::Ordering;
+
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::nodes::filter::amounts_on;
@@ -14,11 +16,17 @@ use crate::topology::domains;
 
 /// Maximum number of entries in all rankings of a worker, 12 bytes each. The least recently used rankings are dropped.
 const MAX_RANKED_NODES: usize = 4 << 20;
+/// Fixed cost of taking over a ranking, in moved nodes.
+const TAKEOVER_COST: usize = 16;
+/// Total cost of takeovers that a class can spend in a small cluster, in moved nodes.
+const MIN_TAKEOVER_BUDGET: usize = 256;
 
 /// State that a worker keeps between batches.
 #[derive(Debug)]
 pub(crate) struct PlacementWorker {
     rankings: FxHashMap<u64, NodeRanking>,
+    /// The class whose ranking others can take over, by `PodClass::ranking_hash`.
+    lenders: FxHashMap<u64, u64>,
     ranked_nodes: usize,
     clock: u64,
     random: RandomNumbers,
@@ -39,6 +47,7 @@ impl PlacementWorker {
     pub fn new(seed: u64) -> PlacementWorker {
         PlacementWorker {
             rankings: FxHashMap::default(),
+            lenders: FxHashMap::default(),
             ranked_nodes: 0,
             clock: 0,
             random: RandomNumbers::new(seed),
@@ -53,8 +62,9 @@ impl PlacementWorker {
         let bound = domains::has_pod_constraints(state, class);
         // Classes with pod constraints need a ranking for their counts. Classes that are restricted to nodes by name
         // have few nodes to scan.
+        let has_ranking = || self.rankings.contains_key(&class.id) || self.lenders.contains_key(&class.ranking_hash);
         let ranked = !class.needs_reservation
-            && (bound || class.node_names.is_none() && (asked_before || self.rankings.contains_key(&class.id)))
+            && (bound || class.node_names.is_none() && (asked_before || has_ranking()))
             && plugins::max_node_local(class) < MAX_BUCKETS;
         loop {
             let id = if ranked { self.choose_ranked(state, class) } else { self.choose_scanned(state, class) }?;
@@ -71,6 +81,9 @@ impl PlacementWorker {
     fn choose_ranked(&mut self, state: &ClusterState, class: &PodClass) -> Option<NodeId> {
         let random = self.random.next();
         self.clock += 1;
+        if !self.rankings.contains_key(&class.id) {
+            self.take_over(state, class);
+        }
         if let Some(ranking) = self.rankings.get_mut(&class.id) {
             let before = ranking.size();
             if ranking.update(state, class) {
@@ -91,6 +104,23 @@ impl PlacementWorker {
         self.ranked_nodes += ranking.size();
         self.rankings.insert(class.id, ranking);
         best
+    }
+
+    /// Moves the ranking of a similar class to this one. Classes that alternate would do so for each pod, so a class
+    /// gets a ranking of its own when its takeovers have cost about as much as creating one.
+    fn take_over(&mut self, state: &ClusterState, class: &PodClass) {
+        let spent = class.takeover_cost.load(Ordering::Relaxed);
+        let budget = (2 * state.nodes.len()).max(MIN_TAKEOVER_BUDGET);
+        let Some(max_nodes) = budget.checked_sub(spent + TAKEOVER_COST) else { return };
+        let Some(lender) = self.lenders.insert(class.ranking_hash, class.id) else { return };
+        let Some(ranking) = self.rankings.get_mut(&lender) else { return };
+        let before = ranking.size();
+        let Some(moved) = ranking.retarget(state, class, max_nodes) else { return };
+        self.ranked_nodes = self.ranked_nodes + ranking.size() - before;
+        class.takeover_cost.fetch_add(moved + TAKEOVER_COST, Ordering::Relaxed);
+        if let Some(ranking) = self.rankings.remove(&lender) {
+            self.rankings.insert(class.id, ranking);
+        }
     }
 
     fn evict_rankings(&mut self, more: usize) {
@@ -114,6 +144,7 @@ impl PlacementWorker {
     /// Drops the rankings of removed classes.
     pub fn retain_classes(&mut self, alive: &FxHashSet<u64>) {
         self.rankings.retain(|class, _| alive.contains(class));
+        self.lenders.retain(|_, class| alive.contains(class));
         self.ranked_nodes = self.rankings.values().map(NodeRanking::size).sum();
     }
 
@@ -291,4 +322,30 @@ pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, 
     let mut scored: Vec<_> = scan.nodes.iter().zip(scan.keys()).enumerate().map(scores).collect();
     scored.sort_unstable_by_key(|(id, ..)| *id);
     scored
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{Cluster, NodeSpec, PodTemplate};
+
+    #[test]
+    fn similar_classes_share_one_ranking_until_they_alternate_for_long() {
+        let (mut cluster, mut worker) = (Cluster::default(), PlacementWorker::new(1));
+        cluster.upsert_node(&NodeSpec { name: "node".into(), pods: 1000, ..NodeSpec::default() });
+        cluster.state.reserve_journal(1000);
+        let template = |at: usize| PodTemplate { namespace: at.to_string().into(), ..PodTemplate::default() };
+        let classes: Vec<_> = (0..20).map(|at| cluster.class(&Arc::new(template(at)))).collect();
+        for class in classes.iter().flat_map(|class| [class; 2]) {
+            assert!(worker.place(&cluster.state, class).is_some());
+        }
+        assert_eq!(worker.rankings.len(), 1);
+        for class in classes[..2].iter().cycle().take(100) {
+            assert!(worker.place(&cluster.state, class).is_some());
+        }
+        assert_eq!(worker.rankings.len(), 2);
+        assert_eq!(worker.ranked_nodes, worker.rankings.values().map(NodeRanking::size).sum::<usize>());
+    }
 }

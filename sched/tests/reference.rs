@@ -222,6 +222,22 @@ fn equipped(rng: &mut StdRng, roomy: bool, plain: bool) -> Arc<PodTemplate> {
     Arc::new(template)
 }
 
+/// Returns a pod with the demands and the kinds of constraints of `model`, which selects other pods. One of them can
+/// take over the ranking of the other.
+fn sibling(rng: &mut StdRng, model: &PodTemplate) -> Arc<PodTemplate> {
+    let PodTemplate { namespace, labels, .. } = random::others(rng);
+    let mut template = PodTemplate { namespace, labels, volumes: Vec::new(), claims: Vec::new(), ..model.clone() };
+    for constraint in &mut template.spread {
+        (constraint.selector, constraint.max_skew) = (label_selector(rng), rng.random_range(1..4));
+        constraint.honor_taints ^= rng.random_bool(0.1);
+    }
+    let preferred = template.preferred_affinity.iter_mut().chain(&mut template.preferred_anti_affinity);
+    for term in template.affinity.iter_mut().chain(&mut template.anti_affinity).chain(preferred.map(|(_, term)| term)) {
+        term.selector = label_selector(rng);
+    }
+    Arc::new(template)
+}
+
 /// Removes all device objects from a cluster.
 fn forget(gear: &Gear, cluster: &mut Cluster) {
     for name in gear.slices.keys() {
@@ -239,7 +255,12 @@ fn run(seed: u64, steps: usize) {
     let mut rng = StdRng::seed_from_u64(seed);
     let roomy = rng.random_bool(0.5);
     let plain = roomy && rng.random_bool(0.4);
-    let templates = (0..6).map(|_| equipped(&mut rng, roomy, plain)).collect();
+    let model = rng.random_bool(0.25).then(|| template(&mut rng, roomy));
+    let next_template = |rng: &mut StdRng| match &model {
+        Some(model) => sibling(rng, model),
+        None => equipped(rng, roomy, plain),
+    };
+    let templates = (0..6).map(|_| next_template(&mut rng)).collect();
     let mut profiles = vec![Profile::default()];
     profiles.extend((0..2).map(|_| random::profile::profile(&mut rng)));
     let core = Cluster::with_profiles(1, seed, profiles.clone());
@@ -331,7 +352,7 @@ fn run(seed: u64, steps: usize) {
             }
             6 => {
                 let at = rng.random_range(0..pair.templates.len());
-                pair.templates[at] = equipped(&mut rng, roomy, plain);
+                pair.templates[at] = next_template(&mut rng);
             }
             8 | 9 => pair.change_devices(&mut rng),
             _ => {

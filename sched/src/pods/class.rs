@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use rustc_hash::{FxHashMap, FxHasher};
 
@@ -40,6 +40,10 @@ pub struct PodClass {
     pub(crate) tolerates_cordon: bool,
     /// Whether more than one pod of the class was scheduled.
     requested: AtomicBool,
+    /// Hash of [`PodTemplate::ranking_key`].
+    pub(crate) ranking_hash: u64,
+    /// Work that the class has spent on taking over the rankings of other classes, in nodes.
+    pub(crate) takeover_cost: AtomicUsize,
 }
 
 impl PodClass {
@@ -116,6 +120,8 @@ impl PodClasses {
             tolerates_cordon: tolerates_cordon(&template.tolerations),
             template: template.clone(),
             requested: AtomicBool::new(false),
+            ranking_hash: BuildHasherDefault::<FxHasher>::default().hash_one(template.ranking_key()),
+            takeover_cost: AtomicUsize::new(0),
         });
         same_hash.push(class.clone());
         self.next_id += 1;

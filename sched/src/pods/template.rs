@@ -1,5 +1,6 @@
 //! Pod templates: the fields of a pod that scheduling depends on.
 
+use std::hash::Hash;
 use std::sync::Arc;
 
 use crate::devices::objects::{DeviceBackedResource, PodResourceClaim};
@@ -76,6 +77,41 @@ pub struct PodTemplate {
 }
 
 impl PodTemplate {
+    /// Returns the fields that a ranking of nodes depends on, apart from the pods that constraints select.
+    pub(crate) fn ranking_key(&self) -> impl Hash + Eq + '_ {
+        let PodTemplate {
+            requests,
+            node_name,
+            node_selector,
+            required,
+            preferred,
+            tolerations,
+            host_ports,
+            images,
+            spread,
+            spread_defaulted,
+            profile,
+            features,
+            // These decide which pods are counted. `TopologyCounts::retarget` compares the counts that result.
+            namespace: _,
+            labels: _,
+            affinity: _,
+            anti_affinity: _,
+            preferred_affinity: _,
+            preferred_anti_affinity: _,
+            // Classes with volumes or devices have no ranking.
+            volumes: _,
+            claims: _,
+            uid: _,
+            migrated_volumes: _,
+            device_backed: _,
+        } = self;
+        let spread: Vec<_> =
+            spread.iter().map(|one| (&one.topology_key, one.hard, one.honor_affinity, one.honor_taints)).collect();
+        let nodes = (node_name, node_selector, required, preferred, tolerations, features);
+        (requests, host_ports, images, profile, nodes, spread, spread_defaulted)
+    }
+
     pub(crate) fn has_volumes(&self) -> bool {
         !self.volumes.is_empty() || !self.migrated_volumes.is_empty()
     }

@@ -4,6 +4,11 @@
 //! Within a group, nodes are in buckets by their node-local score, from 0 to 300 with default weights. The best nodes
 //! are in the highest non-empty bucket of the group with the highest sum of normalized scores and bucket number. A
 //! claim moves one node to another bucket or group.
+//!
+//! Many classes differ only by their labels, and by the pods that their constraints select. One of them can take over
+//! the ranking of another, which moves only the nodes with such pods.
+
+use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
@@ -11,6 +16,7 @@ use crate::nodes::filter::{NodeFilter, RawNodeScores};
 use crate::nodes::journal::NodeChange;
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::PodClass;
+use crate::pods::template::PodTemplate;
 use crate::scoring::normalizer::{CELLS, ScoreNormalizer};
 use crate::scoring::plugins;
 use crate::state::ClusterState;
@@ -62,6 +68,8 @@ const UNRANKED: RankPosition = RankPosition { group: 0, at: 0, bucket: REJECTED 
 /// Ranking as of one position in the journal.
 #[derive(Debug)]
 pub(crate) struct NodeRanking {
+    /// Template of the class that created the ranking.
+    template: Arc<PodTemplate>,
     position: u64,
     image_epoch: u64,
     node_filter: NodeFilter,
@@ -92,6 +100,7 @@ impl NodeRanking {
         let position = state.journal.end();
         let topology = TopologyCounts::new(state, class, &mut node_filter);
         let mut ranking = NodeRanking {
+            template: class.template.clone(),
             position,
             image_epoch: state.image_epoch,
             node_filter,
@@ -139,19 +148,11 @@ impl NodeRanking {
 
     /// Processes all journal entries. Returns false if the ranking must be rebuilt.
     pub fn update(&mut self, state: &ClusterState, class: &PodClass) -> bool {
-        if self.image_epoch != state.image_epoch {
-            if self.node_filter.knows_images() || NodeFilter::new(state, class).knows_images() {
-                return false;
-            }
-            self.image_epoch = state.image_epoch;
-        }
-        if self.topology.is_empty() && domains::has_pod_constraints(state, class)
-            || !self.topology.is_current(state, class)
-        {
+        if self.topology.is_empty() && domains::has_pod_constraints(state, class) || !self.topology.is_current(state) {
             return false;
         }
         let behind = state.journal.end() - self.position;
-        if behind == 0 {
+        if behind == 0 && self.image_epoch == state.image_epoch {
             return true;
         }
         // Groups are not removed when they become empty. A new ranking is smaller if most are empty.
@@ -172,12 +173,48 @@ impl NodeRanking {
                 self.evaluate(state, class, node);
                 continue;
             }
-            self.topology.refresh(state, node);
-            if self.positions[node.index()].bucket != REJECTED {
-                self.rank(state, class, node);
+            self.refresh(state, class, node);
+        }
+        if self.image_epoch != state.image_epoch {
+            self.score_images(state, class);
+        }
+        self.topology.is_current(state)
+    }
+
+    /// Makes this the ranking of another class. Returns the number of moved nodes. Returns `None`, and changes nothing,
+    /// if the classes differ in more than the selected pods, or if more than `max_nodes` nodes would move.
+    pub fn retarget(&mut self, state: &ClusterState, class: &PodClass, max_nodes: usize) -> Option<usize> {
+        if self.template.ranking_key() != class.template.ranking_key() {
+            return None;
+        }
+        let nodes = self.topology.retarget(state, class, max_nodes)?;
+        self.grow(state);
+        nodes.iter().for_each(|id| self.refresh(state, class, *id));
+        Some(nodes.len())
+    }
+
+    /// Ranks a node whose pods have changed.
+    fn refresh(&mut self, state: &ClusterState, class: &PodClass, id: NodeId) {
+        self.topology.refresh(state, id);
+        if self.positions[id.index()].bucket != REJECTED {
+            self.rank(state, class, id);
+        }
+    }
+
+    /// Computes the image scores again, which depend on the images of all nodes, and ranks the nodes with a new one.
+    fn score_images(&mut self, state: &ClusterState, class: &PodClass) {
+        self.image_epoch = state.image_epoch;
+        self.node_filter = NodeFilter::new(state, class);
+        if self.images.is_empty() && !self.node_filter.knows_images() {
+            return;
+        }
+        self.images.resize(state.nodes.len(), 0);
+        for id in state.ids() {
+            let score = self.node_filter.image_score(class, state.node(id)) as u8;
+            if std::mem::replace(&mut self.images[id.index()], score) != score {
+                self.refresh(state, class, id);
             }
         }
-        self.topology.is_current(state, class)
     }
 
     /// Runs the node filters and ranks the node.

@@ -15,7 +15,7 @@ use crate::nodes::ledger::NodeId;
 use crate::pods::class::PodClass;
 use crate::reason::{Filter, Reason};
 use crate::state::ClusterState;
-use crate::topology::pod_counts::{MatchCountId, TermEffect};
+use crate::topology::pod_counts::{LabelSetId, MatchCountId, TermEffect};
 use crate::topology::pod_terms::{AffinityTerm, SpreadTerm};
 
 /// Topology key with one domain per node.
@@ -188,6 +188,7 @@ impl DomainCounts {
 #[derive(Debug, Default)]
 pub(crate) struct TopologyCounts {
     sums: Vec<DomainCounts>,
+    label_set: LabelSetId,
     epochs: (u64, u64),
     require_all_topologies: bool,
     /// The pod matches its own required affinity, so that the first pod of its kind can be placed.
@@ -205,7 +206,8 @@ impl TopologyCounts {
     /// Creates the counts of a class. Empty if the class has no pod constraints.
     pub fn new(state: &ClusterState, class: &PodClass, node_filter: &mut NodeFilter) -> TopologyCounts {
         let mut topology = TopologyCounts {
-            epochs: epochs(state, class),
+            label_set: class.pod_terms.label_set,
+            epochs: epochs(state, class.pod_terms.label_set),
             require_all_topologies: class.pod_terms.require_all_topologies,
             ..TopologyCounts::default()
         };
@@ -213,8 +215,7 @@ impl TopologyCounts {
             return topology;
         }
         topology.sums = sums(state, class);
-        let selects = |term: &AffinityTerm| state.pod_counts.selects(term.match_count, class.pod_terms.label_set);
-        topology.selects_itself = class.pod_terms.affinity.first().is_some_and(selects);
+        topology.selects_itself = selects_itself(state, class);
         topology.hard = topology.with_role(|role| matches!(role, TermRole::HardSpread(_)));
         topology.soft = topology.with_role(|role| matches!(role, TermRole::SoftSpread(_)));
         topology.resize(state.nodes.len());
@@ -226,6 +227,33 @@ impl TopologyCounts {
             sum.outdated = false;
         }
         topology
+    }
+
+    /// Makes these the counts of another class with the same `PodTemplate::ranking_key`. Returns the nodes that need
+    /// [`TopologyCounts::refresh`] in addition to those in the journal. Returns `None`, and changes nothing, if the
+    /// classes have different terms or there are more than `max_nodes` such nodes.
+    pub fn retarget(&mut self, state: &ClusterState, class: &PodClass, max_nodes: usize) -> Option<Vec<NodeId>> {
+        // In other epochs the match counts may have been removed or filled anew.
+        if self.epochs != epochs(state, self.label_set) {
+            return None;
+        }
+        let wanted = sums(state, class);
+        if !self.sums.iter().map(|sum| (sum.role, sum.key)).eq(wanted.iter().map(|sum| (sum.role, sum.key))) {
+            return None;
+        }
+        let changed = self.sums.iter().zip(&wanted).filter(|(old, new)| old.sources != new.sources);
+        let mut match_counts: Vec<MatchCountId> =
+            changed.flat_map(|(old, new)| old.sources.iter().chain(&new.sources)).map(|(id, _)| *id).collect();
+        match_counts.sort_unstable();
+        match_counts.dedup();
+        if match_counts.iter().map(|id| state.pod_counts.nodes(*id).len()).sum::<usize>() > max_nodes {
+            return None;
+        }
+        self.sums.iter_mut().zip(wanted).for_each(|(sum, wanted)| sum.sources = wanted.sources);
+        self.label_set = class.pod_terms.label_set;
+        self.epochs = epochs(state, self.label_set);
+        self.selects_itself = selects_itself(state, class);
+        Some(match_counts.into_iter().flat_map(|id| state.pod_counts.nodes(id)).collect())
     }
 
     fn with_role(&self, wanted: impl Fn(TermRole) -> bool) -> Vec<usize> {
@@ -244,8 +272,8 @@ impl TopologyCounts {
 
     /// Whether the counts are still valid: the terms of existing pods are the same, and single-node domains still have
     /// one node.
-    pub fn is_current(&self, state: &ClusterState, class: &PodClass) -> bool {
-        self.epochs == epochs(state, class) && self.sums.iter().all(|sum| !sum.outdated || sum.per_node)
+    pub fn is_current(&self, state: &ClusterState) -> bool {
+        self.epochs == epochs(state, self.label_set) && self.sums.iter().all(|sum| !sum.outdated || sum.per_node)
     }
 
     /// Adds entries for new nodes.
@@ -414,8 +442,13 @@ impl TopologyCounts {
     }
 }
 
-fn epochs(state: &ClusterState, class: &PodClass) -> (u64, u64) {
-    (state.pod_counts.epoch(class.pod_terms.label_set), state.namespace_epoch)
+fn epochs(state: &ClusterState, label_set: LabelSetId) -> (u64, u64) {
+    (state.pod_counts.epoch(label_set), state.namespace_epoch)
+}
+
+fn selects_itself(state: &ClusterState, class: &PodClass) -> bool {
+    let selects = |term: &AffinityTerm| state.pod_counts.selects(term.match_count, class.pod_terms.label_set);
+    class.pod_terms.affinity.first().is_some_and(selects)
 }
 
 /// Creates the counts that a class needs, without nodes.

@@ -4,9 +4,11 @@
 //! affects later pods. Both are counted per node; `topology::domains` sums them up per domain. Pods with the same
 //! namespace and labels share a *label set*, so that selectors are evaluated once per label set.
 
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use crate::interner::Symbol;
 use crate::nodes::ledger::NodeId;
@@ -142,6 +144,8 @@ pub(crate) struct PodCounts {
     label_sets: Vec<Option<LabelSet>>,
     by_identity: FxHashMap<(Arc<str>, Labels), LabelSetId>,
     free_label_sets: Vec<LabelSetId>,
+    /// Each label set under the hash of each of its labels.
+    with_label: BTreeSet<(u64, LabelSetId)>,
     match_counts: Vec<Option<MatchCount>>,
     by_key: FxHashMap<Arc<CountKey>, MatchCountId>,
     free_match_counts: Vec<MatchCountId>,
@@ -191,6 +195,7 @@ impl PodCounts {
         }
         let id = put(&mut self.label_sets, &mut self.free_label_sets, label_set);
         self.by_identity.insert(identity, id);
+        self.with_label.extend(labels.iter().map(|(key, value)| (label_hash(key, value), id)));
         id
     }
 
@@ -201,6 +206,9 @@ impl PodCounts {
         if label_set.references == 0 {
             debug_assert!(label_set.locations.is_empty(), "pods hold a reference to their label set");
             if let Some(label_set) = self.label_sets[id as usize].take() {
+                for (key, value) in &label_set.labels {
+                    self.with_label.remove(&(label_hash(key, value), id));
+                }
                 self.by_identity.remove(&(label_set.namespace, label_set.labels));
             }
             self.free_label_sets.push(id);
@@ -236,11 +244,22 @@ impl PodCounts {
         id
     }
 
+    /// Returns the label sets that a match count may select. Some ids can be free.
+    fn candidates(&self, id: MatchCountId) -> Vec<LabelSetId> {
+        let Some((key, value)) = self.match_count(id).key.query().required_label() else {
+            return (0..self.label_sets.len() as LabelSetId).collect();
+        };
+        let hash = label_hash(key, value);
+        self.with_label.range((hash, 0)..=(hash, LabelSetId::MAX)).map(|(_, label_set)| *label_set).collect()
+    }
+
     /// Connects a new match count to the label sets that it selects, and counts their pods.
     fn attach(&mut self, id: MatchCountId) {
+        let candidates = self.candidates(id);
         let PodCounts { label_sets, match_counts, namespaces, .. } = self;
         let match_count = match_counts[id as usize].as_mut().expect("just put");
-        for label_set in label_sets.iter_mut().flatten() {
+        for candidate in candidates {
+            let Some(label_set) = &mut label_sets[candidate as usize] else { continue };
             if !match_count.key.query().selects(label_set, namespaces) {
                 continue;
             }
@@ -263,7 +282,8 @@ impl PodCounts {
     }
 
     fn detach(&mut self, id: MatchCountId) {
-        for label_set in self.label_sets.iter_mut().flatten() {
+        for candidate in self.candidates(id) {
+            let Some(label_set) = &mut self.label_sets[candidate as usize] else { continue };
             label_set.queries.retain(|have| *have != id);
             let before = label_set.terms.len();
             label_set.terms.retain(|have| *have != id);
@@ -370,6 +390,11 @@ impl PodCounts {
         self.match_count(id).counts.get(&node).copied().map_or(0, i64::from)
     }
 
+    /// Returns the nodes with a count above 0.
+    pub fn nodes(&self, id: MatchCountId) -> impl ExactSizeIterator<Item = NodeId> {
+        self.match_count(id).counts.keys().copied()
+    }
+
     /// Whether a query selects pods with a label set.
     pub fn selects(&self, query: MatchCountId, label_set: LabelSetId) -> bool {
         self.label_set(label_set).queries.contains(&query)
@@ -397,6 +422,10 @@ impl PodCounts {
     pub fn is_counted(&self, label_set: LabelSetId) -> bool {
         !self.label_set(label_set).queries.is_empty()
     }
+}
+
+fn label_hash(key: &str, value: &str) -> u64 {
+    FxBuildHasher.hash_one((key, value))
 }
 
 fn put<T>(into: &mut Vec<Option<T>>, vacant: &mut Vec<u32>, value: T) -> u32 {

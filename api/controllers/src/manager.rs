@@ -17,7 +17,7 @@ use crate::cluster_role::RoleAggregation;
 use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::controller::{Controller, spawn_supervised, start};
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, RecentObjects};
 use crate::cronjob::CronJobs;
 use crate::daemonset::DaemonSets;
 use crate::deployment::Deployments;
@@ -218,7 +218,8 @@ pub async fn run(client: Client, config: Config, shutdown: CancellationToken) ->
 /// # Errors
 /// See [`run`].
 pub async fn run_as(credentials: Credentials, config: Config, shutdown: CancellationToken) -> Result<(), Error> {
-    let controllers = Controllers::new(&|account| credentials.client(account), config)?;
+    let recent = Arc::new(RecentObjects::default());
+    let controllers = Controllers::new(&|account| credentials.client(account, &recent), config)?;
     supervise(controllers, shutdown).await
 }
 

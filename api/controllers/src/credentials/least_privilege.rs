@@ -2,18 +2,23 @@
 //!
 //! Many of these roles allow `update` but not `patch`, and no `get`. A forbidden merge patch therefore becomes a read
 //! and an update, and a forbidden read becomes a list in the name of the manager, as informers do it. Writes always
-//! have the identity of the controller.
+//! have the identity of the controller. The read before an update is left out if the object was seen recently.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Body, BoxError, PatchKind, Transport, full};
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
+
+use super::recent_objects::RecentObjects;
 
 /// Longest response with one object, in bytes.
 const MAX_OBJECT: usize = 16 << 20;
@@ -29,6 +34,7 @@ struct Target<'a> {
     collection: String,
     /// Group, version and plural.
     resource: String,
+    namespace: &'a str,
     name: &'a str,
     subresource: &'a str,
 }
@@ -46,9 +52,15 @@ impl Target<'_> {
         Some(Target {
             collection: segments.get(..=at)?.join("/"),
             resource: format!("{}/{}", segments[..prefix].join("/"), segment(at)),
+            namespace: if at == prefix { "" } else { segment(prefix + 1) },
             name: segment(at + 1),
             subresource: segment(at + 2),
         })
+    }
+
+    /// Whether updates and their responses contain the object that a watch shows.
+    fn is_whole_object(&self) -> bool {
+        matches!(self.subresource, "" | "status")
     }
 }
 
@@ -58,11 +70,45 @@ pub(super) struct LeastPrivilege {
     manager: Arc<dyn Transport>,
     /// Method and resource of the requests that were forbidden, and succeeded in their other form.
     forbidden: Mutex<FxHashSet<String>>,
+    recent: Arc<RecentObjects>,
 }
 
 impl LeastPrivilege {
-    pub(super) fn new(own: Arc<dyn Transport>, manager: Arc<dyn Transport>) -> LeastPrivilege {
-        LeastPrivilege { own, manager, forbidden: Mutex::default() }
+    pub(super) fn new(
+        own: Arc<dyn Transport>,
+        manager: Arc<dyn Transport>,
+        recent: Arc<RecentObjects>,
+    ) -> LeastPrivilege {
+        LeastPrivilege { own, manager, forbidden: Mutex::default(), recent }
+    }
+
+    /// Sends a read or a merge patch, in its other form if it is forbidden.
+    async fn call_in_allowed_form(
+        &self,
+        parts: &Parts,
+        target: &Target<'_>,
+        body: Bytes,
+    ) -> Result<Response<Body>, BoxError> {
+        let key = format!("{} {}/{}/{}", parts.method, target.resource, target.name.is_empty(), target.subresource);
+        let is_known = self.forbidden.lock().contains(&key);
+        if !is_known {
+            let response = self.own.call(Request::from_parts(parts.clone(), body.clone())).await?;
+            if response.status() != StatusCode::FORBIDDEN {
+                return Ok(response);
+            }
+        }
+        let response = if parts.method == Method::GET {
+            self.read(parts, target).await?
+        } else {
+            self.update(parts, target, &body).await?
+        };
+        let mut forbidden = self.forbidden.lock();
+        if response.status() == StatusCode::FORBIDDEN {
+            forbidden.remove(&key);
+        } else if response.status().is_success() && forbidden.len() < MAX_FORBIDDEN {
+            forbidden.insert(key);
+        }
+        Ok(response)
     }
 
     /// Reads an object or a list in the name of the manager.
@@ -94,8 +140,27 @@ impl LeastPrivilege {
 
     /// Carries out a merge patch as an update.
     async fn update(&self, parts: &Parts, target: &Target<'_>, body: &[u8]) -> Result<Response<Body>, BoxError> {
-        let patch: Value = serde_json::from_slice(body)?;
-        let mut attempts = if patch["metadata"]["resourceVersion"].is_null() { ATTEMPTS } else { 1 };
+        let mut patch: Value = serde_json::from_slice(body)?;
+        // An update without these entries keeps them, and they are about half of an object.
+        if let Some(metadata) = patch.as_object_mut().map(|patch| patch.entry("metadata").or_insert(json!({})))
+            && let Some(metadata) = metadata.as_object_mut()
+        {
+            metadata.entry("managedFields").or_insert(Value::Null);
+        }
+        let version = patch["metadata"]["resourceVersion"].as_str();
+        if target.is_whole_object() {
+            self.recent.follow(&target.resource);
+            let recent = self.recent.get(&target.resource, target.namespace, target.name);
+            if let Some(recent) =
+                recent.filter(|one| version.is_none_or(|text| text.parse() == Ok(one.resource_version)))
+            {
+                let response = self.put(parts, target, &merge(&recent.text, &patch)?).await?;
+                if response.status() != StatusCode::CONFLICT || version.is_some() {
+                    return Ok(response);
+                }
+            }
+        }
+        let mut attempts = if version.is_none() { ATTEMPTS } else { 1 };
         loop {
             let current = match target.subresource {
                 "scale" => {
@@ -103,51 +168,48 @@ impl LeastPrivilege {
                 }
                 _ => self.find(parts, target).await?,
             };
-            let mut object = match current {
-                Ok(object) => object,
+            let response = match current {
+                Ok(object) => self.put(parts, target, &merge(&object.to_string(), &patch)?).await?,
                 Err(refusal) => return Ok(refusal),
             };
-            // An update without these entries keeps them, and they are about half of an object.
-            object.get_mut("metadata").and_then(Value::as_object_mut).map(|metadata| metadata.remove("managedFields"));
-            merge(&mut object, &patch);
-            let update = request(parts, Method::PUT, &parts.uri.to_string(), object.to_string().into())?;
-            let response = self.own.call(update).await?;
             attempts -= 1;
             if response.status() != StatusCode::CONFLICT || attempts == 0 {
                 return Ok(response);
             }
         }
     }
+
+    /// Replaces an object, and keeps the result for the next update.
+    async fn put(&self, parts: &Parts, target: &Target<'_>, object: &RawValue) -> Result<Response<Body>, BoxError> {
+        let body = Bytes::copy_from_slice(object.get().as_bytes());
+        let response = self.own.call(request(parts, Method::PUT, &parts.uri.to_string(), body)?).await?;
+        // The query can ask for a dry run.
+        if !response.status().is_success() || !target.is_whole_object() || parts.uri.query().is_some() {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let stored = collect(body).await?;
+        self.recent.add(&target.resource, std::str::from_utf8(&stored)?);
+        Ok(Response::from_parts(head, full(stored)))
+    }
 }
 
 #[async_trait::async_trait]
 impl Transport for LeastPrivilege {
     async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
+        let content_type = request.headers().get(header::CONTENT_TYPE);
+        if request.method() != Method::GET && content_type.is_none_or(|kind| kind != PatchKind::Merge.media_type()) {
+            return self.own.call(request).await;
+        }
         let (parts, body) = request.into_parts();
-        let is_merge =
-            parts.headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == PatchKind::Merge.media_type());
-        let has_other_form =
-            |target: &Target<'_>| is_merge || parts.method == Method::GET && target.subresource.is_empty();
-        let Some(target) = Target::parse(parts.uri.path()).filter(has_other_form) else {
+        let is_merge = parts.method != Method::GET;
+        let Some(target) = Target::parse(parts.uri.path()).filter(|target| is_merge || target.subresource.is_empty())
+        else {
             return self.own.call(Request::from_parts(parts.clone(), body)).await;
         };
-        let key = format!("{} {}/{}/{}", parts.method, target.resource, target.name.is_empty(), target.subresource);
-        let is_known = self.forbidden.lock().contains(&key);
-        if !is_known {
-            let response = self.own.call(Request::from_parts(parts.clone(), body.clone())).await?;
-            if response.status() != StatusCode::FORBIDDEN {
-                return Ok(response);
-            }
-        }
-        let response =
-            if is_merge { self.update(&parts, &target, &body).await? } else { self.read(&parts, &target).await? };
-        let mut forbidden = self.forbidden.lock();
-        if response.status() == StatusCode::FORBIDDEN {
-            forbidden.remove(&key);
-        } else if response.status().is_success() && forbidden.len() < MAX_FORBIDDEN {
-            forbidden.insert(key);
-        }
-        Ok(response)
+        let response = self.call_in_allowed_form(&parts, &target, body).await?;
+        let is_watch = parts.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
+        Ok(if is_watch { response.map(|body| self.recent.clone().tap(target.resource, body)) } else { response })
     }
 }
 
@@ -164,35 +226,33 @@ async fn decode(response: Response<Body>) -> Result<Result<Value, Response<Body>
     if !response.status().is_success() {
         return Ok(Err(response));
     }
-    let (mut body, mut text) = (response.into_body(), Vec::new());
-    while let Some(frame) = body.frame().await {
-        text.extend_from_slice(&frame?.into_data().unwrap_or_default());
-        if text.len() > MAX_OBJECT {
-            return Err("the response is too large for one object".into());
-        }
-    }
-    Ok(Ok(serde_json::from_slice(&text)?))
+    Ok(Ok(serde_json::from_slice(&collect(response.into_body()).await?)?))
+}
+
+/// Reads a response with one object.
+async fn collect(body: Body) -> Result<Bytes, BoxError> {
+    Ok(Limited::new(body, MAX_OBJECT).collect().await?.to_bytes())
 }
 
 fn respond(status: StatusCode, body: &Value) -> Result<Response<Body>, BoxError> {
     Ok(Response::builder().status(status).body(full(body.to_string()))?)
 }
 
-/// Applies a JSON merge patch (RFC 7386). The parser limits the depth.
-fn merge(object: &mut Value, patch: &Value) {
-    let Some(changes) = patch.as_object() else { return object.clone_from(patch) };
-    let mut fields = match object.take() {
-        Value::Object(fields) => fields,
-        _ => serde_json::Map::new(),
-    };
+/// Applies a JSON merge patch (RFC 7386) to a JSON text. Fields that it does not name are copied as text. The parser
+/// of the patch limits the depth.
+fn merge(object: &str, patch: &Value) -> serde_json::Result<Box<RawValue>> {
+    let Some(changes) = patch.as_object() else { return to_raw_value(patch) };
+    let fields: BTreeMap<String, &RawValue> =
+        if object.trim_start().starts_with('{') { serde_json::from_str(object)? } else { BTreeMap::new() };
+    let mut merged: BTreeMap<&str, Cow<'_, RawValue>> =
+        fields.iter().map(|(name, text)| (name.as_str(), Cow::Borrowed(*text))).collect();
     for (name, change) in changes {
-        if change.is_null() {
-            fields.remove(name);
-        } else {
-            merge(fields.entry(name).or_insert(Value::Null), change);
+        let old = merged.remove(name.as_str());
+        if !change.is_null() {
+            merged.insert(name, Cow::Owned(merge(old.as_deref().map_or("", RawValue::get), change)?));
         }
     }
-    *object = Value::Object(fields);
+    to_raw_value(&merged)
 }
 
 #[cfg(test)]
@@ -207,5 +267,69 @@ mod tests {
         let jobs = "/apis/batch/v1/namespaces/n/jobs";
         assert_eq!(parts("/apis/batch/v1/namespaces/n/jobs/j/status"), Some((jobs.into(), "j", "status")));
         assert_eq!((parts("/apis"), parts("/apis/batch/v1")), (None, None));
+    }
+
+    #[test]
+    fn patches_merge_objects_and_replace_everything_else() {
+        let object = json!({"a": {"b": 1, "c\"": [1], "d": 2}, "e": 3, "f": null, "g": [{"h": 4}]});
+        let patch = json!({"a": {"b": null, "c\"": [2], "x": {"y": null, "z": 5}}, "e": {"k": 6}, "absent": null});
+        let merged: Value = serde_json::from_str(merge(&object.to_string(), &patch).unwrap().get()).unwrap();
+        assert_eq!(
+            merged,
+            json!({"a": {"c\"": [2], "d": 2, "x": {"z": 5}}, "e": {"k": 6}, "f": null, "g": [{"h": 4}]})
+        );
+    }
+
+    /// Records the methods of requests, and forbids patches.
+    struct WithoutPatch(Arc<dyn Transport>, Mutex<Vec<Method>>);
+
+    #[async_trait::async_trait]
+    impl Transport for WithoutPatch {
+        async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
+            self.1.lock().push(request.method().clone());
+            match *request.method() {
+                Method::PATCH => respond(StatusCode::FORBIDDEN, &json!({})),
+                _ => self.0.call(request).await,
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn an_update_reads_its_object_only_after_an_unseen_change() {
+        use kelson_wire::kube::{Client, Gvr, ListParams};
+
+        let store = Arc::new(kelson_wire::model::ModelStore::new());
+        let gateway = kelson_kube::Gateway::start(store, kelson_kube::Config::without_controllers()).await.unwrap();
+        let direct = gateway.transport(kelson_kube::User::new("admin", &["system:masters"]));
+        let recorded = Arc::new(WithoutPatch(direct.clone(), Mutex::default()));
+        let limited = LeastPrivilege::new(recorded.clone(), recorded.clone(), Arc::default());
+        let (admin, limited, gvr) = (Client::new(direct, "a"), Client::new(Arc::new(limited), "b"), &Gvr::CONFIG_MAPS);
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}});
+        admin.create::<Value>(gvr, "default", &map).await.unwrap();
+        let set = async |client: &Client, key: &str| {
+            let patch = json!({"data": {key: ""}});
+            client.patch::<Value>(gvr, "default", "m", "", PatchKind::Merge, &patch).await
+        };
+        let methods = || std::mem::take(&mut *recorded.1.lock());
+        set(&limited, "a").await.unwrap();
+        assert_eq!(methods(), [Method::PATCH, Method::GET, Method::PUT]);
+        set(&limited, "b").await.unwrap();
+        assert_eq!(methods(), [Method::PUT]);
+        set(&admin, "c").await.unwrap();
+        let stored = set(&limited, "d").await.unwrap();
+        assert_eq!(methods(), [Method::PUT, Method::GET, Method::PUT]);
+
+        let resource_version = stored["metadata"]["resourceVersion"].as_str().unwrap().into();
+        let params = ListParams { resource_version, ..ListParams::default() };
+        let mut watch = limited.watch(gvr, "default", &params, &[("watch", "true")]).await.unwrap();
+        set(&admin, "e").await.unwrap();
+        let mut seen = Vec::new();
+        while !seen.ends_with(b"\n") {
+            seen.extend(watch.frame().await.unwrap().unwrap().into_data().unwrap());
+        }
+        let stored = set(&limited, "f").await.unwrap();
+        assert_eq!((methods(), stored["data"].as_object().unwrap().len()), (vec![Method::GET, Method::PUT], 6));
+        admin.delete(gvr, "default", "m", &json!({})).await.unwrap();
+        assert!(set(&limited, "g").await.unwrap_err().is_not_found());
     }
 }

@@ -1,6 +1,7 @@
 //! The identities of the controllers under Kubernetes' default roles.
 
 mod least_privilege;
+mod recent_objects;
 mod service_account;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use kelson_wire::kube::{Client, Transport};
 
 use least_privilege::LeastPrivilege;
+pub(crate) use recent_objects::RecentObjects;
 use service_account::AccountTransport;
 
 /// The API server takes the name of the field manager from it.
@@ -24,8 +26,9 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Returns the client of a service account in `kube-system`, or of the manager for an empty name.
-    pub(crate) fn client(&self, account: &'static str) -> Client {
+    /// Returns the client of a service account in `kube-system`, or of the manager for an empty name. All clients
+    /// share `recent`.
+    pub(crate) fn client(&self, account: &'static str, recent: &Arc<RecentObjects>) -> Client {
         let own = match self.anonymous.clone().filter(|_| !account.is_empty()) {
             Some(anonymous) => {
                 let manager = Client::new(self.manager.clone(), USER_AGENT);
@@ -33,6 +36,6 @@ impl Credentials {
             }
             None => self.manager.clone(),
         };
-        Client::new(Arc::new(LeastPrivilege::new(own, self.manager.clone())), USER_AGENT)
+        Client::new(Arc::new(LeastPrivilege::new(own, self.manager.clone(), recent.clone())), USER_AGENT)
     }
 }

@@ -20,6 +20,9 @@ pub(super) const POD_KEY: &str = "pod ";
 /// Time until a Job looks again at pods that it has adopted or released. Normally their events are earlier.
 pub(super) const RECHECK: Duration = Duration::from_secs(1);
 
+/// Time for the garbage collector to delete the pod of a deleted Job. A concurrent write would cause a conflict.
+const COLLECTION_DELAY: Duration = Duration::from_millis(500);
+
 impl Jobs {
     pub(super) fn pod_changed(&self, delta: &Delta<Pod>) {
         let owner = |pod: &Arc<Pod>| {
@@ -59,7 +62,8 @@ impl Jobs {
 
     pub(super) fn queue_if_abandoned(&self, pod: &Pod) {
         if self.is_abandoned(pod) {
-            self.queue.add(format!("{POD_KEY}{}", pod.metadata.key()).into());
+            let delay = if pod.controller().is_some() && pod.deleted == 0 { COLLECTION_DELAY } else { Duration::ZERO };
+            self.queue.add_after(format!("{POD_KEY}{}", pod.metadata.key()).into(), delay);
         }
     }
 
@@ -67,7 +71,8 @@ impl Jobs {
     pub(super) async fn release_abandoned(&self, key: &str) -> Result<(), Error> {
         let Some(pod) = self.context.pods.get(key).filter(|pod| self.is_abandoned(pod)) else { return Ok(()) };
         let meta = &pod.metadata;
-        if let Some(owner) = pod.controller() {
+        let is_deleted = |uid: &str| self.deleted.lock().iter().any(|deleted| **deleted == *uid);
+        if let Some(owner) = pod.controller().filter(|owner| !is_deleted(&owner.uid)) {
             let job =
                 control::get_live::<PartialObject>(&self.context.client, &Gvr::JOBS, &meta.namespace, &owner.name);
             if job.await?.is_some_and(|job| *job.metadata.uid == *owner.uid) {

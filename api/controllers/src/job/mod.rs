@@ -9,6 +9,7 @@ mod policy;
 mod tests;
 mod ttl;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -44,6 +45,8 @@ const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 
 /// Length from which the API server shortens the prefix of a generated name.
 const MAX_PREFIX: usize = 58;
+/// Number of deleted Jobs that are remembered.
+const MAX_DELETED: usize = 256;
 
 /// The Job controller. Its keys are those of Jobs, and those of pods after [`claim::POD_KEY`].
 pub(crate) struct Jobs {
@@ -55,6 +58,8 @@ pub(crate) struct Jobs {
     no_backoff: Backoff,
     /// Backoffs by the uid of an unfinished Job.
     backoffs: Mutex<FxHashMap<Arc<str>, Backoff>>,
+    /// Uids of the Jobs whose deletion the watch has shown, the latest first. Their pods need no request for the Job.
+    deleted: Mutex<VecDeque<Arc<str>>>,
     /// Whether `spec.managedBy` counts.
     reads_managed_by: bool,
     /// Whether `spec.podReplacementPolicy` counts, and `status.terminating` is written.
@@ -71,6 +76,7 @@ impl Jobs {
             expectations: Expectations::default(),
             no_backoff: Backoff::new(config),
             backoffs: Mutex::default(),
+            deleted: Mutex::default(),
             reads_managed_by: config.job_managed_by,
             reads_replacement_policy: config.job_pod_replacement_policy,
         });
@@ -81,6 +87,10 @@ impl Jobs {
                 let uid = &delta.latest().metadata.uid;
                 that.expectations.forget(&key);
                 that.backoffs.lock().remove(uid);
+                let mut deleted = that.deleted.lock();
+                deleted.truncate(MAX_DELETED - 1);
+                deleted.push_front(uid.clone());
+                drop(deleted);
                 that.context.pods_by_owner.get(uid).iter().for_each(|pod| that.queue_if_abandoned(pod));
             }
             match (&delta.old, &delta.new) {

@@ -31,6 +31,9 @@ use plan::{Plan, TEMPLATE_GENERATION, TEMPLATE_GENERATION_LABEL};
 
 /// Minimum time between two runs for one DaemonSet.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The same in large clusters, per node and at most, because each run looks at all nodes.
+const INTERVAL_PER_NODE: Duration = Duration::from_micros(50);
+const MAX_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a failed daemon pod is replaced on its node. It doubles with each failure.
 const BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(15 * 60);
@@ -360,7 +363,10 @@ impl Controller for DaemonSets {
         let requirements = NodeRequirements::of(&set.spec.template.value());
         let now = since_epoch(SystemTime::now());
         let may_retry = |node: &str| self.may_retry(key, node);
-        let mut plan = plan::plan(&set, &requirements, &self.context.nodes.all(), &pods, &hash, &may_retry, now);
+        let nodes = self.context.nodes.all();
+        let pause = INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));
+        self.queue.hold(key, pause.min(MAX_INTERVAL));
+        let mut plan = plan::plan(&set, &requirements, &nodes, &pods, &hash, &may_retry, now);
         if !may_write {
             plan.status.observed_generation = set.status.observed_generation;
         }

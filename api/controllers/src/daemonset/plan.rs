@@ -8,7 +8,7 @@ use super::node_requirements::{DaemonDecision, NodeRequirements};
 use crate::control::REVISION_LABEL;
 use crate::view::{DaemonSet, DaemonSetStatus, IntOrPercent, Node, Phase, Pod, Seconds};
 
-/// Maximum number of pods created or deleted per run.
+/// Maximum number of pods created or deleted per run. Large clusters have fewer runs, with a tenth of the nodes.
 const BURST: usize = 500;
 
 /// Annotation of a DaemonSet and label of its pods: number of changes of the template.
@@ -56,8 +56,9 @@ pub(super) fn plan(
     if set.spec.update_strategy.kind != "OnDelete" && plan.create.is_empty() && plan.delete.is_empty() {
         roll(set, &node_daemons, surge, hash, now, &mut plan);
     }
-    plan.create.truncate(BURST);
-    plan.delete.truncate(BURST);
+    let burst = BURST.max(nodes.len() / 10);
+    plan.create.truncate(burst);
+    plan.delete.truncate(burst);
     plan.recheck = next_available(set, pods, now);
     plan
 }

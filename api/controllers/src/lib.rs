@@ -46,6 +46,7 @@ mod signing_key;
 mod slow_start;
 mod startup;
 mod statefulset;
+mod status_delay;
 mod storage;
 mod storage_migration;
 mod view;

@@ -26,6 +26,7 @@ use crate::error::Error;
 use crate::events::Events;
 use crate::ownership;
 use crate::replicaset::deployment_key;
+use crate::status_delay::StatusDelay;
 use crate::view::{Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
 use plan::Plan;
 use planner::{NewSet, ReplicaSetPlan};
@@ -37,6 +38,7 @@ const INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Deployments {
     context: Arc<ControllerContext>,
     queue: WorkQueue,
+    status_delay: StatusDelay,
     events: Events,
 }
 
@@ -46,6 +48,7 @@ impl Deployments {
         let this = Arc::new(Deployments {
             context: context.clone(),
             queue: WorkQueue::new(INTERVAL),
+            status_delay: StatusDelay::default(),
             events: Events::new(&context.client, "deployment-controller"),
         });
         let that = this.clone();
@@ -117,7 +120,7 @@ impl Deployments {
         Ok(Some((deployment, rewritten)))
     }
 
-    async fn carry_out(&self, deployment: &Deployment, plan: &mut Plan) -> Result<(), Error> {
+    async fn carry_out(&self, key: &Key, deployment: &Deployment, plan: &mut Plan) -> Result<(), Error> {
         for member in plan.members.iter().filter(|member| member.is_changed()) {
             self.write_set(member).await?;
         }
@@ -132,6 +135,11 @@ impl Deployments {
         }
         for at in &plan.remove {
             control::delete(&self.context.client, &Gvr::REPLICA_SETS, &plan.members[*at].set.metadata).await?;
+        }
+        let is_intermediate = plan.revision.is_none() && status::is_intermediate(deployment, &plan.status);
+        if let Some(delay) = self.status_delay.remaining(key, is_intermediate) {
+            plan.recheck = Some(delay);
+            return Ok(());
         }
         self.write_status(deployment, &plan.status, plan.revision.as_deref()).await
     }
@@ -240,7 +248,10 @@ impl Controller for Deployments {
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        let Some(mut deployment) = self.context.deployments.get(key) else { return Ok(None) };
+        let Some(mut deployment) = self.context.deployments.get(key) else {
+            self.status_delay.forget(key);
+            return Ok(None);
+        };
         if deployment.spec.selector.is_empty() {
             let message = "This deployment is selecting all pods. A non-empty selector is required.";
             self.events.warning(&Gvr::DEPLOYMENTS, &deployment.metadata, "SelectingAll", message);
@@ -260,7 +271,7 @@ impl Controller for Deployments {
             plan = plan::plan(&current, sets, &has_live_pods, now);
             deployment = current;
         }
-        match self.carry_out(&deployment, &mut plan).await {
+        match self.carry_out(key, &deployment, &mut plan).await {
             Err(error) if error.is_not_found() => Ok(None),
             outcome => outcome.map(|()| plan.recheck),
         }

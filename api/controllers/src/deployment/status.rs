@@ -21,6 +21,16 @@ pub(super) fn is_complete(deployment: &Deployment, status: &DeploymentStatus) ->
         && status.observed_generation >= deployment.metadata.generation.unwrap_or(0)
 }
 
+/// Whether a changed status can wait for the next one. A complete rollout, conditions, and a loss of available pods
+/// cannot.
+pub(super) fn is_intermediate(deployment: &Deployment, status: &DeploymentStatus) -> bool {
+    let stored = &deployment.status;
+    status != stored
+        && !is_complete(deployment, status)
+        && status.conditions == stored.conditions
+        && status.available_replicas >= stored.available_replicas.min(deployment.replicas())
+}
+
 /// Sets the `Progressing` condition for an existing ReplicaSet with the current template, which means a rollback.
 pub(super) fn note_found(planner: &mut Planner, name: &str) {
     if condition(&planner.status.conditions, PROGRESSING).is_none() {

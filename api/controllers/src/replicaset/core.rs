@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use crate::error::Error;
 use crate::view::{Condition, Pod, ReplicaSet, ReplicaSetStatus, Seconds};
@@ -23,7 +22,7 @@ pub(super) fn status(
     failure: Option<&Error>,
     now: SystemTime,
 ) -> ReplicaSetStatus {
-    let labels = template_labels(set);
+    let labels = set.spec.template.labels();
     let seconds = crate::view::since_epoch(now);
     let mut status = ReplicaSetStatus {
         observed_generation: set.metadata.generation.unwrap_or(0),
@@ -55,11 +54,16 @@ pub(super) fn next_available(set: &ReplicaSet, pods: &[Arc<Pod>], now: Seconds) 
     Some(Duration::from_secs(u64::try_from(next).unwrap_or(1).max(1)))
 }
 
-fn template_labels(set: &ReplicaSet) -> StringMap {
-    let template = set.spec.template.value();
-    let labels = template.get("metadata").and_then(|metadata| metadata.get("labels")).and_then(Value::as_object);
-    let text = |(name, value): (&String, &Value)| Some((name.clone(), value.as_str()?.to_string()));
-    labels.map(|labels| labels.iter().filter_map(text).collect()).unwrap_or_default()
+/// Whether a changed status can wait for the next one. The desired state, conditions, and a loss of available pods,
+/// which rollouts must not miss, cannot.
+pub(super) fn is_intermediate(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
+    let (wanted, stored) = (set.replicas(), &set.status);
+    let is_settled =
+        [status.replicas, status.available_replicas] == [wanted; 2] && status.terminating_replicas.unwrap_or(0) == 0;
+    status != stored
+        && !is_settled
+        && status.conditions == stored.conditions
+        && status.available_replicas >= stored.available_replicas.min(wanted)
 }
 
 fn conditions(set: &ReplicaSet, pods: &[Arc<Pod>], failure: Option<&Error>, now: SystemTime) -> Vec<Condition> {
@@ -119,6 +123,21 @@ mod tests {
         assert_eq!(status.observed_generation, 3);
         assert_eq!(next_available(&set(4), &pods, 100), Some(Duration::from_secs(1)));
         assert_eq!(next_available(&set(4), &pods, 101), None);
+    }
+
+    #[test]
+    fn only_statuses_on_the_way_to_the_desired_one_can_wait() {
+        let counts = |replicas, available_replicas, terminating| ReplicaSetStatus {
+            replicas,
+            available_replicas,
+            terminating_replicas: Some(terminating),
+            ..ReplicaSetStatus::default()
+        };
+        let waits = |wanted, status| is_intermediate(&ReplicaSet { status: counts(4, 4, 0), ..set(wanted) }, &status);
+        assert!(waits(6, counts(6, 5, 0)) && waits(2, counts(2, 2, 2)));
+        assert!(!waits(6, counts(6, 6, 0)) && !waits(2, counts(2, 2, 0)), "the desired state");
+        assert!(!waits(6, counts(6, 3, 0)) && !waits(2, counts(2, 1, 2)), "a loss of available pods");
+        assert!(!waits(6, ReplicaSetStatus { conditions: vec![Condition::default()], ..counts(6, 5, 0) }));
     }
 
     #[test]

@@ -23,6 +23,7 @@ use crate::expectation::Expectations;
 use crate::kinds::REPLICATION_CONTROLLERS;
 use crate::ownership::{self, OwnershipChanges};
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::status_delay::StatusDelay;
 use crate::view::{Pod, ReplicaSet, since_epoch};
 
 /// Maximum number of pods created or deleted per run. The next run continues when the cache shows them. A large
@@ -43,6 +44,7 @@ pub(crate) struct ReplicaSets {
     sets_by_namespace: ByNamespace<ReplicaSet>,
     queue: WorkQueue,
     expectations: Expectations,
+    status_delay: StatusDelay,
     events: Events,
     /// Whether the deletion cost of pods counts.
     weighs_cost: bool,
@@ -77,6 +79,7 @@ impl ReplicaSets {
             sets_by_namespace: sets_by_namespace.clone(),
             queue: WorkQueue::new(INTERVAL),
             expectations: Expectations::default(),
+            status_delay: StatusDelay::default(),
             events: Events::new(&context.client, component),
             weighs_cost: config.pod_deletion_cost,
         });
@@ -215,7 +218,10 @@ impl Controller for ReplicaSets {
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        let Some(set) = self.sets.get(key) else { return Ok(None) };
+        let Some(set) = self.sets.get(key) else {
+            self.status_delay.forget(key);
+            return Ok(None);
+        };
         let size = self.context.pods_by_owner.count(&set.metadata.uid);
         let pause = INTERVAL_PER_POD.saturating_mul(u32::try_from(size).unwrap_or(u32::MAX));
         self.queue.hold(key, pause.min(MAX_INTERVAL));
@@ -230,7 +236,10 @@ impl Controller for ReplicaSets {
         let now = SystemTime::now();
         let mut status = core::status(&set, &pods, scaled.as_ref().err(), now);
         status.terminating_replicas = (self.gvr == Gvr::REPLICA_SETS).then_some(terminating as i64);
-        if status != set.status {
+        // The runs for a large ReplicaSet, and those after a failure, can be far apart.
+        let may_wait = pause <= INTERVAL && scaled.is_ok();
+        let delay = self.status_delay.remaining(key, may_wait && core::is_intermediate(&set, &status));
+        if status != set.status && delay.is_none() {
             let patch = json!({"metadata": {"uid": set.metadata.uid}, "status": {
                 "replicas": status.replicas,
                 "fullyLabeledReplicas": or_null(status.fully_labeled_replicas),
@@ -246,7 +255,7 @@ impl Controller for ReplicaSets {
             }
         }
         scaled?;
-        Ok(core::next_available(&set, &pods, since_epoch(now)))
+        Ok(delay.or_else(|| core::next_available(&set, &pods, since_epoch(now))))
     }
 }
 

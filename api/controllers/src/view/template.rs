@@ -1,20 +1,61 @@
 //! Pod templates as JSON text. They are compared in canonical form.
 
-use std::sync::Arc;
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, LazyLock, OnceLock};
 
+use kelson_wire::kube::Interner;
+use kelson_wire::kube::meta::{StringMap, null_default};
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::template_hash;
 
+/// Most changes of a workload are those of its status. Its versions share one template, which is analysed once.
+static TEMPLATES: LazyLock<Interner<TemplateText>> = LazyLock::new(Interner::new);
+
 /// A `PodTemplateSpec` as received.
 #[derive(Clone, Debug)]
-pub(crate) struct Template(Arc<RawValue>);
+pub(crate) struct Template(Arc<TemplateText>);
+
+#[derive(Debug)]
+struct TemplateText {
+    text: Box<RawValue>,
+    canonical: OnceLock<Canonical>,
+}
+
+impl PartialEq for TemplateText {
+    fn eq(&self, other: &TemplateText) -> bool {
+        self.text.get() == other.text.get()
+    }
+}
+
+impl Eq for TemplateText {}
+
+impl Hash for TemplateText {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.text.get().hash(state);
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LabeledTemplate {
+    #[serde(deserialize_with = "null_default")]
+    metadata: TemplateMeta,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TemplateMeta {
+    #[serde(deserialize_with = "null_default")]
+    labels: StringMap,
+}
 
 impl<'de> Deserialize<'de> for Template {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Template, D::Error> {
-        Ok(Template(Box::<RawValue>::deserialize(deserializer)?.into()))
+        Ok(Template::new(Box::<RawValue>::deserialize(deserializer)?))
     }
 }
 
@@ -26,14 +67,23 @@ impl Default for Template {
 
 impl From<&Value> for Template {
     fn from(value: &Value) -> Template {
-        Template(serde_json::value::to_raw_value(value).unwrap_or_else(|_| RawValue::NULL.to_owned()).into())
+        Template::new(serde_json::value::to_raw_value(value).unwrap_or_else(|_| RawValue::NULL.to_owned()))
     }
 }
 
 impl Template {
+    fn new(text: Box<RawValue>) -> Template {
+        Template(TEMPLATES.share(TemplateText { text, canonical: OnceLock::new() }))
+    }
+
+    /// Returns the labels of the pods.
+    pub(crate) fn labels(&self) -> StringMap {
+        serde_json::from_str::<LabeledTemplate>(self.0.text.get()).unwrap_or_default().metadata.labels
+    }
+
     /// Returns the parsed template, or `null` if it is nested too deeply.
     pub(crate) fn value(&self) -> Value {
-        serde_json::from_str(self.0.get()).unwrap_or_default()
+        serde_json::from_str(self.0.text.get()).unwrap_or_default()
     }
 
     /// Whether two templates differ only by fields that one of them does not have. This is the case if one was stored
@@ -61,14 +111,13 @@ impl Template {
 
     /// Returns the canonical form.
     pub(crate) fn canonical(&self) -> Canonical {
-        Canonical::new(self.value())
+        self.0.canonical.get_or_init(|| Canonical::new(self.value())).clone()
     }
 }
 
-/// Template without the label `pod-template-hash` and without null values, with sorted keys. Equal templates have equal
-/// text.
+/// SHA-256 of a template without the label `pod-template-hash` and without null values, with sorted keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Canonical(String);
+pub(crate) struct Canonical([u8; 32]);
 
 /// Label of the pods and the ReplicaSet of one template.
 pub(crate) const TEMPLATE_HASH: &str = "pod-template-hash";
@@ -88,7 +137,9 @@ impl Canonical {
                 template.as_object_mut().map(|template| template.remove("metadata"));
             }
         }
-        Canonical(template.to_string())
+        let mut hash = [0; 32];
+        hash.copy_from_slice(digest(&SHA256, template.to_string().as_bytes()).as_ref());
+        Canonical(hash)
     }
 }
 

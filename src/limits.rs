@@ -12,6 +12,17 @@ pub fn raise_open_files() {
     }
 }
 
+/// Returns the number of connections that this process can have to one server, and the setting that limits it.
+pub fn max_connections() -> (u64, &'static str) {
+    /// Descriptors for other purposes.
+    const RESERVED: u64 = 64;
+    let files = getrlimit(Resource::Nofile).current.map_or(u64::MAX, |limit| limit.saturating_sub(RESERVED));
+    let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+    let range: Vec<u64> = range.split_whitespace().filter_map(|port| port.parse().ok()).collect();
+    let ports = if let [first, last] = range[..] { last.saturating_sub(first) + 1 } else { u64::MAX };
+    (files, "ulimit -Hn").min((ports, "sysctl net.ipv4.ip_local_port_range"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kelson_common::tasks::Tasks;
 use kelson_nodesim::Simulator;
 
 use crate::certificates::Certificates;
 use crate::client::{self, ClientOptions};
-use crate::{components, shutdown};
+use crate::{components, limits, shutdown};
 
 #[derive(Args)]
 pub struct NodesimOptions {
@@ -39,6 +39,8 @@ pub async fn run(options: NodesimOptions) -> Result<()> {
     let settings = components::nodesim_config(options.nodes, options.kubelet_listen, &certificates)?;
     let (mut simulator, _) = Simulator::new(client, settings).await?;
     if options.node_connections {
+        let (most, limit) = limits::max_connections();
+        ensure!(u64::from(options.nodes) <= most, "--node-connections is possible for {most} nodes; raise `{limit}`");
         let connect = move || Some(client::new(&kubeconfig, "kelson-nodesim").ok()?.with_field_manager("kubelet"));
         simulator = simulator.with_node_connections(connect);
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kelson_wire::kube::{ApiError, Gvr, ObjectKey, ObjectReference, PatchKind};
+use kelson_wire::kube::{ApiError, Client, Gvr, ObjectKey, ObjectReference, PatchKind};
 use kelson_wire::panics;
 use serde_json::json;
 
@@ -76,9 +76,13 @@ impl SimulatorState {
     async fn execute(&self, call: &Call) -> Result<Written, ApiError> {
         let own = self.node_connections.get().and_then(|connections| {
             let node = self.core.lock().agents.caller(call)?;
-            connections.client(&node)
+            Some((connections, connections.client(&node)?, node))
         });
-        let client = own.as_ref().unwrap_or(&self.client);
+        let Some((connections, client, node)) = own else { return Self::send(&self.client, call).await };
+        Self::send(&client, call).await.inspect(|_| connections.start_watches(&node))
+    }
+
+    async fn send(client: &Client, call: &Call) -> Result<Written, ApiError> {
         match &call.request {
             Request::CreateNode(node) => client.create(&Gvr::NODES, "", node).await,
             Request::NodeStatus { name, patch } => {

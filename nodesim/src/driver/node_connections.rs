@@ -11,8 +11,12 @@ use kelson_wire::kube::{Client, Gvr, ListParams};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-/// Pause before a watch that has ended is opened again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+use crate::Millis;
+use crate::digest::{between, mix};
+
+/// Shortest and longest pause before a watch that has ended is opened again. It differs by node, so that the nodes do
+/// not return all at once after a restart of the API server.
+const RETRY_INTERVAL: (Millis, Millis) = (2_000, 20_000);
 const CSI_DRIVERS: Gvr = Gvr { group: "storage.k8s.io", resource: "csidrivers", kind: "CSIDriver", ..Gvr::NODES };
 const RUNTIME_CLASSES: Gvr =
     Gvr { group: "node.k8s.io", resource: "runtimeclasses", kind: "RuntimeClass", ..Gvr::NODES };
@@ -29,7 +33,7 @@ pub(crate) struct NodeConnections {
 struct NodeConnection {
     client: Client,
     /// The watches end with this value.
-    _watches: JoinSet<()>,
+    watches: JoinSet<()>,
 }
 
 impl NodeConnections {
@@ -38,14 +42,19 @@ impl NodeConnections {
     }
 
     pub(crate) fn client(&self, node: &Arc<str>) -> Option<Client> {
-        let mut open = self.open.lock();
-        if let Some(connection) = open.get(node) {
+        if let Some(connection) = self.open.lock().get(node) {
             return Some(connection.client.clone());
         }
-        let (client, mut watches) = ((self.connect)()?, JoinSet::new());
-        watches.spawn(watch_as_kubelet(client.clone(), node.clone()));
-        open.insert(node.clone(), NodeConnection { client: client.clone(), _watches: watches });
-        Some(client)
+        let connection = NodeConnection { client: (self.connect)()?, watches: JoinSet::new() };
+        Some(self.open.lock().entry(node.clone()).or_insert(connection).client.clone())
+    }
+
+    /// Starts the watches of a node after its first successful call. The limit of concurrent calls thus paces them, and
+    /// they find the connection open: requests that start together would each open one.
+    pub(crate) fn start_watches(&self, node: &Arc<str>) {
+        if let Some(connection) = self.open.lock().get_mut(node).filter(|connection| connection.watches.is_empty()) {
+            connection.watches.spawn(watch_as_kubelet(connection.client.clone(), node.clone()));
+        }
     }
 
     pub(crate) fn close(&self, node: &str) {
@@ -58,25 +67,24 @@ impl NodeConnections {
 }
 
 async fn watch_as_kubelet(client: Client, node: Arc<str>) {
-    // Requests that start together would each open a connection before the first one is there.
-    let _ = client.get_path::<serde::de::IgnoredAny>("/version", &[]).await;
+    let pause = Duration::from_millis(between(mix(0, &node), RETRY_INTERVAL.0, RETRY_INTERVAL.1));
     tokio::join!(
-        drain(&client, Gvr::PODS, format!("spec.nodeName={node}")),
-        drain(&client, Gvr::NODES, format!("metadata.name={node}")),
-        drain(&client, Gvr::SERVICES, "spec.clusterIP!=None".into()),
-        drain(&client, CSI_DRIVERS, String::new()),
-        drain(&client, RUNTIME_CLASSES, String::new()),
+        drain(&client, Gvr::PODS, format!("spec.nodeName={node}"), pause),
+        drain(&client, Gvr::NODES, format!("metadata.name={node}"), pause),
+        drain(&client, Gvr::SERVICES, "spec.clusterIP!=None".into(), pause),
+        drain(&client, CSI_DRIVERS, String::new(), pause),
+        drain(&client, RUNTIME_CLASSES, String::new(), pause),
     );
 }
 
 /// Keeps a watch open. Each one begins with the existing objects, as after a list.
-async fn drain(client: &Client, resource: Gvr, field_selector: String) {
+async fn drain(client: &Client, resource: Gvr, field_selector: String, pause: Duration) {
     let params = ListParams { field_selector, resource_version: "0".into(), ..ListParams::default() };
     loop {
         match client.watch(&resource, "", &params, &[("watch", "true")]).await {
             Ok(mut events) => while let Some(Ok(_)) = events.frame().await {},
             Err(error) => tracing::debug!(resource = resource.resource, %error, "a node cannot watch"),
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(pause).await;
     }
 }

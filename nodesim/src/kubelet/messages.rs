@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use http::{Response, StatusCode, Uri, header};
+use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 
@@ -35,7 +35,36 @@ pub(super) fn segments(uri: &Uri) -> Vec<&str> {
     uri.path().split('/').skip(1).collect()
 }
 
+/// Returns the node that a request for figures selects: that of the query, or that of an API server's proxy.
+pub(super) fn selected_node<B>(request: &Request<B>) -> Option<&str> {
+    node_parameter(request.uri().query().unwrap_or_default()).or_else(|| {
+        let path = request.headers().get("x-forwarded-uri")?.to_str().ok()?;
+        let (id, _) = path.strip_prefix("/api/v1/nodes/")?.split_once("/proxy/")?;
+        // The forms are `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT`.
+        id.rsplit(':').take(2).last()
+    })
+}
+
 /// Returns the node parameter of a query.
 pub(super) fn node_parameter(query: &str) -> Option<&str> {
     query.split('&').find_map(|pair| pair.strip_prefix("node="))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_of_a_proxy_selects_its_node_unless_the_query_names_one() {
+        let selected = |query: &str, id: &str| {
+            let request = Request::get(format!("/pods{query}"));
+            let request = request.header("x-forwarded-uri", format!("/api/v1/nodes/{id}/proxy/pods"));
+            selected_node(&request.body(()).unwrap()).map(String::from)
+        };
+        for id in ["a", "a:10250", "https:a:10250", "https:a:"] {
+            assert_eq!(selected("", id).as_deref(), Some("a"), "{id}");
+        }
+        assert_eq!(selected("?node=b", "a").as_deref(), Some("b"));
+        assert_eq!(selected_node(&Request::new(())), None);
+    }
 }

@@ -23,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use super::auth::{self, Caller};
 use super::exec::{self, ContainerFiles};
 use super::logs::logs;
-use super::messages::{Body, ContainerPath, Refusal, plain, segments, text};
+use super::messages::{Body, ContainerPath, Refusal, plain, segments, selected_node, text};
 use super::port_forward;
 use super::stats::{pods, summary};
 use super::streams::Upgrade;
@@ -138,18 +138,18 @@ fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &R
     if request.method() != Method::GET {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
     }
-    let query = request.uri().query().unwrap_or("");
+    let (query, node) = (request.uri().query().unwrap_or(""), selected_node(request));
     match parts.as_slice() {
         ["healthz"] | ["healthz", "ping"] => plain(StatusCode::OK, "ok"),
         ["containerLogs", namespace, pod, container] => {
             logs(shared, ContainerPath { namespace, pod, container }, query)
                 .unwrap_or_else(|(status, message)| plain(status, message))
         }
-        ["pods"] => text(StatusCode::OK, "application/json", pods(shared, query)),
-        ["stats", "summary"] => text(StatusCode::OK, "application/json", summary(shared, query)),
-        ["metrics"] => text(StatusCode::OK, CONTENT_TYPE, usage_metrics::kubelet(shared, query)),
+        ["pods"] => text(StatusCode::OK, "application/json", pods(shared, node)),
+        ["stats", "summary"] => text(StatusCode::OK, "application/json", summary(shared, node)),
+        ["metrics"] => text(StatusCode::OK, CONTENT_TYPE, usage_metrics::kubelet(shared, node)),
         ["metrics", "cadvisor" | "resource"] => {
-            text(StatusCode::OK, CONTENT_TYPE, usage_metrics::containers(shared, query))
+            text(StatusCode::OK, CONTENT_TYPE, usage_metrics::containers(shared, node))
         }
         _ => plain(StatusCode::NOT_FOUND, "404 page not found\n"),
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use kelson_wire::kube::ObjectKey;
 use serde_json::{Value, json};
 
-use super::messages::node_parameter;
 use crate::driver::shared::SimulatorState;
 use crate::node::format_time;
 
@@ -16,9 +15,8 @@ const SYSTEM_MEMORY: i64 = 256 << 20;
 /// Maximum number of pods in `/pods` and `/stats/summary` without a node parameter.
 pub(super) const MAX_LISTED: usize = 10_000;
 
-pub(super) fn pods(shared: &SimulatorState, query: &str) -> String {
+pub(super) fn pods(shared: &SimulatorState, node: Option<&str>) -> String {
     let core = shared.core.lock();
-    let node = node_parameter(query);
     let items: Vec<_> = core
         .agents
         .pods()
@@ -36,15 +34,15 @@ pub(super) fn pods(shared: &SimulatorState, query: &str) -> String {
     json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}).to_string()
 }
 
-/// Returns the statistics of a kubelet for each node, in `node` and `pods`.
-pub(super) fn summary(shared: &SimulatorState, query: &str) -> String {
+/// Returns the statistics of a kubelet for each node. Those of a selected node are also in `node` and `pods`, where
+/// clients of a real kubelet read them.
+pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
     let core = shared.core.lock();
-    let node = node_parameter(query);
     let time = format_time(shared.clock.now());
     let figures = |(cpu, memory): (i64, i64)| {
         json!({
             "cpu": {"time": time, "usageNanoCores": cpu * 1_000_000},
-            "memory": {"time": time, "workingSetBytes": memory},
+            "memory": {"time": time, "usageBytes": memory, "workingSetBytes": memory, "rssBytes": memory},
         })
     };
     let mut pods: HashMap<Arc<str>, Vec<Value>> = HashMap::new();
@@ -53,15 +51,14 @@ pub(super) fn summary(shared: &SimulatorState, query: &str) -> String {
         let ObjectKey { namespace, name } = pod.object_key();
         let mut containers = Vec::new();
         for (index, plan) in pod.plan.containers.iter().enumerate() {
-            if pod.containers[index].running_since().is_none() {
-                continue;
-            }
+            let Some(since) = pod.containers[index].running_since() else { continue };
             let usage = pod.usage(index);
             let usage = (usage.cpu_millis, usage.memory_bytes);
             let total = used.entry(own.name.clone()).or_default();
             *total = (total.0 + usage.0, total.1 + usage.1);
             let mut container = figures(usage);
             container["name"] = json!(&*plan.name);
+            container["startTime"] = json!(format_time(since));
             containers.push(container);
         }
         if !containers.is_empty() {
@@ -78,6 +75,7 @@ pub(super) fn summary(shared: &SimulatorState, query: &str) -> String {
             let (cpu, memory) = used.get(&node.name).copied().unwrap_or_default();
             let mut own = figures((cpu + SYSTEM_CPU, memory + SYSTEM_MEMORY));
             own["nodeName"] = json!(&*node.name);
+            own["startTime"] = json!(format_time(node.booted));
             json!({
                 "nodeName": &*node.name,
                 "startTime": format_time(node.booted),
@@ -87,5 +85,10 @@ pub(super) fn summary(shared: &SimulatorState, query: &str) -> String {
             })
         })
         .collect();
-    json!({"nodes": nodes, "simulated": true}).to_string()
+    let mut summary = match nodes.first().filter(|_| node.is_some()) {
+        Some(selected) => json!({"node": selected["node"], "pods": selected["pods"]}),
+        None => json!({}),
+    };
+    (summary["nodes"], summary["simulated"]) = (nodes.into(), true.into());
+    summary.to_string()
 }

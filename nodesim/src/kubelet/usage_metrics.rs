@@ -7,7 +7,6 @@ use std::fmt::Display;
 use kelson_common::prometheus::{Kind, TextWriter};
 use kelson_wire::kube::ObjectKey;
 
-use super::messages::node_parameter;
 use super::stats::MAX_LISTED;
 use crate::driver::metrics;
 use crate::driver::shared::SimulatorState;
@@ -16,9 +15,9 @@ const CPU: &str = "container_cpu_usage_seconds_total";
 const MEMORY: &str = "container_memory_working_set_bytes";
 
 /// The metrics of the simulator, and what runs on each node.
-pub(super) fn kubelet(shared: &SimulatorState, query: &str) -> String {
+pub(super) fn kubelet(shared: &SimulatorState, wanted: Option<&str>) -> String {
     let mut text = metrics::render(shared);
-    let (core, wanted) = (shared.core.lock(), node_parameter(query));
+    let core = shared.core.lock();
     let nodes = core.agents.nodes().filter(|node| wanted.is_none_or(|wanted| *node.name == *wanted));
     let mut running: BTreeMap<&str, [usize; 2]> = nodes.map(|node| (&*node.name, [0, 0])).collect();
     for (pod, node) in core.agents.pods().filter(|(pod, _)| !pod.is_finished()) {
@@ -40,12 +39,12 @@ pub(super) fn kubelet(shared: &SimulatorState, query: &str) -> String {
 }
 
 /// The usage of running containers. Their CPU time is the present usage over the time since their start.
-pub(super) fn containers(shared: &SimulatorState, query: &str) -> String {
+pub(super) fn containers(shared: &SimulatorState, wanted: Option<&str>) -> String {
     let (mut cpu_text, mut memory_text) = (String::new(), String::new());
     let (mut cpu, mut memory) = (TextWriter::new(&mut cpu_text), TextWriter::new(&mut memory_text));
     cpu.describe(CPU, Kind::Counter, "CPU time of a container in seconds.");
     memory.describe(MEMORY, Kind::Gauge, "Memory of a container in bytes.");
-    let (core, wanted, now) = (shared.core.lock(), node_parameter(query), shared.clock.now());
+    let (core, now) = (shared.core.lock(), shared.clock.now());
     let pods = core.agents.pods().filter(|(_, node)| wanted.is_none_or(|wanted| *node.name == *wanted));
     for (pod, node) in pods.take(MAX_LISTED) {
         let ObjectKey { namespace, name } = pod.object_key();

@@ -414,6 +414,10 @@ async fn logs_are_served_to_clients_of_the_cluster_only() {
     assert!(get("/metrics/cadvisor").await.contains("# TYPE container_memory_working_set_bytes gauge"));
     assert!(get("/pods?node=node-00000").await.contains("\"name\":\"talks\""));
     assert!(get("/stats/summary").await.contains("\"simulated\":true"));
+    let summary = get("/stats/summary?node=node-00000").await;
+    let summary: serde_json::Value = serde_json::from_str(summary.split_once("\r\n\r\n").unwrap().1).unwrap();
+    assert_eq!(summary["node"]["nodeName"], "node-00000");
+    assert!(summary["node"]["memory"]["rssBytes"].is_u64() && summary["pods"].is_array(), "{summary}");
     cluster.stop().await;
 }
 

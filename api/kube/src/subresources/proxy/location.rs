@@ -107,7 +107,10 @@ async fn service(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Ser
 async fn node(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server> {
     let kubelet = kubelet_of(request.cluster, wanted.name).await?;
     let Address::Host(host, port) = &kubelet.address else { return Ok(kubelet) };
-    if !wanted.port.is_empty() && wanted.port != port.to_string() {
+    // Clients name the usual port of kubelets. Simulated ones on this machine have another, which they share.
+    let is_local = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let means_kubelet = request.cluster.config.pods_through_kubelets && is_local && wanted.port == "10250";
+    if !wanted.port.is_empty() && wanted.port != port.to_string() && !means_kubelet {
         return Ok(wanted.server(Address::Host(resolve(host).await?, parse_port(wanted.port)?)));
     }
     if request.cluster.config.pods_through_kubelets

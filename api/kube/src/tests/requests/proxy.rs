@@ -83,6 +83,7 @@ async fn the_server_behind_a_proxy_gets_the_parsed_path() {
         ("/api/v1/nodes/n1/proxy/a%20b/?c=d", "/a%20b/?c=d"),
         ("/api/v1/nodes/n1/proxy/a/%2e%2e//../%62", "/b"),
         ("//api/v1/nodes/n1/proxy/a", "/a"),
+        ("/api/v1/nodes/n1:10250/proxy/stats/summary", "/stats/summary"),
     ] {
         assert_eq!(cluster.get(path).await.text, format!("HTTP/1.1 {sent} "), "{path}");
     }

@@ -17,13 +17,21 @@ pub(crate) enum SourceKind {
     Claim,
     Volume,
     Driver,
+    /// NetworkPolicy. Pods wait for all of them at once, by the empty key.
+    Policy,
     /// Attachment of a volume to a node: `NODE/VOLUME`. It is part of the node's status and needs no watch.
     Attachment,
 }
 
 /// Resources that are watched, in the order of [`SourceKind`].
-pub(crate) const WATCHED: [SourceKind; 5] =
-    [SourceKind::ConfigMap, SourceKind::Secret, SourceKind::Claim, SourceKind::Volume, SourceKind::Driver];
+pub(crate) const WATCHED: [SourceKind; 6] = [
+    SourceKind::ConfigMap,
+    SourceKind::Secret,
+    SourceKind::Claim,
+    SourceKind::Volume,
+    SourceKind::Driver,
+    SourceKind::Policy,
+];
 
 impl SourceKind {
     /// Returns the name in messages.
@@ -34,6 +42,7 @@ impl SourceKind {
             SourceKind::Claim => "persistentvolumeclaim",
             SourceKind::Volume => "persistentvolume",
             SourceKind::Driver => "csidriver",
+            SourceKind::Policy => "networkpolicy",
             SourceKind::Attachment => "volumeattachment",
         }
     }
@@ -130,16 +139,29 @@ impl Sources {
     pub fn get_or_wait(&mut self, kind: SourceKind, key: &str, pod: &Arc<str>) -> Found {
         let found = self.table.get(kind, key);
         if matches!(found, Found::Unknown) {
-            let mut table = self.table.0.write();
-            if table.states[kind as usize] == WatchState::Unused {
-                table.states[kind as usize] = WatchState::Requested;
-                self.requested.push(kind);
-            }
+            self.request(kind);
         }
         if !matches!(found, Found::Present(_)) {
             self.wait(kind, key, pod);
         }
         found
+    }
+
+    /// Asks for the watch of a resource, unless it has one.
+    pub fn request(&mut self, kind: SourceKind) {
+        let mut table = self.table.0.write();
+        if table.states[kind as usize] == WatchState::Unused {
+            table.states[kind as usize] = WatchState::Requested;
+            self.requested.push(kind);
+        }
+    }
+
+    /// Whether a resource has objects. `None` until its first list is complete.
+    pub fn has_any(&mut self, kind: SourceKind) -> Option<bool> {
+        self.request(kind);
+        let table = self.table.0.read();
+        let is_synced = table.states[kind as usize] == WatchState::Synced;
+        is_synced.then(|| table.objects.keys().any(|(found, _)| *found == kind))
     }
 
     /// Wakes the pod when an object changes.

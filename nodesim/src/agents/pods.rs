@@ -12,6 +12,7 @@ use crate::pod::admission;
 use crate::pod::events::EventObject;
 use crate::pod::status;
 use crate::pod::{Phase, Pod, StepContext};
+use crate::sources::SourceKind;
 use crate::view;
 
 impl Agents {
@@ -75,6 +76,9 @@ impl Agents {
             }
         }
         if !pod.is_finished() {
+            if pod.has_filtered_client(node) {
+                self.runtime.sources.request(SourceKind::Policy);
+            }
             node.add_pod(&plan);
             pod.holds_resources = true;
             if plan.host_network {

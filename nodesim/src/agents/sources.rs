@@ -10,14 +10,35 @@ use crate::sources::{Source, SourceKind};
 impl Agents {
     /// Sets or removes an object.
     pub fn source_changed(&mut self, now: Millis, kind: SourceKind, key: Arc<str>, source: Option<Source>) {
+        let had_policies = (kind == SourceKind::Policy).then(|| self.runtime.sources.has_any(kind));
         let pods = self.runtime.sources.set(kind, key, source);
         self.wake(now, pods);
+        if had_policies.is_some_and(|had| had != self.runtime.sources.has_any(kind)) {
+            self.policies_changed(now);
+        }
+    }
+
+    /// Stops the network clients when the first NetworkPolicy is known, and lets them start after the last one.
+    fn policies_changed(&mut self, now: Millis) {
+        if self.runtime.sources.has_any(SourceKind::Policy) == Some(false) {
+            let pods = self.runtime.sources.wake(SourceKind::Policy, "");
+            return self.wake(now, pods);
+        }
+        for slot in self.keys.values().copied().collect::<Vec<_>>() {
+            let Some(pod) = self.pods.get_mut(slot) else { continue };
+            let Some(node) = self.nodes.at_mut(pod.node).filter(|node| pod.has_filtered_client(node)) else { continue };
+            pod.stop_clients(&mut self.runtime.context(now, node));
+            self.sync_pod(slot, now);
+        }
     }
 
     /// Called when the first list of a resource is complete.
     pub fn sources_synced(&mut self, now: Millis, kind: SourceKind) {
         let pods = self.runtime.sources.synced(kind);
         self.wake(now, pods);
+        if kind == SourceKind::Policy {
+            self.policies_changed(now);
+        }
     }
 
     /// Returns the resources whose watch has to be started.

@@ -23,6 +23,7 @@ const VOLUMES: Gvr =
     Gvr { group: "", version: "v1", resource: "persistentvolumes", kind: "PersistentVolume", namespaced: false };
 const DRIVERS: Gvr =
     Gvr { group: "storage.k8s.io", version: "v1", resource: "csidrivers", kind: "CSIDriver", namespaced: false };
+const POLICIES: Gvr = Gvr { group: "networking.k8s.io", resource: "networkpolicies", kind: "NetworkPolicy", ..CLAIMS };
 
 /// Any of the watched objects, in the part that pods use.
 #[derive(Default, Deserialize)]
@@ -91,7 +92,7 @@ impl SourceObject {
                 (csi.driver.into(), name.into())
             })),
             SourceKind::Driver => Source::Driver { attach: self.spec.attach_required.unwrap_or(true) },
-            SourceKind::ConfigMap | SourceKind::Attachment => {
+            SourceKind::ConfigMap | SourceKind::Attachment | SourceKind::Policy => {
                 let text = self.data.into_iter().map(|(key, value)| (key.into(), value.into_bytes().into()));
                 Source::Data(text.chain(binary(self.binary_data)).collect())
             }
@@ -107,6 +108,7 @@ fn resource(kind: SourceKind) -> (Gvr, &'static str) {
         SourceKind::Claim => (CLAIMS, ""),
         SourceKind::Volume => (VOLUMES, ""),
         SourceKind::Driver => (DRIVERS, ""),
+        SourceKind::Policy => (POLICIES, ""),
     }
 }
 

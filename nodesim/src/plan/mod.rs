@@ -1,6 +1,7 @@
 //! Compiled pod specs. Pods of one template share a plan.
 
 pub(crate) mod image;
+mod network_client;
 pub(crate) mod probe;
 pub(crate) mod program;
 pub(crate) mod resources;
@@ -75,6 +76,8 @@ pub(crate) struct ContainerPlan {
     pub image: Box<str>,
     pub pull: PullPolicy,
     pub program: Program,
+    /// The first network client in its command.
+    pub network_client: Option<&'static str>,
     pub env: EnvPlan,
     pub mounts: Box<[Mount]>,
     pub resources: ContainerResources,
@@ -232,6 +235,7 @@ fn container_plan(
             _ => PullPolicy::IfNotPresent,
         },
         program: Program::of(&expanded(pod, container), restart == RestartPolicy::Always, timings),
+        network_client: network_client::find(container),
         env: EnvPlan::of(container, &pod.metadata),
         mounts: container.volume_mounts.iter().filter_map(mount).collect(),
         usage: Usage::of(&container.name, &resources, &pod.metadata.annotations),

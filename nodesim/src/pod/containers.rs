@@ -133,7 +133,7 @@ impl Pod {
         let now = context.now;
         let plan = self.plan.clone();
         let plan = &plan.containers[index];
-        match plan.env.load(&self.key, context.sources) {
+        match self.check_policies(index, context).and_then(|()| plan.env.load(&self.key, context.sources)) {
             Ok(objects) => (self.containers[index].env_objects, self.containers[index].error) = (objects, None),
             Err(error) => return self.wait_for_config(index, error, context),
         }
@@ -182,7 +182,7 @@ impl Pod {
         );
     }
 
-    /// Reports that a container cannot start without a ConfigMap or Secret.
+    /// Reports that a container cannot start: without a ConfigMap or Secret, or with NetworkPolicies.
     fn wait_for_config(&mut self, index: usize, error: EnvError, context: &mut StepContext) {
         let container = &mut self.containers[index];
         container.stage = Stage::ConfigError;

@@ -7,6 +7,7 @@ mod containers;
 pub(crate) mod environment;
 pub(crate) mod events;
 mod mounts;
+mod network_policy;
 pub(crate) mod resize;
 pub(crate) mod status;
 

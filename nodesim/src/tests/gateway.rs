@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::poll;
-use crate::{Config, Handle, Simulator, Timings};
+use crate::{Config, Handle, NodeClass, Simulator, Timings};
 
 struct Cluster {
     gateway: Gateway,
@@ -280,6 +280,30 @@ async fn pods_wait_for_their_config_maps_and_secrets() {
     let _: Value = cluster.client.create(&Gvr::SECRETS, "default", &object("Secret", "keys")).await.unwrap();
     cluster.wait("env", "ready", |pod| condition(pod, "Ready") == "True").await;
     cluster.wait("volume", "ready", |pod| condition(pod, "Ready") == "True").await;
+    stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn network_clients_do_not_run_on_a_node_that_is_to_enforce_policies() {
+    let cluster = Cluster::new().await;
+    let size = quick(1).checked_sizes().unwrap()[0];
+    let (handle, stop) = cluster.simulate(quick(0)).await;
+    let labels = [("kubernetes.azure.com/network-policy".into(), "azure".into())].into();
+    handle.create_node("filtered", size, Arc::new(NodeClass { labels, ..NodeClass::default() }), "").unwrap();
+    until("ready", &handle, |progress| progress.ready == 1).await;
+    let command = ["sh", "-c", "while true; do wget web; sleep 1; done"];
+    let client = json!({"containers": [{"name": "c", "image": "busybox", "command": command}]});
+    cluster.pod("client", "filtered", client).await;
+    cluster.wait("client", "ready", |pod| condition(pod, "Ready") == "True").await;
+    let gvr = Gvr { group: "networking.k8s.io", resource: "networkpolicies", kind: "NetworkPolicy", ..Gvr::PODS };
+    let policy = json!({"apiVersion": gvr.api_version(), "kind": gvr.kind, "metadata": {"name": "deny"}, "spec": {}});
+    let _: Value = cluster.client.create(&gvr, "default", &policy).await.unwrap();
+    let pod = cluster.wait("client", "stopped", |pod| waiting(pod) == "CreateContainerConfigError").await;
+    assert!(pod["status"]["containerStatuses"][0]["state"].to_string().contains("NetworkPolicies to `wget`"));
+    cluster.pod("server", "filtered", json!({"containers": [{"name": "c", "image": "nginx"}]})).await;
+    cluster.wait("server", "ready", |pod| condition(pod, "Ready") == "True").await;
+    cluster.client.delete(&gvr, "default", "deny", &json!({})).await.unwrap();
+    cluster.wait("client", "ready again", |pod| condition(pod, "Ready") == "True").await;
     stop().await;
 }
 

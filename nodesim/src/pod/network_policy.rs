@@ -1,0 +1,48 @@
+//! Keeps network clients from running where a NetworkPolicy might drop their packets.
+//!
+//! A simulated connection has no destination that a policy could be applied to, and its success would be wrong.
+
+use super::{Pod, StepContext};
+use crate::node::Node;
+use crate::plan::variables::EnvError;
+use crate::sources::SourceKind;
+
+/// Label of the nodes of a managed cluster with a `networkPolicy`.
+const POLICY_LABEL: &str = "kubernetes.azure.com/network-policy";
+
+fn reason(client: &str) -> String {
+    format!("simulated nodes cannot apply the cluster's NetworkPolicies to `{client}`; run the pod on a real VM")
+}
+
+impl Pod {
+    /// The network client of a container, if its node is to enforce policies.
+    fn filtered_client(&self, index: usize, node: &Node) -> Option<&'static str> {
+        self.plan.containers[index].network_client.filter(|_| node.class.labels.contains_key(POLICY_LABEL))
+    }
+
+    /// Whether NetworkPolicies matter to one of its containers.
+    pub fn has_filtered_client(&self, node: &Node) -> bool {
+        (0..self.containers.len()).any(|index| self.filtered_client(index, node).is_some())
+    }
+
+    /// Checks that a container may start. Otherwise the pod is woken when the policies change.
+    pub(super) fn check_policies(&self, index: usize, context: &mut StepContext) -> Result<(), EnvError> {
+        let Some(client) = self.filtered_client(index, context.node) else { return Ok(()) };
+        let error = match context.sources.has_any(SourceKind::Policy) {
+            Some(false) => return Ok(()),
+            Some(true) => EnvError::Failed(reason(client)),
+            None => EnvError::Waiting,
+        };
+        context.sources.wait(SourceKind::Policy, "", &self.key);
+        Err(error)
+    }
+
+    /// Stops the network clients that run.
+    pub fn stop_clients(&mut self, context: &mut StepContext) {
+        for index in 0..self.containers.len() {
+            if let Some(client) = self.filtered_client(index, context.node) {
+                self.kill(index, context, &reason(client));
+            }
+        }
+    }
+}

@@ -5,11 +5,13 @@ mod sleep;
 
 use std::collections::HashMap;
 use std::io::Write;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::Result;
+use kelson_common::cidr::Ipv4Net;
 use kelson_host::clients::Clients;
 use kelson_host::kubectl;
 use kelson_host::member_list::MemberList;
@@ -37,6 +39,8 @@ pub struct Machine {
     real_vms: Supervisors,
     /// Whether new pools without a tag get real VMs.
     is_real_by_default: bool,
+    /// The ranges of virtual networks that its clients are in.
+    connected_networks: Vec<Ipv4Net>,
     clusters: Mutex<HashMap<String, Arc<Running>>>,
     /// By uid. They outlast the processes of a cluster, so that its port never opens without them.
     ranges: Mutex<HashMap<String, watch::Sender<AuthorizedRanges>>>,
@@ -81,6 +85,7 @@ impl Machine {
             folder,
             real_vms: Supervisors::default(),
             is_real_by_default: false,
+            connected_networks: Vec::new(),
             clusters: Mutex::default(),
             ranges: Mutex::default(),
             waiting: Arc::default(),
@@ -91,6 +96,11 @@ impl Machine {
     /// Gives real VMs their programs and images.
     pub fn with_real_vms(self, image: VmImage, is_real_by_default: bool) -> Machine {
         Machine { real_vms: Supervisors::new(image), is_real_by_default, ..self }
+    }
+
+    /// Opens the ports of the private clusters in these ranges.
+    pub fn with_connected_networks(self, connected_networks: Vec<Ipv4Net>) -> Machine {
+        Machine { connected_networks, ..self }
     }
 
     fn cluster(&self, uid: &str) -> Arc<Running> {
@@ -211,6 +221,10 @@ impl Host for Machine {
     fn set_authorized_ranges(&self, uid: &str, ranges: AuthorizedRanges) -> Result<(), HostError> {
         self.ranges(uid).send_if_modified(|known| std::mem::replace(known, ranges.clone()) != ranges);
         Ok(())
+    }
+
+    fn is_connected_to(&self, address: Ipv4Addr) -> bool {
+        self.connected_networks.iter().any(|range| range.contains(&address))
     }
 
     fn backup_host(&self) -> Option<&dyn BackupHost> {

@@ -28,6 +28,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kelson_client::region::process::{self, StartLock};
 use kelson_client::region::{ON_DEMAND_FLAG, register_region};
+use kelson_common::cidr::Ipv4Net;
 use kelson_common::tasks::Tasks;
 use kelson_common::umask;
 use kelson_etcd::{LocalStore, ServerOptions};
@@ -63,6 +64,9 @@ pub struct Cloud {
     vms: String,
     #[command(flatten)]
     vm_image: crate::vm::VmImageOptions,
+    /// Connect this machine to the private clusters whose API server has an address in this range, as a VPN does.
+    #[arg(long, value_name = "CIDR", conflicts_with = "stop")]
+    connected_network: Vec<Ipv4Net>,
     /// Return when the region is ready, and leave it running. Its output goes to cloud.log in the data dir.
     #[arg(long)]
     background: bool,
@@ -134,7 +138,8 @@ async fn serve(options: Cloud) -> Result<()> {
     register_region(folder, options.on_demand)?;
     let limits = ServerOptions::default();
     let store = Arc::new(LocalStore::new(node.clone(), limits.max_request_bytes).with_quota(limits.quota_bytes));
-    let machine = Arc::new(Machine::new(folder.join("clusters")).with_real_vms(vm_image, is_real));
+    let machine = Machine::new(folder.join("clusters")).with_real_vms(vm_image, is_real);
+    let machine = Arc::new(machine.with_connected_networks(options.connected_network));
     let config = RegionConfig { url: url.clone(), core_quota: options.core_quota, throttled: options.throttle };
     let (region, begun) = Region::open(store, machine.clone() as Arc<dyn Host>, config).await.context("region")?;
 

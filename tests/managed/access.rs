@@ -58,11 +58,9 @@ fn restrictions_that_are_not_enforced_are_refused() {
         (json!({"DisableLocalAccounts": "true"}), "disableLocalAccounts"),
         (json!({"aadProfile": {"managed": false, "enableAzureRBAC": true}}), "aadProfile.enableAzureRBAC"),
         (json!({"enableRBAC": false}), "enableRBAC"),
-        (json!({"apiServerAccessProfile": {"enablePrivateCluster": true}}), "enablePrivateCluster"),
         (json!({"apiServerAccessProfile": {"authorizedIPRanges": ["192.0.2.0/33"]}}), "authorizedIPRanges"),
         (json!({"apiServerAccessProfile": {"disableRunCommand": "yes"}}), "disableRunCommand"),
-        (json!({"publicNetworkAccess": "Disabled"}), "publicNetworkAccess"),
-        (json!({"networkProfile": {"networkPolicy": "calico"}}), "networkPolicy"),
+        (json!({"networkProfile": {"networkPolicy": "cilium"}}), "networkPolicy"),
         (json!({"networkProfile": {"outboundType": "block"}}), "outboundType"),
         (json!({"securityProfile": {"azureKeyVaultKms": {"enabled": true}}}), "azureKeyVaultKms.enabled"),
         (json!({"addonProfiles": {"azurePolicy": {"enabled": true}}}), "azurePolicy.enabled"),
@@ -98,6 +96,26 @@ fn authorized_ranges_keep_clients_out_while_the_cluster_works() {
 
     apply(&api, ranges(json!([])));
     assert!(is_served());
+}
+
+#[test]
+fn a_private_cluster_serves_its_nodes_and_only_a_connected_machine() {
+    let region = Region::start(&["--connected-network", "172.19.0.0/16"]);
+    let api = api_with_group(&region);
+    let profile = json!({"enablePrivateCluster": true});
+    // The operation succeeds only when the node is Ready.
+    apply(&api, cluster(json!({"apiServerAccessProfile": profile})));
+    let client = region.client("c1");
+    let is_served = || api.runtime.block_on(client.get::<Value>(&Gvr::NAMESPACES, "", "default")).is_ok();
+    assert!(!is_served());
+
+    let network = format!("{GROUP}/providers/Microsoft.Network/virtualNetworks/n");
+    let delegations = json!([{"properties": {"serviceName": "Microsoft.ContainerService/managedClusters"}}]);
+    let subnet = json!({"name": "api", "properties": {"addressPrefix": "172.19.0.0/28", "delegations": delegations}});
+    let network = api.call(Method::PUT, &network, json!({"properties": {"subnets": [subnet]}})).1;
+    let profile = json!({"enableVnetIntegration": true, "subnetId": network["properties"]["subnets"][0]["id"]});
+    apply(&api, cluster(json!({"apiServerAccessProfile": profile})));
+    assert!(is_served(), "its address is in the connected network now");
 }
 
 #[test]

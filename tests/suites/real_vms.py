@@ -25,7 +25,7 @@ SUITES = Path(__file__).resolve().parent
 SIZE = "Standard_D2s_v3"
 # The network between the region's machine and another one.
 REGION_ADDRESS, MACHINE_ADDRESS = "198.51.100.1", "198.51.100.11"
-STEPS = ["upgrade", "mixed", "machine", "restart"]
+STEPS = ["upgrade", "mixed", "policies", "private", "machine", "restart"]
 
 
 def say(text: str) -> None:
@@ -186,6 +186,62 @@ def mixed(region: Region, address: str) -> None:
     region.az("aks delete -g rg -n c2 --yes")
 
 
+@contextlib.contextmanager
+def policy(region: Region, spec: dict[str, Any]) -> Iterator[None]:
+    file = region.folder / "policy.json"
+    head = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "test"}}
+    file.write_text(json.dumps(head | {"spec": spec}))
+    region.kubectl("c1", f"apply -f {file}")
+    yield
+    region.kubectl("c1", f"delete -f {file}")
+
+
+def policies(region: Region, address: str) -> None:
+    say("switching network policies on fails no request")
+    expected = pages(address)
+    with continuous_requests(address, expected):
+        region.az("aks update -g rg -n c1 --network-policy azure")
+        region.kubectl("c1", "rollout status statefulset shop")
+    say("a policy decides which pods reach a pod, and where a pod can connect")
+    server = region.run_pod("c1", "server") + ":8080"
+    region.run_pod("c1", "client")
+
+    def is_reached(pod: str) -> bool:
+        return region.fetch_from("c1", pod, server) == "server"
+
+    assert is_reached("client") and is_reached("shop-0")
+    rule = {"from": [{"podSelector": {"matchLabels": {"role": "client"}}}], "ports": [{"port": 8080}]}
+    with policy(region, {"podSelector": {"matchLabels": {"run": "server"}}, "ingress": [rule]}):
+        until("dropped packets", lambda: not is_reached("client"))
+        region.kubectl("c1", "label pod client role=client")
+        until("the labelled client", lambda: is_reached("client"))
+        assert not is_reached("shop-0")
+    with policy(region, {"podSelector": {"matchLabels": {"run": "client"}}, "policyTypes": ["Egress"]}):
+        until("the other pod", lambda: is_reached("shop-0"))
+        until("an isolated client", lambda: not is_reached("client"))
+    assert pages(address) == expected
+    region.kubectl("c1", "delete pod client server")
+
+
+def private(region: Region, address: str) -> None:
+    say("a private cluster refuses the machine, and serves its VMs, its pods and commands")
+    expected = pages(address)
+    region.az("network vnet create -g rg -n net --address-prefixes 172.19.0.0/16")
+    options = "--address-prefixes 172.19.0.0/28 --delegations Microsoft.ContainerService/managedClusters"
+    subnet = region.az(f"network vnet subnet create -g rg --vnet-name net -n api {options}")["id"]
+    options = f"--enable-private-cluster --enable-apiserver-vnet-integration --apiserver-subnet-id {subnet}"
+    assert region.az(f"aks update -g rg -n c1 {options}")["privateFqdn"]
+    with contextlib.suppress(RuntimeError):
+        raise AssertionError(region.kubectl("c1", "get --raw /version"))
+    # The API server answers a request without TLS, and the pod has no client for TLS.
+    command = "kubectl exec shop-0 -- sh -c 'echo GET / HTTP/1.0 | nc kubernetes.default 443 | wc -c'"
+    result = region.az("aks command invoke -g rg -n c1 -o json --command", command)
+    assert result["exitCode"] == 0 and int(result["logs"]) > 0, result
+    assert pages(address) == expected
+    region.az("aks update -g rg -n c1 --disable-private-cluster")
+    assert region.objects("c1", "nodes")
+
+
 def machine(region: Region, address: str) -> None:
     say("another machine joins a pool")
     ip("link add machines up type bridge")
@@ -209,6 +265,9 @@ def machine(region: Region, address: str) -> None:
             until("its pod at the public address", lambda: fetch(public) == "guest")
             until("a Service from its pod", lambda: region.fetch_from("c1", "guest", "shop.default") in expected)
             until("its pod from a VM", lambda: region.fetch_from("c1", "shop-0", "guest.default") == "guest")
+            if "kubernetes.azure.com/network-policy" in region.objects("c1", "nodes")["m1"]["metadata"]["labels"]:
+                with policy(region, {"podSelector": {"matchLabels": {"run": "guest"}}}):
+                    until("a policy on the machine", lambda: not region.fetch_from("c1", "shop-0", "guest.default"))
             region.kubectl("c1", "delete service guest")
             until("the end of its route", lambda: not output("ip", "route", "show", public))
             region.az(f"{update} owner=test")
@@ -241,7 +300,7 @@ def run(region: Region, steps: list[str]) -> None:
     region.az("group create -n rg -l eastus")
     before = machine_state(region)
     address = deploy(region)
-    for step in (upgrade, mixed, machine, restart):
+    for step in (upgrade, mixed, policies, private, machine, restart):
         if step.__name__ in steps:
             step(region, address)
     say("deletion leaves no process, mount, link, control group or rule, also after a kill of the region")

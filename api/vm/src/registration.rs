@@ -28,6 +28,7 @@ pub fn node(node: &NodeRegistration, bootstrap: &Bootstrap, image: &VmImage, fol
     let taints = node.taints.iter().cloned();
     settings.taints = taints.map(|taint| Taint { key: taint.key, value: taint.value, effect: taint.effect }).collect();
     settings.kubelet.insert("maxPods".into(), node.max_pods.into());
+    settings.features.network_policy = node.enforces_policies();
     let credentials = Kubeconfig {
         server: format!("https://{GATEWAY}:{API_PORT}"),
         certificate_authority: bootstrap.authority.clone().into(),

@@ -43,6 +43,14 @@ impl VmImage {
         Ok(())
     }
 
+    /// Checks that its VMs can enforce NetworkPolicies.
+    pub(crate) fn check_policies(&self) -> Result<()> {
+        let mut folders = search_path().into_iter().chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+        let is_found = folders.any(|folder| folder.join("nft").is_file());
+        ensure!(is_found, "real VMs with a networkPolicy need the program nft of the package nftables");
+        Ok(())
+    }
+
     /// The image for a Kubernetes version, with all folders that its VMs search.
     pub(crate) fn for_version(&self, version: &str) -> VmImage {
         let minor = version.rsplit_once('.').map_or(version, |(minor, _)| minor);

@@ -63,6 +63,9 @@ impl Supervisors {
     /// # Errors
     /// With the reason for which a VM does not boot.
     pub async fn apply(&self, folder: &Path, kubeconfig: &Path, plan: RealVmPlan) -> Result<()> {
+        if plan.vms.iter().any(|vm| vm.node.enforces_policies()) {
+            self.image.check_policies()?;
+        }
         let folder = ClusterFolder(std::path::absolute(folder)?);
         let settings =
             SupervisorSettings { plan, image: self.image.clone(), kubeconfig: std::path::absolute(kubeconfig)? };

@@ -56,6 +56,9 @@ pub async fn one(region: &Arc<Region>, request: &Request, key: &str, path: &[&st
             let reply = put(region, request, key, body).await?;
             Ok(Reply::empty(202).started(region, &existing()?.location, &reply.operation.unwrap_or_default()))
         }
+        [action] if post && action.ends_with("credential") && lacks_asked_name(request, &*existing()?) => {
+            Err(ArmError::bad("BadRequest", "The public FQDN of this private cluster is disabled."))
+        }
         ["listclusterusercredential" | "listclustermonitoringusercredential"] if post => {
             credentials::list(region, &*existing()?, USER)
         }
@@ -77,6 +80,11 @@ pub async fn one(region: &Arc<Region>, request: &Request, key: &str, path: &[&st
             generic::one(region, request).await
         }
     }
+}
+
+/// Whether a request asks for a kubeconfig with a public name that the cluster does not have.
+fn lacks_asked_name(request: &Request, cluster: &Cluster) -> bool {
+    request.query("server-fqdn").is_some_and(|kind| kind.eq_ignore_ascii_case("public")) && !cluster.has_public_name()
 }
 
 async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) -> ArmResult<Reply> {

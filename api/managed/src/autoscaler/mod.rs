@@ -181,6 +181,7 @@ fn template<'a>(region: &Region, cluster: &Cluster, record: &PoolRecord) -> Opti
         unneeded: false,
         phase: NodePhase::Running,
         created: 0,
+        network_policy: cluster.network_policy().into(),
     };
     let spec = pool::node_spec(&vm, record, size, cluster);
     let mut labels = spec.labels;

@@ -44,8 +44,13 @@ impl Cluster {
         self.properties.get(PROFILE).map_or(&Value::Null, |profile| &profile[name])
     }
 
-    /// The authorized ranges. A malformed one, which an earlier release may have stored, allows no address.
+    /// The clients outside of its virtual network that may connect: none without public access.
     pub fn authorized_ranges(&self) -> AuthorizedRanges {
+        if self.has_public_access() { self.configured_ranges() } else { AuthorizedRanges(Some(Vec::new())) }
+    }
+
+    /// The ranges of its profile. A malformed one, which an earlier release may have stored, allows no address.
+    pub(crate) fn configured_ranges(&self) -> AuthorizedRanges {
         AuthorizedRanges(match self.access(RANGES) {
             Value::Null => None,
             Value::Array(ranges) if ranges.is_empty() => None,

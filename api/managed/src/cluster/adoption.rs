@@ -108,6 +108,7 @@ pub fn adopt(
         cluster.put_pool(&free_name(cluster, "system", 12), &request, catalogue, now)?;
     }
     cluster.pools.iter_mut().for_each(simulate);
+    vms.iter_mut().for_each(|vm| vm.network_policy = cluster.network_policy().into());
     Ok(vms)
 }
 
@@ -131,6 +132,7 @@ fn vm(node: &FoundNode, record: &PoolRecord, now: u64) -> NodeVm {
         unneeded: false,
         phase: NodePhase::Running,
         created: now,
+        network_policy: String::new(),
     }
 }
 

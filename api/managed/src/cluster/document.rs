@@ -56,6 +56,7 @@ impl Cluster {
             properties["ingressProfile"]["webAppRouting"]["identity"] = identity;
         }
         self.show_outbound_addresses(&mut properties);
+        self.show_private_names(&mut properties);
         let mut document = json!({
             "id": self.id(),
             "name": self.name,

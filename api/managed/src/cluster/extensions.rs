@@ -1,4 +1,6 @@
-//! The part of a cluster's record for what AKS does not offer: sleep, restores and forks.
+//! The part of a cluster's record that its document does not show: sleep, restores, forks and its private address.
+
+use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +21,16 @@ pub struct Extensions {
     pub restores: u32,
     /// Whether its objects came from a cluster outside of the region, which has system pods of its own.
     pub is_imported: bool,
+    /// A private cluster has one, and so has one with VNet integration.
+    pub private_address: Option<PrivateAddress>,
+}
+
+/// The place of an API server in the virtual network of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrivateAddress {
+    /// Id of the subnet; empty for that of the network in the node resource group.
+    pub subnet: String,
+    pub address: Ipv4Addr,
 }
 
 /// A cluster without processes. Times are milliseconds since 1970.

@@ -66,6 +66,8 @@ impl Cluster {
         cluster.check_restrictions(before)?;
         cluster.take_identity(before)?;
         cluster.take_network(before)?;
+        cluster.check_network_policy(before)?;
+        cluster.take_private_access(before)?;
         cluster.take_outbound(before)?;
         cluster.take_version(before, version.as_ref())?;
         cluster.take_pools(before, pools.as_ref(), request)?;

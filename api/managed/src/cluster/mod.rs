@@ -15,7 +15,9 @@ pub mod kubernetes;
 mod merge;
 mod merge_pool;
 pub mod network;
+mod network_policy;
 mod outbound;
+mod private_access;
 pub(crate) mod real_vms;
 mod restrictions;
 pub mod version;
@@ -30,10 +32,11 @@ use version::Version;
 pub use crate::guid::guid;
 pub use access::AuthorizedRanges;
 pub use addons::PROVISIONERS;
-pub use extensions::{Asleep, Extensions};
+pub use extensions::{Asleep, Extensions, PrivateAddress};
 pub(crate) use kubeconfig::entra_kubeconfig;
 pub use kubeconfig::kubeconfig;
 pub use merge::ClusterRequest;
+pub(crate) use private_access::{PrivateZone, invalid_access};
 
 /// Members of the control plane in the paid tiers: one of them may fail.
 const PAID_MEMBERS: usize = 3;

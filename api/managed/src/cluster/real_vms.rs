@@ -94,6 +94,9 @@ pub(crate) fn adapt(cluster: &Cluster, mut objects: Vec<SystemObject>) -> Vec<Sy
         }
     }
     objects.extend(dns_objects(has_simulated));
+    if !cluster.network_policy().is_empty() {
+        objects.extend(policy_objects());
+    }
     objects
 }
 
@@ -122,15 +125,32 @@ fn run_coredns(pod: &mut Value) {
     });
 }
 
-fn dns_objects(has_simulated: bool) -> [SystemObject; 5] {
-    let verbs = ["list", "watch"];
-    let rule = |group: &str, resources: &[&str]| json!({"apiGroups": [group], "resources": resources, "verbs": verbs});
+/// A ClusterRole that lets a service account of `kube-system` list and watch resources, by API group, and its binding.
+fn reader(name: &str, account: &str, resources: &[(&str, &[&str])]) -> [SystemObject; 2] {
+    let rules = resources.iter();
     let rules =
-        [rule("", &["endpoints", "namespaces", "pods", "services"]), rule("discovery.k8s.io", &["endpointslices"])];
+        rules.map(|(group, names)| json!({"apiGroups": [group], "resources": names, "verbs": ["list", "watch"]}));
+    let role = json!({"rules": rules.collect::<Value>()});
     let binding = json!({
-        "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": "system:coredns"},
-        "subjects": [{"kind": "ServiceAccount", "name": "coredns", "namespace": NAMESPACE}],
+        "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": name},
+        "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": NAMESPACE}],
     });
+    [
+        object(cluster_scoped(RBAC, "clusterroles", "ClusterRole"), name, false, role),
+        object(cluster_scoped(RBAC, "clusterrolebindings", "ClusterRoleBinding"), name, false, binding),
+    ]
+}
+
+/// Real nodes read NetworkPolicies with the account of kube-proxy.
+fn policy_objects() -> [SystemObject; 2] {
+    let resources: [(&str, &[&str]); 2] = [("", &["namespaces", "pods"]), ("networking.k8s.io", &["networkpolicies"])];
+    reader("kelson:network-policy", "kube-proxy", &resources)
+}
+
+fn dns_objects(has_simulated: bool) -> [SystemObject; 5] {
+    let resources: [(&str, &[&str]); 2] =
+        [("", &["endpoints", "namespaces", "pods", "services"]), ("discovery.k8s.io", &["endpointslices"])];
+    let [role, binding] = reader("system:coredns", "coredns", &resources);
     // Beside simulated pools the last real VM may go, and a budget would keep it.
     let unavailable = if has_simulated { "100%" } else { "50%" };
     let budget = json!({
@@ -140,8 +160,8 @@ fn dns_objects(has_simulated: bool) -> [SystemObject; 5] {
     [
         object(Gvr::SERVICE_ACCOUNTS, "coredns", false, json!({})),
         object(Gvr::CONFIG_MAPS, "coredns", false, json!({"data": {"Corefile": COREFILE}})),
-        object(cluster_scoped(RBAC, "clusterroles", "ClusterRole"), "system:coredns", false, json!({"rules": rules})),
-        object(cluster_scoped(RBAC, "clusterrolebindings", "ClusterRoleBinding"), "system:coredns", false, binding),
+        role,
+        binding,
         object(BUDGETS, "coredns-pdb", true, json!({"spec": budget})),
     ]
 }

@@ -13,7 +13,9 @@ use serde_json::{Map, Value};
 use crate::error::{ArmError, ArmResult};
 
 pub use node::{NodePhase, NodeSpec, NodeVm, SizeSpec, latest_image, node_name, node_options, node_spec};
-pub use real::{GATEWAY, NODE_SUBNET, NodeRegistration, PUBLIC_RANGE, PoolMachine, REAL_LABEL, RealVm, RealVmPlan};
+pub use real::{
+    GATEWAY, NODE_SUBNET, NodeRegistration, POLICY_LABEL, PUBLIC_RANGE, PoolMachine, REAL_LABEL, RealVm, RealVmPlan,
+};
 pub use rules::{Surroundings, check_all, check_change, complete, share_of, target_version};
 pub use taint::{NodeTaint, parse_taint};
 

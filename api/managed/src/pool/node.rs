@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::real::REAL_LABEL;
+use super::real::{POLICY_LABEL, REAL_LABEL};
 use super::taint::NodeTaint;
 use super::{Pool, PoolRecord, parse_taint};
 use crate::catalogue::{NodeOptions, Os, VmSize};
@@ -41,6 +41,9 @@ pub struct NodeVm {
     pub phase: NodePhase,
     /// When the VM was allocated, in milliseconds since 1970.
     pub created: u64,
+    /// The `networkPolicy` that it has booted with; empty for none.
+    #[serde(default)]
+    pub network_policy: String,
 }
 
 /// What a VM offers, for the process that runs its agent.
@@ -157,6 +160,9 @@ pub fn node_spec(vm: &NodeVm, record: &PoolRecord, size: &VmSize, cluster: &Clus
     labels.extend(own.map(|(key, value)| (format!("kubernetes.azure.com/{key}"), value.to_owned())));
     labels.insert("kubernetes.azure.com/sku-cpu".into(), size.vcpus.to_string());
     labels.insert("kubernetes.azure.com/sku-memory".into(), size.memory_mib.to_string());
+    if !vm.network_policy.is_empty() {
+        labels.insert(POLICY_LABEL.into(), vm.network_policy.clone());
+    }
     if record.is_real {
         labels.insert(REAL_LABEL.into(), "real".into());
     }

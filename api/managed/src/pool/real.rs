@@ -15,6 +15,8 @@ pub const KIND_TAG: &str = "kelson-vms";
 pub const MACHINE_TAG: &str = "kelson-machine-";
 /// Label that real nodes have with the value `real`.
 pub const REAL_LABEL: &str = "kelson.dev/containers";
+/// Label of the nodes that enforce NetworkPolicies, with the value of `networkPolicy`.
+pub const POLICY_LABEL: &str = "kubernetes.azure.com/network-policy";
 /// The subnet of the real VMs of each cluster: the default one of AKS.
 pub const NODE_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 224, 0, 0), 16);
 /// Address of the router in that subnet. VMs and pods reach the API server there.
@@ -40,6 +42,13 @@ pub struct NodeRegistration {
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<NodeTaint>,
     pub max_pods: u32,
+}
+
+impl NodeRegistration {
+    /// Whether the node enforces NetworkPolicies.
+    pub fn enforces_policies(&self) -> bool {
+        self.labels.contains_key(POLICY_LABEL)
+    }
 }
 
 /// A VM that runs containers.

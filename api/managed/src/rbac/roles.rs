@@ -17,7 +17,7 @@ const OBSERVED: &str = "apps/controllerrevisions discovery.k8s.io/endpointslices
     limitranges metrics.k8s.io/nodes metrics.k8s.io/pods namespaces resourcequotas";
 
 /// Id, name and management actions. `-` begins an exception, and `~` stands for the type of clusters.
-const ROLES: [(&str, &str, &str); 23] = [
+const ROLES: [(&str, &str, &str); 24] = [
     ("8e3af657-a8ff-443c-a75c-2fe8c4bcb635", "Owner", "*"),
     (
         "b24988ac-6180-42a0-ab88-20f7382dd24c",
@@ -30,6 +30,7 @@ const ROLES: [(&str, &str, &str); 23] = [
     ("8311e382-0749-4cb8-b61a-304f252e45ec", "AcrPush", "Microsoft.ContainerRegistry/registries/push/write"),
     ("4d97b98b-1d4f-4787-a291-c67834d212e7", "Network Contributor", "Microsoft.Network/*"),
     ("befefa01-2a29-4197-83a8-272ff33ce314", "DNS Zone Contributor", "Microsoft.Network/dnsZones/*"),
+    ("b12aa53e-6015-4669-85d0-8515ebb3ae7f", "Private DNS Zone Contributor", "Microsoft.Network/privateDnsZones/*"),
     (
         "f1a07417-d97a-45cb-824c-7a7467783830",
         "Managed Identity Operator",

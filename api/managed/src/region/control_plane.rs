@@ -74,8 +74,11 @@ impl Region {
     pub(crate) async fn control_plane(&self, key: &str) -> ArmResult<Kubernetes> {
         let cluster = self.cluster(key)?;
         let wanted = self.wanted_control_plane(&cluster)?;
-        let ranges = cluster.authorized_ranges();
-        if !ranges.allows(Ipv4Addr::LOCALHOST.into()) {
+        let ranges = self.served_clients(&cluster);
+        let is_closed = !ranges.allows(Ipv4Addr::LOCALHOST.into());
+        if is_closed && !cluster.has_public_access() {
+            tracing::warn!("cluster {key} has no public access; use `az aks command invoke` or --connected-network");
+        } else if is_closed {
             // The Azure CLI refuses 127.0.0.1 itself as a range.
             tracing::warn!("cluster {key} refuses clients at 127.0.0.1; add 126.0.0.0/7 to its authorized IP ranges");
         }

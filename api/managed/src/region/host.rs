@@ -1,5 +1,6 @@
 //! What the region needs of the machine: processes for control planes and VMs.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use kelson_wire::kube::Kubeconfig;
@@ -124,6 +125,11 @@ pub trait Host: Send + Sync + 'static {
     /// If this host cannot enforce the ranges.
     fn set_authorized_ranges(&self, _uid: &str, ranges: AuthorizedRanges) -> Result<(), HostError> {
         if ranges.is_open() { Ok(()) } else { Err(HostError("this host cannot enforce authorized IP ranges".into())) }
+    }
+
+    /// Whether the clients on its machine are connected to the virtual networks with this address, as by a VPN.
+    fn is_connected_to(&self, _address: Ipv4Addr) -> bool {
+        false
     }
 
     /// Its backups, if it keeps any. Restores and forks need them.

@@ -44,7 +44,7 @@ impl Region {
                 }
             };
         }
-        Ok(())
+        self.link_private_access(cluster, before)
     }
 
     /// Gives a cluster its issuer, once: federated credentials name it.

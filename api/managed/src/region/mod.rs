@@ -13,6 +13,7 @@ mod links;
 mod migration;
 mod operation;
 mod outbound;
+mod private_access;
 mod real_vms;
 mod reconcile;
 pub(crate) mod reservations;

@@ -104,6 +104,9 @@ impl Region {
             let named = pool.tags.iter().filter_map(|(tag, value)| parse_machine(tag, value)?.ok());
             machines.extend(named.map(|(name, address)| PoolMachine { node: registration(name, pool), address }));
         }
+        for machine in machines.iter_mut().filter(|_| !cluster.network_policy().is_empty()) {
+            machine.node.labels.insert(pool::POLICY_LABEL.into(), cluster.network_policy().into());
+        }
         let dns = cluster.property(&["networkProfile", "dnsServiceIP"]).as_str();
         let dns_address = dns.and_then(|dns| dns.parse().ok()).unwrap_or(Ipv4Addr::UNSPECIFIED);
         let vms = specs.into_iter().filter_map(|spec| self.real_vm(cluster, spec)).collect();

@@ -50,6 +50,7 @@ impl Region {
         if pool.is_none() {
             self.complete_node_group(&cluster).await?;
             self.reconcile_outbound(&cluster).await?;
+            self.reconcile_private_access(&cluster).await?;
         }
         self.wait_ready(work).await?;
         if pool.is_none() {
@@ -99,6 +100,7 @@ impl Region {
             self.nodes.delete(&format!("{}/{}", cluster.uid, vm.name)).await?;
         }
         self.delete_resources(&format!("{}/", cluster.id().to_lowercase())).await?;
+        self.reconcile_private_access(&Cluster { deleting: true, ..Cluster::clone(&cluster) }).await?;
         let group = cluster.node_resource_group().to_lowercase();
         if self.groups.get(&group).is_some_and(|group| group.managed_by == cluster.id()) {
             self.delete_group(&group).await?;

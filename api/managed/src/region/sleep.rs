@@ -207,7 +207,7 @@ impl Region {
     }
 
     async fn end_processes(&self, cluster: &Cluster, min_idle: Option<Duration>) -> ArmResult<bool> {
-        self.host.set_authorized_ranges(&cluster.uid, cluster.authorized_ranges()).map_err(host_failed)?;
+        self.host.set_authorized_ranges(&cluster.uid, self.served_clients(cluster)).map_err(host_failed)?;
         self.sleep_host()?.sleep(&self.wanted_control_plane(cluster)?, min_idle).await.map_err(host_failed)
     }
 

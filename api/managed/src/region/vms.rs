@@ -120,7 +120,7 @@ impl Region {
         let vms = taken.await?;
         let cluster = self.cluster(key)?;
         for vm in vms {
-            self.put_vm(&cluster, vm).await?;
+            self.put_vm(&cluster, NodeVm { network_policy: cluster.network_policy().into(), ..vm }).await?;
         }
         Ok(())
     }
@@ -158,5 +158,6 @@ fn new_vm(record: &PoolRecord, cluster_uid: &str, number: u32, surge: bool) -> N
         unneeded: false,
         phase: NodePhase::Running,
         created: now(),
+        network_policy: String::new(),
     }
 }

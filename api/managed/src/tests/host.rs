@@ -1,6 +1,7 @@
 //! A host without processes. All its clusters share one stand-in for an API server.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use kelson_wire::kube::{Body, BoxError, Kubeconfig, Transport, full};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use crate::cluster::AuthorizedRanges;
 use crate::cluster::kubernetes::Kubernetes;
 use crate::pool::{NodeSpec, RealVmPlan};
 use crate::region::{ControlPlane, Host, HostError};
@@ -28,6 +30,9 @@ pub struct State {
     /// By path.
     pub objects: BTreeMap<String, Value>,
     pub control_plane: Option<ControlPlane>,
+    pub ranges: AuthorizedRanges,
+    /// The only private address that its machine is connected to.
+    pub connected: Option<Ipv4Addr>,
 }
 
 #[derive(Default)]
@@ -107,6 +112,15 @@ impl Host for FakeHost {
 
     fn connect(&self, _: &Kubeconfig) -> Result<Kubernetes, HostError> {
         Ok(Kubernetes::with_transport(Arc::new(FakeServer(self.0.clone()))))
+    }
+
+    fn set_authorized_ranges(&self, _: &str, ranges: AuthorizedRanges) -> Result<(), HostError> {
+        self.0.lock().ranges = ranges;
+        Ok(())
+    }
+
+    fn is_connected_to(&self, address: Ipv4Addr) -> bool {
+        self.0.lock().connected == Some(address)
     }
 
     fn backup_host(&self) -> Option<&dyn crate::region::BackupHost> {

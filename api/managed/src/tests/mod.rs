@@ -8,6 +8,7 @@ mod host;
 mod identities;
 mod operations;
 mod poll;
+mod private_access;
 mod real_vms;
 mod resources;
 

@@ -82,6 +82,37 @@ async fn tags_name_the_other_machines_of_a_real_pool() {
 }
 
 #[tokio::test]
+async fn a_change_of_the_network_policy_replaces_the_vms() {
+    let api = Api::start().await;
+    api.host.0.lock().max_real_vms = Some(1);
+    let network = |policy: &str| json!({"networkProfile": {"networkPlugin": "kubenet", "networkPolicy": policy}});
+    let policy = |policy: &str| json!({"properties": network(policy)});
+    api.create(network("none")).await;
+    api.change("PUT", "/agentPools/real", pool(1, json!({"kelson-vms": "real"}))).await;
+    let enforcing = || {
+        let state = api.host.0.lock();
+        let real = state.real.iter().flat_map(|plan| &plan.vms).map(|vm| &vm.node.labels);
+        let all = real.chain(state.nodes.iter().map(|node| &node.labels));
+        all.map(|labels| labels.contains_key(crate::pool::POLICY_LABEL)).collect::<Vec<_>>()
+    };
+    assert_eq!(enforcing(), [false; 3]);
+    assert_eq!(api.code("PUT", CLUSTER, policy("azure")).await, "400 InvalidParameter", "it needs Azure CNI");
+    let pause = |cluster: &mut crate::cluster::Cluster| cluster.pools[0].paused = true;
+    api.region.change_cluster("g/c", pause).await.unwrap();
+    api.change("PUT", "", policy("calico")).await;
+    assert_eq!(enforcing(), [true; 3]);
+    let role = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/kelson:network-policy";
+    assert_eq!(api.host.0.lock().objects[role]["subjects"][0]["name"], "kube-proxy");
+
+    api.change("PUT", "/agentPools/real", pool(1, json!({"kelson-machine-m1": "192.0.2.7"}))).await;
+    assert!(api.host.0.lock().real.as_ref().unwrap().machines[0].node.enforces_policies());
+    assert_eq!(api.code("PUT", CLUSTER, policy("none")).await, "400 InvalidParameter", "the machine keeps its rules");
+    api.change("PUT", "/agentPools/real", pool(1, json!({"owner": "a"}))).await;
+    api.change("PUT", "", policy("none")).await;
+    assert_eq!(enforcing(), [false; 3]);
+}
+
+#[tokio::test]
 async fn a_cluster_with_real_vms_does_not_sleep_and_its_fork_is_simulated() {
     let api = Api::start().await;
     api.host.0.lock().max_real_vms = Some(1);

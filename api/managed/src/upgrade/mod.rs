@@ -10,6 +10,7 @@ mod window;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::cluster::Cluster;
 use crate::cluster::events::Event;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{self, NodePhase, NodeVm, PoolRecord};
@@ -34,8 +35,8 @@ fn batch_of(record: &PoolRecord) -> Batch {
     Batch { surge, size: surge + unavailable }
 }
 
-fn is_outdated(vm: &NodeVm, record: &PoolRecord) -> bool {
-    vm.version != record.target_version || vm.image != record.target_image
+fn is_outdated(vm: &NodeVm, record: &PoolRecord, policy: &str) -> bool {
+    vm.version != record.target_version || vm.image != record.target_image || vm.network_policy != policy
 }
 
 /// Records a step of an upgrade for each of these nodes.
@@ -47,9 +48,16 @@ async fn report(work: Work<'_>, vms: &[NodeVm], reason: &str, step: &str) {
 }
 
 impl Region {
-    /// Brings all nodes of a pool to its target version and image.
+    /// Brings all nodes of a pool to its target version and image, and to the cluster's network policy.
     pub(crate) async fn upgrade_pool(&self, work: Work<'_>, name: &str) -> ArmResult<()> {
         let Work { key, kubernetes, .. } = work;
+        let cluster = self.cluster(key)?;
+        let policy = cluster.network_policy();
+        if self.vms_of(&cluster, name).iter().any(|vm| vm.network_policy != policy) {
+            // A paused upgrade must not keep nodes that filter no traffic.
+            let resume = |cluster: &mut Cluster| cluster.pool_mut(name).into_iter().for_each(|own| own.paused = false);
+            self.change_cluster(key, resume).await?;
+        }
         let mut undrainable = BTreeSet::new();
         loop {
             let cluster = self.cluster(key)?;
@@ -58,7 +66,8 @@ impl Region {
             };
             let vms: Vec<NodeVm> = self.vms_of(&cluster, name);
             let (extra, own): (Vec<NodeVm>, Vec<NodeVm>) = vms.into_iter().partition(|vm| vm.surge);
-            let outdated = own.into_iter().filter(|vm| is_outdated(vm, record) && !undrainable.contains(&vm.name));
+            let outdated =
+                own.into_iter().filter(|vm| is_outdated(vm, record, policy) && !undrainable.contains(&vm.name));
             let batch = batch_of(record);
             let next: Vec<NodeVm> = outdated.take(batch.size).collect();
             if next.is_empty() {
@@ -90,7 +99,14 @@ impl Region {
             undrainable.extend(kept.into_iter().map(|vm| vm.name));
             for vm in done.iter().cloned() {
                 let (version, image) = (record.target_version.clone(), record.target_image.clone());
-                let vm = NodeVm { version, image, phase: NodePhase::Replacing, created: now(), ..vm };
+                let vm = NodeVm {
+                    version,
+                    image,
+                    network_policy: policy.into(),
+                    phase: NodePhase::Replacing,
+                    created: now(),
+                    ..vm
+                };
                 self.put_vm(&cluster, vm).await?;
             }
             self.finish_vm_removals(work).await?;

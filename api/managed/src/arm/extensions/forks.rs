@@ -136,6 +136,7 @@ fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     };
     fork.properties.extend(source.properties.clone().into_iter().filter(is_copied));
     fork.envelope.extend(source.envelope.clone().into_iter().filter(is_copied));
+    fork.properties.remove("fqdnSubdomain");
     if let Some(Value::Object(issuer)) = fork.properties.get_mut("oidcIssuerProfile") {
         issuer.remove("issuerURL");
     }

@@ -1,0 +1,232 @@
+//! The address of an API server in the virtual network of its cluster, and the resources that show it.
+
+use std::collections::HashSet;
+use std::net::Ipv4Addr;
+
+use kelson_common::cidr::Ipv4Net;
+use serde_json::{Value, json};
+
+use super::Region;
+use crate::cluster::{AuthorizedRanges, Cluster, PrivateAddress, PrivateZone, invalid_access};
+use crate::error::{ArmError, ArmResult};
+use crate::ipv4_range;
+use crate::pool::{GATEWAY, NODE_SUBNET};
+use crate::rbac::Action;
+use crate::resource::ResourceId;
+
+/// Tag of the resources that the region keeps for an API server, with the uid of its cluster.
+const OWNER_TAG: &str = "aks-managed-api-server";
+/// Name of its private endpoint, and of its load balancer.
+const NAME: &str = "kube-apiserver";
+/// The service that the subnet of an API server is delegated to.
+const SERVICE: &str = "Microsoft.ContainerService/managedClusters";
+/// Addresses at the start of a subnet that Azure keeps for itself. It also keeps the last one.
+const RESERVED: u32 = 4;
+/// Longest prefix of a delegated subnet, and longest name of a subzone, as in Azure.
+const MAX_PREFIX: u8 = 28;
+const MAX_SUBZONE: usize = 32;
+/// Lifetime of a DNS record, in seconds.
+const RECORD_TTL: u32 = 300;
+
+/// The id of the network that has a subnet.
+fn network_of(subnet: &str) -> &str {
+    subnet.rsplitn(3, '/').last().unwrap_or_default()
+}
+
+/// Whether a zone has a name that AKS accepts: `privatelink.LOCATION.azmk8s.io` or a subzone of it.
+fn is_zone_name(cluster: &Cluster, name: &str) -> bool {
+    let Some(rest) = name.strip_suffix(&format!(".{}.azmk8s.io", cluster.location)) else { return false };
+    let (subzone, kind) = rest.split_once('.').unwrap_or(("", rest));
+    subzone.len() <= MAX_SUBZONE && (kind == "privatelink" || kind == "private" && cluster.has_vnet_integration())
+}
+
+impl Region {
+    /// The clients that the port of a cluster serves. Without public access these are none, unless the host is
+    /// connected to the cluster's network.
+    pub(crate) fn served_clients(&self, cluster: &Cluster) -> AuthorizedRanges {
+        match &cluster.extensions.private_address {
+            Some(own) if self.host.is_connected_to(own.address) => cluster.configured_ranges(),
+            _ => cluster.authorized_ranges(),
+        }
+    }
+
+    /// Gives an API server its private address, once for each subnet.
+    ///
+    /// # Errors
+    /// If the subnet or the DNS zone cannot be used.
+    pub(super) fn link_private_access(&self, cluster: &mut Cluster, before: Option<&Cluster>) -> ArmResult<()> {
+        if !cluster.is_private() && !cluster.has_vnet_integration() {
+            return Ok(());
+        }
+        let earlier = before.filter(|before| before.extensions.private_address.is_some());
+        if let PrivateZone::Custom(zone) = cluster.private_zone()
+            && earlier.is_none_or(|earlier| earlier.private_name() != cluster.private_name())
+        {
+            self.check_zone(cluster, zone)?;
+        }
+        let known = cluster.extensions.private_address.as_ref();
+        let subnet = match cluster.delegated_subnet() {
+            Some(id) if known.is_none_or(|known| !known.subnet.eq_ignore_ascii_case(id)) => {
+                self.check_delegated_subnet(cluster, id)?;
+                Some(id)
+            }
+            _ if known.is_some() => return Ok(()),
+            _ if cluster.has_vnet_integration() && cluster.node_subnet().is_some() => {
+                return Err(invalid_access("subnetId", "a cluster in a network of your own needs it"));
+            }
+            _ => cluster.node_subnet(),
+        };
+        // Real VMs reach the API server at the address of their router.
+        let address = subnet.map_or(Ok(GATEWAY), |id| self.free_private_address(id))?;
+        cluster.extensions.private_address =
+            Some(PrivateAddress { subnet: subnet.unwrap_or_default().into(), address });
+        Ok(())
+    }
+
+    /// The properties and the IPv4 range of a subnet.
+    fn subnet(&self, id: &str) -> ArmResult<(Value, Ipv4Net)> {
+        let is_subnet = ResourceId::parse(id).is_some_and(|id| id.is("Microsoft.Network/virtualNetworks/subnets"));
+        let properties = self.resource(id).filter(|_| is_subnet).unwrap_or_default()["properties"].clone();
+        let all = properties["addressPrefixes"].as_array().into_iter().flatten();
+        let range = properties.get("addressPrefix").into_iter().chain(all).filter_map(Value::as_str);
+        let range = range.filter_map(ipv4_range::parse).next().ok_or_else(|| {
+            ArmError::bad("GetSubnetError", format!("The subnet {id} was not found, or has no IPv4 range."))
+        })?;
+        Ok((properties, range))
+    }
+
+    /// The first address of a subnet that no other API server has. Internal load balancers begin at its other end.
+    fn free_private_address(&self, subnet: &str) -> ArmResult<Ipv4Addr> {
+        let (clusters, range) = (self.clusters.list(""), self.subnet(subnet)?.1);
+        let all = clusters.iter().filter_map(|(_, other)| other.extensions.private_address.as_ref());
+        let taken: HashSet<Ipv4Addr> =
+            all.filter(|other| other.subnet.eq_ignore_ascii_case(subnet)).map(|other| other.address).collect();
+        let usable = range.network().to_bits().saturating_add(RESERVED)..range.broadcast().to_bits();
+        let free = usable.map(Ipv4Addr::from_bits).find(|address| !taken.contains(address));
+        free.ok_or_else(|| ArmError::bad("SubnetIsFull", format!("The subnet {subnet} has no free address.")))
+    }
+
+    fn check_delegated_subnet(&self, cluster: &Cluster, id: &str) -> ArmResult<()> {
+        let (properties, range) = self.subnet(id)?;
+        let delegations = properties["delegations"].as_array().into_iter().flatten();
+        let mut services = delegations.filter_map(|delegation| delegation["properties"]["serviceName"].as_str());
+        let why = match cluster.node_subnet() {
+            _ if !services.any(|name| name.eq_ignore_ascii_case(SERVICE)) => format!("be delegated to {SERVICE}"),
+            _ if range.prefix_len() > MAX_PREFIX => format!("be a /{MAX_PREFIX} or larger"),
+            Some(nodes) if nodes.eq_ignore_ascii_case(id) => "not be that of the nodes".into(),
+            Some(nodes) if !network_of(nodes).eq_ignore_ascii_case(network_of(id)) => {
+                "be in the virtual network of the nodes".into()
+            }
+            _ => return Ok(()),
+        };
+        Err(invalid_access("subnetId", &format!("the subnet must {why}")))
+    }
+
+    /// The region writes into a zone of the user only with the rights of the cluster's identity.
+    fn check_zone(&self, cluster: &Cluster, zone: &str) -> ArmResult<()> {
+        let invalid = |why: &str| Err(invalid_access("privateDNSZone", why));
+        let is_zone = ResourceId::parse(zone).is_some_and(|id| id.is("Microsoft.Network/privateDnsZones"));
+        if !is_zone || self.resource(zone).is_none() {
+            return invalid("it must be system, none, or the id of a private DNS zone that exists");
+        }
+        if !is_zone_name(cluster, &cluster.private_zone_name()) {
+            return invalid(&format!("the zone must be privatelink.{}.azmk8s.io or a subzone of it", cluster.location));
+        }
+        let assigned = cluster.envelope.get("identity").and_then(|one| one["userAssignedIdentities"].as_object());
+        let principals = assigned.into_iter().flatten().filter_map(|(_, ids)| ids["principalId"].as_str());
+        let principals: Vec<String> = principals.map(str::to_lowercase).collect();
+        let write = Action::Management("microsoft.network/privatednszones/a/write");
+        let is_owner = *cluster.property(&["servicePrincipalProfile", "clientId"]) == self.identity().client_id;
+        if !is_owner && !self.is_assigned(&principals, write, &zone.to_lowercase()) {
+            return invalid("the cluster needs a user-assigned identity with the role Private DNS Zone Contributor");
+        }
+        let name = cluster.private_name();
+        match self.clusters.list("").iter().any(|(key, other)| *key != cluster.key() && other.private_name() == name) {
+            true => Err(ArmError::parameter("fqdnSubdomain", "Another cluster has this name in the private DNS zone.")),
+            false => Ok(()),
+        }
+    }
+
+    /// Creates the resources that the settings of a cluster ask for, and deletes what earlier settings left. A cluster
+    /// that is being deleted asks for none.
+    pub(super) async fn reconcile_private_access(&self, cluster: &Cluster) -> ArmResult<()> {
+        let Some(own) = &cluster.extensions.private_address else { return Ok(()) };
+        let wanted = if cluster.deleting { Vec::new() } else { resources(cluster, own) };
+        for (key, resource) in self.resources.list("/subscriptions/") {
+            if resource["tags"][OWNER_TAG] == cluster.uid && !wanted.iter().any(|(id, _)| id.eq_ignore_ascii_case(&key))
+            {
+                self.resources.delete(&key).await?;
+            }
+        }
+        let network = managed_network(cluster);
+        if own.subnet.is_empty() && !cluster.deleting && self.resource(&network).is_none() {
+            let subnet = json!({"name": "aks-subnet", "properties": {"addressPrefix": NODE_SUBNET.to_string()}});
+            let properties = json!({"addressSpace": {"addressPrefixes": ["10.224.0.0/12"]}, "subnets": [subnet]});
+            self.put_by_id(&network, json!({"location": cluster.location, "properties": properties})).await?;
+        }
+        for (id, mut body) in wanted {
+            body["tags"] = json!({OWNER_TAG: cluster.uid});
+            self.put_by_id(&id, body).await?;
+        }
+        Ok(())
+    }
+
+    async fn put_by_id(&self, id: &str, body: Value) -> ArmResult<()> {
+        let id = ResourceId::parse(id).ok_or_else(|| ArmError::internal(format!("{id} is no id of a resource")))?;
+        self.put_resource(&id, |_| Ok(body)).await.map(drop)
+    }
+}
+
+/// Id of the network of a cluster that has none of the user's.
+fn managed_network(cluster: &Cluster) -> String {
+    cluster.network_resource("virtualNetworks", &format!("aks-vnet-{}", cluster.uid))
+}
+
+/// The load balancer or the private endpoint of an API server, and its DNS zone with record and link, by id.
+fn resources(cluster: &Cluster, own: &PrivateAddress) -> Vec<(String, Value)> {
+    let managed = format!("{}/subnets/aks-subnet", managed_network(cluster));
+    let subnet = if own.subnet.is_empty() { &managed } else { &own.subnet };
+    let located = |properties: Value| json!({"location": cluster.location, "properties": properties});
+    let configurations = |parent: &str, kind: &str| {
+        let properties = json!({
+            "privateIPAddress": own.address, "privateIPAllocationMethod": "Static", "privateIPAddressVersion": "IPv4",
+            "subnet": {"id": subnet}, "provisioningState": "Succeeded",
+        });
+        json!({kind: [{"id": format!("{parent}/{kind}/{NAME}"), "name": NAME, "properties": properties}]})
+    };
+    let mut all = Vec::new();
+    if cluster.has_vnet_integration() {
+        let id = cluster.network_resource("loadBalancers", NAME);
+        let mut balancer = located(configurations(&id, "frontendIPConfigurations"));
+        balancer["sku"] = json!({"name": "Standard", "tier": "Regional"});
+        all.push((id, balancer));
+    } else {
+        let endpoint = cluster.network_resource("privateEndpoints", NAME);
+        let interface = cluster.network_resource("networkInterfaces", &format!("{NAME}.nic"));
+        let connection = json!({
+            "privateLinkServiceId": cluster.id(), "groupIds": ["management"],
+            "privateLinkServiceConnectionState": {"status": "Approved"},
+        });
+        let properties = json!({
+            "subnet": {"id": subnet}, "networkInterfaces": [{"id": interface}],
+            "privateLinkServiceConnections": [{"name": NAME, "properties": connection}],
+        });
+        let addresses = located(configurations(&interface, "ipConfigurations"));
+        all.extend([(interface, addresses), (endpoint, located(properties))]);
+    }
+    let zone = match cluster.private_zone() {
+        PrivateZone::None => return all,
+        PrivateZone::Custom(id) => id.to_owned(),
+        PrivateZone::System => {
+            let zone = cluster.network_resource("privateDnsZones", &cluster.private_zone_name());
+            all.push((zone.clone(), json!({"location": "global"})));
+            zone
+        }
+    };
+    let record = json!({"ttl": RECORD_TTL, "aRecords": [{"ipv4Address": own.address}], "fqdn": cluster.private_name()});
+    let link = json!({"virtualNetwork": {"id": network_of(subnet)}, "registrationEnabled": false});
+    let label = cluster.private_label();
+    all.push((format!("{zone}/A/{label}"), json!({"properties": record})));
+    all.push((format!("{zone}/virtualNetworkLinks/{label}"), json!({"location": "global", "properties": link})));
+    all
+}

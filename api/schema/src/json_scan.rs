@@ -18,11 +18,9 @@ pub fn members(text: &[u8], at: usize) -> Members<'_> {
     Members { text, at }
 }
 
-impl<'a> Iterator for Members<'a> {
-    /// The key as written between its quotes, and the range of its value.
-    type Item = (&'a [u8], Range<usize>);
-
-    fn next(&mut self) -> Option<Self::Item> {
+impl<'a> Members<'a> {
+    /// The next key, and the start of its value.
+    fn next_key(&self) -> Option<(&'a [u8], usize)> {
         let mut at = skip_space(self.text, self.at);
         if self.text.get(at) == Some(&b',') {
             at = skip_space(self.text, at + 1);
@@ -36,10 +34,18 @@ impl<'a> Iterator for Members<'a> {
         if self.text.get(colon) != Some(&b':') {
             return None;
         }
-        let start = skip_space(self.text, colon + 1);
-        let end = skip_value(self.text, start)?;
-        self.at = end;
-        Some((key, start..end))
+        Some((key, skip_space(self.text, colon + 1)))
+    }
+}
+
+impl<'a> Iterator for Members<'a> {
+    /// The key as written between its quotes, and the range of its value.
+    type Item = (&'a [u8], Range<usize>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (key, start) = self.next_key()?;
+        self.at = value_end(self.text, start)?;
+        Some((key, start..self.at))
     }
 }
 
@@ -50,11 +56,20 @@ pub fn member(text: &[u8], at: usize, key: &str) -> Option<Range<usize>> {
 
 /// The range of the value at a path of object keys, from the top.
 pub fn path(text: &[u8], keys: &[&str]) -> Option<Range<usize>> {
-    let mut range = 0..text.len();
-    for key in keys {
-        range = member(text, range.start, key)?;
+    let Some((last, parents)) = keys.split_last() else { return Some(0..text.len()) };
+    member(text, parents.iter().try_fold(0, |at, key| value_start(text, at, key))?, last)
+}
+
+/// Where the value of the member called `key` of the object at `at` starts. The value itself is not read.
+pub fn value_start(text: &[u8], at: usize, key: &str) -> Option<usize> {
+    let mut members = members(text, at);
+    loop {
+        let (name, start) = members.next_key()?;
+        if name == key.as_bytes() {
+            return Some(start);
+        }
+        members.at = value_end(text, start)?;
     }
-    Some(range)
 }
 
 /// What is between the quotes of a JSON string without escapes; a number or a literal as it stands. `None` for a
@@ -76,10 +91,11 @@ fn skip_space(text: &[u8], mut at: usize) -> usize {
 }
 
 /// Position after the string that starts at `at`.
+#[inline]
 fn skip_string(text: &[u8], at: usize) -> Option<usize> {
     let mut from = at + 1;
     loop {
-        let found = from + memchr::memchr2(b'"', b'\\', text.get(from..)?)?;
+        let found = from + find_quote_or_escape(text.get(from..)?)?;
         if text[found] == b'"' {
             return Some(found + 1);
         }
@@ -87,7 +103,27 @@ fn skip_string(text: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-fn skip_value(text: &[u8], at: usize) -> Option<usize> {
+/// Most strings are so short that a call of `memchr` costs more than the search. Their bytes are tested by eights.
+#[inline]
+fn find_quote_or_escape(text: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let mut at = 0;
+    for word in text.as_chunks::<8>().0.iter().take(6) {
+        // The lowest bit that is set marks the first byte that equals the wanted one.
+        let marks = |wanted: u8| {
+            let difference = u64::from_le_bytes(*word) ^ (ONES * u64::from(wanted));
+            difference.wrapping_sub(ONES) & !difference & (ONES << 7)
+        };
+        match marks(b'"') | marks(b'\\') {
+            0 => at += 8,
+            marks => return Some(at + marks.trailing_zeros() as usize / 8),
+        }
+    }
+    Some(at + memchr::memchr2(b'"', b'\\', &text[at..])?)
+}
+
+/// Position after the value that starts at `at`.
+pub fn value_end(text: &[u8], at: usize) -> Option<usize> {
     match text.get(at)? {
         b'"' => skip_string(text, at),
         b'{' | b'[' => {
@@ -176,7 +212,7 @@ impl<'k, K: Fn(usize, usize) -> Option<&'k str>> Search<'_, K> {
             let (here, below) = self.matching(name, depth, wanted);
             let end = match text.get(start)? {
                 b'{' if below != 0 => self.object(start, depth + 1, below)?,
-                _ => skip_value(text, start)?,
+                _ => value_end(text, start)?,
             };
             for path in bits(here) {
                 if self.found[path].is_empty() {
@@ -235,10 +271,10 @@ impl Spliced {
 /// `before` + the stored object with `metadata.resourceVersion` set to `revision` + `after`. `None` if `stored` is
 /// no JSON object with a metadata object in it.
 pub fn splice(before: &[u8], stored: &[u8], revision: i64, after: &[u8]) -> Option<Spliced> {
-    let metadata = member(stored, 0, "metadata")?;
+    let start = value_start(stored, 0, "metadata")?;
     // An object that was written by hand may contain one: the member would then occur twice.
-    let stale = member(stored, metadata.start, "resourceVersion").unwrap_or_default();
-    splice_at(before, stored, (&metadata, &stale), revision, after)
+    let stale = member(stored, start, "resourceVersion").unwrap_or_default();
+    splice_at(before, stored, (&(start..start), &stale), revision, after)
 }
 
 /// [`splice`] with known positions of `metadata` and of the resource version, which is empty if there is none.
@@ -299,6 +335,12 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn a_string_of_any_length_is_skipped(text in r#"[a#\]é\x00]{0,70}["\\]?[a"\\]{0,9}"#, rest in ".{0,9}") {
+            let quoted = Value::from(text).to_string();
+            prop_assert_eq!(value_end(format!("{quoted}{rest}").as_bytes(), 0), Some(quoted.len()));
+        }
 
         #[test]
         fn splice_sets_only_the_resource_version(spec in value(), labels in value(), pretty: bool, stale: bool) {

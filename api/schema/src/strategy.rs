@@ -104,6 +104,9 @@ pub struct Strategy {
     pub(crate) validate_status: fn(&Value, &mut Errors),
     /// The rules of a written status that depend on the old one.
     pub(crate) validate_status_update: fn(&Value, &Value, &mut Errors),
+    /// The members of the old `spec` that the rules of a status read, beside `kind` and both statuses. `None` if they
+    /// may read anything. A status of such a kind is written without parsing the rest.
+    pub status_inputs: Option<&'static [&'static str]>,
     /// The subresources that have rules of their own.
     pub(crate) subresources: &'static [SubresourceStrategy],
 
@@ -167,6 +170,7 @@ impl Strategy {
             validate_update: |_, _, _| {},
             validate_status: |_, _| {},
             validate_status_update: |_, _, _| {},
+            status_inputs: None,
             subresources: &[],
             warn: |_, _| {},
             warn_input: |_, _| {},

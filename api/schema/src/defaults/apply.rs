@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value};
 
 use crate::resources::strategies;
-use crate::schema::{self, Shape, Type};
+use crate::schema::{self, Field, Shape, Type};
 use crate::strategy::ComputeDefaults;
 
 /// What defaulting does to one structure.
@@ -14,17 +14,20 @@ struct DefaultingPlan {
     hook: Option<ComputeDefaults>,
     /// Whether defaulting may change the structure or something below it.
     has_defaults: bool,
+    /// Positions of the fields that have a default, or hold a structure that has one.
+    fields: Vec<usize>,
 }
 
 /// The plan of each structure, in the order of [`schema::types`].
 static PLANS: LazyLock<Vec<DefaultingPlan>> = LazyLock::new(|| {
     let types = schema::types();
     let constants = |ty: &Type| ty.fields.iter().any(|field| field.default.is_some());
-    let mut plans: Vec<_> = types.iter().map(|ty| DefaultingPlan { hook: None, has_defaults: constants(ty) }).collect();
+    let mut plans: Vec<_> =
+        types.iter().map(|ty| DefaultingPlan { hook: None, has_defaults: constants(ty), fields: Vec::new() }).collect();
     for (strategy, kind) in strategies() {
         for (name, hook) in strategy.defaults {
             if let Some(ty) = schema::structure(kind.package().alias, name) {
-                plans[ty.index] = DefaultingPlan { hook: Some(*hook), has_defaults: true };
+                plans[ty.index] = DefaultingPlan { hook: Some(*hook), has_defaults: true, fields: Vec::new() };
             }
         }
     }
@@ -35,10 +38,17 @@ static PLANS: LazyLock<Vec<DefaultingPlan>> = LazyLock::new(|| {
         let changed: Vec<&Type> =
             types.iter().filter(|ty| !plans[ty.index].has_defaults).filter(holds_defaults).collect();
         if changed.is_empty() {
-            return plans;
+            break;
         }
         changed.iter().for_each(|ty| plans[ty.index].has_defaults = true);
     }
+    for ty in types {
+        let counts =
+            |field: &Field| field.default.is_some() || field.shape.held().is_some_and(|at| plans[at].has_defaults);
+        let fields = (0..ty.fields.len()).filter(|at| counts(&ty.fields[*at])).collect();
+        plans[ty.index].fields = fields;
+    }
+    plans
 });
 
 /// Adds the defaults of its kind to a decoded object. Applying them twice changes nothing more.
@@ -56,7 +66,7 @@ fn structure(map: &mut Map<String, Value>, ty: &Type, plans: &[DefaultingPlan]) 
     if let Some(hook) = plan.hook {
         hook(map);
     }
-    for field in &ty.fields {
+    for field in plan.fields.iter().map(|at| &ty.fields[*at]) {
         // The zero of a field that is not optional counts as absent; decoding leaves it only in fields that are kept.
         match map.get_mut(field.name).filter(|value| field.optional || value.as_str() != Some("")) {
             Some(value) => below(value, &field.shape, plans),

@@ -20,6 +20,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     validate_update: workload::keeps_selector,
     validate_status_update: workload::validate_counters,
+    status_inputs: Some(&[]),
     warn: workload::warn_template,
     warn_create: workload::warn_name,
     table: Table::borrowed(COLUMNS, |text, now| view::read::<ReplicaSetView<'_>>(text, now)),

@@ -27,6 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_create,
     validate_update,
     validate_status_update: workload::validate_counters,
+    status_inputs: Some(&[]),
     warn: workload::warn_template,
     warn_create: |set, warnings| warn_spec(set, None, warnings),
     warn_update: |set, _, warnings| warn_spec(set, Some("Spec"), warnings),

@@ -65,6 +65,8 @@ pub struct Type {
     pub fields: Vec<Field>,
     /// Indices of the fields that are written even if they are not set: Go does not omit them.
     pub(crate) fills: Vec<usize>,
+    /// The [`fingerprint`] of each field's name. A search in them touches one or two cache lines.
+    fingerprints: Vec<u32>,
 }
 
 /// A field of a [`Type`].
@@ -205,10 +207,18 @@ pub fn packages() -> &'static [Package] {
     &SCHEMA.packages
 }
 
+/// A number in which most names of one structure differ.
+fn fingerprint(name: &str) -> u32 {
+    let byte = |at: usize| name.as_bytes().get(at).copied().unwrap_or(0);
+    u32::from_le_bytes([name.len() as u8, byte(0), byte(name.len() / 2), byte(name.len().wrapping_sub(1))])
+}
+
 impl Type {
     /// The field of that JSON name.
     pub fn field(&self, name: &str) -> Option<&Field> {
-        self.fields.binary_search_by(|field| field.name.cmp(name)).ok().map(|at| &self.fields[at])
+        let wanted = fingerprint(name);
+        let mut fields = self.fingerprints.iter().zip(&self.fields);
+        fields.find(|(own, field)| **own == wanted && field.name == name).map(|(_, field)| field)
     }
 
     /// Where it belongs.

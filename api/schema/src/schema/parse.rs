@@ -51,6 +51,7 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
     for ty in &mut types {
         ty.fields.sort_by_key(|field| field.name);
         ty.fills = (0..ty.fields.len()).filter(|at| is_filled(&ty.fields[*at])).collect();
+        ty.fingerprints = ty.fields.iter().map(|field| super::fingerprint(field.name)).collect();
     }
     Ok(Schema { packages, types, kinds })
 }
@@ -85,6 +86,7 @@ fn head(is_kind: bool, rest: &'static str, index: usize, package: usize) -> Type
         atomic: flags.contains("map=atomic"),
         fields: Vec::new(),
         fills: Vec::new(),
+        fingerprints: Vec::new(),
     }
 }
 

@@ -44,7 +44,9 @@ pub fn parse_strict(json: &[u8]) -> Result<(Value, Vec<String>), serde_json::Err
 }
 
 fn parse_observed(json: &[u8], observer: &impl Fn(&Path<'_>, bool)) -> Result<Value, serde_json::Error> {
-    let mut deserializer = serde_json::Deserializer::from_slice(json);
+    // One check of the encoding is cheaper than one for each string. The parser of bytes describes a failure.
+    let Ok(text) = std::str::from_utf8(json) else { return serde_json::from_slice(json) };
+    let mut deserializer = serde_json::Deserializer::from_str(text);
     let value = Seed { path: &Path::ROOT, observer }.deserialize(&mut deserializer)?;
     deserializer.end()?;
     Ok(value)

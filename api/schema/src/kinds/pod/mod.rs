@@ -51,6 +51,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ratchets: false,
     validate_update,
     validate_status_update: status::validate,
+    status_inputs: Some(status::SPEC_INPUTS),
     subresources: &[subresources::BINDING, subresources::EPHEMERAL_CONTAINERS, subresources::RESIZE],
     warn_input,
     warn_create,

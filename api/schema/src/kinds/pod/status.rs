@@ -14,6 +14,10 @@ use crate::validate::read::{child, int, list, text};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, format, ratchet};
 
+/// All that these rules read of the spec. They take it from the old pod.
+pub(super) const SPEC_INPUTS: &[&str] =
+    &["containers", "initContainers", "nodeName", "os", "resourceClaims", "restartPolicy"];
+
 pub(super) fn validate(pod: &Value, old: &Value, errors: &mut Errors) {
     const SYSTEM: [&str; 3] = ["Initialized", "PodScheduled", "Ready"];
 

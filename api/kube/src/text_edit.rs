@@ -25,6 +25,18 @@ pub fn apply(text: &[u8], mut edits: Vec<Edit>) -> Option<Vec<u8>> {
     Some(edited)
 }
 
+/// Takes a member out of an object; `value` is where its value is. `None` if there is white space before the value.
+pub fn remove(text: &[u8], name: &str, value: &Range<usize>) -> Option<Edit> {
+    let before = text.get(..value.start)?.strip_suffix(b"\":")?.strip_suffix(name.as_bytes())?.strip_suffix(b"\"")?;
+    let at = match (before.last()?, text.get(value.end)?) {
+        (_, b',') => before.len()..value.end + 1,
+        (b',', b'}') => before.len() - 1..value.end,
+        (b'{', b'}') => before.len()..value.end,
+        _ => return None,
+    };
+    Some(Edit { at, text: String::new() })
+}
+
 /// Takes the resource version out of an object as it is served. `None` if it has another uid (an empty one fits all),
 /// or is being deleted.
 pub fn without_version(object: &[u8], metadata: usize, uid: &str) -> Option<Edit> {
@@ -32,19 +44,12 @@ pub fn without_version(object: &[u8], metadata: usize, uid: &str) -> Option<Edit
     for (key, range) in json_scan::members(object, metadata) {
         match key {
             b"deletionTimestamp" => return None,
-            b"resourceVersion" => version = Some(start_of(object, key)..range.end),
+            b"resourceVersion" => version = Some(range),
             b"uid" => same |= json_scan::scalar(&object[range]) == Some(uid),
             _ => {}
         }
     }
-    let mut version = version.filter(|_| same)?;
-    match object.get(version.end)? {
-        b',' => version.end += 1,
-        // The last member: the comma before it goes too, if there is one.
-        _ if object.get(version.start.checked_sub(1)?)? == &b',' => version.start -= 1,
-        _ => {}
-    }
-    Some(Edit { at: version, text: String::new() })
+    remove(object, "resourceVersion", &version.filter(|_| same)?)
 }
 
 /// Inserts a member into the object at `object`, in the order of names. `None` if the member exists, or if `accept`

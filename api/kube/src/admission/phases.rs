@@ -36,7 +36,28 @@ pub async fn wait_applied(request: &ApiRequest<'_>, revision: i64) {
     }
 }
 
-/// Whether a binding or a pod's status may be written without admission, because no plugin can refuse it and none but
+/// Whether a webhook or a policy exists.
+pub fn has_hooks(request: &ApiRequest<'_>) -> bool {
+    !dynamic::is_idle(request)
+}
+
+fn runs_hooks(attributes: &Attributes<'_>) -> bool {
+    !attributes.is_partial && has_hooks(attributes.request)
+}
+
+/// Whether all plugins accept a change of nothing but the status of a pod or a workload, as it is. The objects need
+/// only their statuses, and the old one its `spec.nodeName`.
+pub fn admits_status(request: &ApiRequest<'_>, object: &Value, old: &Value) -> bool {
+    let plugins = request.admission.plugins;
+    let mut attributes = Attributes::new(request, Operation::Update, false);
+    attributes.old = Some(old);
+    dynamic::is_idle(request)
+        && !plugins.has(Plugin::AlwaysDeny)
+        && (!plugins.has(Plugin::NamespaceExists) || namespace::is_active(request))
+        && (!plugins.has(Plugin::NodeRestriction) || node_restriction::check(&attributes, object).is_ok())
+}
+
+/// Whether a binding may be written without admission, because no plugin can refuse it and none but
 /// PodTopologyLabels can change it.
 pub fn is_idle(request: &ApiRequest<'_>) -> bool {
     let plugins = request.admission.plugins;
@@ -70,7 +91,7 @@ pub fn pod_inputs(request: &ApiRequest<'_>) -> Option<u64> {
 /// # Errors
 /// What the first plugin refuses.
 pub async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiResult<()> {
-    let has_hooks = !dynamic::is_idle(attributes.request);
+    let has_hooks = runs_hooks(attributes);
     if has_hooks || reads_namespace(attributes) {
         namespace::load(attributes).await?;
     }
@@ -83,12 +104,13 @@ pub async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiR
     if has_hooks {
         attributes.is_hooked = true;
         let mut rounds = dynamic::MutationRounds::default();
-        dynamic::mutate(attributes, object, &mut rounds).await?;
+        // Boxed, as all rare steps are: the future of a request is as large as its largest step, and is copied.
+        Box::pin(dynamic::mutate(attributes, object, &mut rounds)).await?;
         if rounds.changed {
             // The built-in plugins see what webhooks made of the object, and webhooks what came after them.
             rounds.repeat();
             mutate_builtin(attributes, object).await?;
-            dynamic::mutate(attributes, object, &mut rounds).await?;
+            Box::pin(dynamic::mutate(attributes, object, &mut rounds)).await?;
         }
     }
     deny_all(attributes, object)
@@ -183,8 +205,8 @@ pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<
             validate_other(attributes, object)?;
         }
     }
-    if !dynamic::is_idle(attributes.request) {
-        dynamic::validate(attributes, (attributes.operation != Operation::Delete).then_some(object)).await?;
+    if runs_hooks(attributes) {
+        Box::pin(dynamic::validate(attributes, (attributes.operation != Operation::Delete).then_some(object))).await?;
     }
     if is_write && attributes.exchanged.is_none() && plugins.has(Plugin::ResourceQuota) {
         quota::charge(attributes, object).await?;
@@ -289,12 +311,12 @@ pub async fn delete(attributes: &mut Attributes<'_>, object: &Value) -> ApiResul
     if plugins.has(Plugin::NodeRestriction) {
         node_restriction::check(attributes, object)?;
     }
-    let has_hooks = !dynamic::is_idle(attributes.request);
+    let has_hooks = runs_hooks(attributes);
     if has_hooks || plugins.has(Plugin::NamespaceExists) {
         namespace::load(attributes).await?;
     }
     if has_hooks {
-        dynamic::mutate(attributes, &mut object.clone(), &mut dynamic::MutationRounds::default()).await?;
+        Box::pin(dynamic::mutate(attributes, &mut object.clone(), &mut dynamic::MutationRounds::default())).await?;
     }
     deny_all(attributes, object)?;
     validate(attributes, object).await

@@ -67,6 +67,8 @@ pub struct Entry {
     pub key: Bytes,
     /// Its modification revision.
     pub revision: i64,
+    /// The lease of its key, 0 for none.
+    pub lease: i64,
     kind: EventKind,
     line: Line,
     digits: Span,
@@ -114,6 +116,7 @@ impl Entry {
             // A copy of its own: the store's may be a slice of a much larger buffer, which it would keep alive.
             key: Bytes::copy_from_slice(&object.key),
             revision: object.mod_revision,
+            lease: object.lease,
             kind,
             digits: span(&spliced.revision),
             labels: span(&spliced.moved(labels)),
@@ -143,6 +146,7 @@ impl Entry {
         Entry {
             key: self.key.clone(),
             revision,
+            lease: self.lease,
             kind: EventKind::Deleted,
             labels: moved(self.labels),
             fields: self.fields.iter().map(|span| moved(*span)).collect(),
@@ -162,6 +166,7 @@ impl Entry {
         Some(Entry {
             key: self.key.clone(),
             revision: self.revision,
+            lease: self.lease,
             kind: self.kind,
             line: Line::Packed { text, indexed: self.indexed().map(Into::into) },
             digits: self.digits,

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::auth::User;
 
 /// Bodies that are kept: one for each workload that grows at the moment.
-const CAPACITY: usize = 16;
+const CAPACITY: usize = 32;
 
 /// A pod that others are copied from.
 pub struct PodModel {

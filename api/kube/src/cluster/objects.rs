@@ -23,6 +23,8 @@ pub(crate) struct CurrentObject {
     pub object: Object,
     /// With today's defaults, so that one that came later than the object is no change of it.
     pub value: Value,
+    /// The text of `managedFields`, if they were left out of `value`.
+    pub entries: Option<String>,
 }
 
 /// What a write left in the store.
@@ -34,12 +36,33 @@ pub(crate) struct WriteResult {
     pub is_removed: bool,
 }
 
+/// Decides by the stored text of `managedFields` whether a write can do without their tree.
+pub(crate) type EntriesTest<'a> = &'a (dyn Fn(&str) -> bool + Sync);
+
+fn parse_without_entries(text: &[u8], stays_text: EntriesTest<'_>) -> Option<(Value, String)> {
+    let range = json_scan::path(text, &["metadata", "managedFields"])?;
+    let text = std::str::from_utf8(text).ok()?;
+    let entries = text.get(range.clone()).filter(|entries| stays_text(entries))?;
+    let cut = text_edit::remove(text.as_bytes(), "managedFields", &range)?.at;
+    let value = serde_json::from_str(&[text.get(..cut.start)?, text.get(cut.end..)?].concat()).ok()?;
+    Some((value, entries.to_owned()))
+}
+
 impl CurrentObject {
     /// An object that is too deep for the parser loses its deepest values, so that it can be repaired or deleted.
     pub fn parse(resource: &Resource, object: Object) -> ApiResult<CurrentObject> {
+        CurrentObject::parse_apart(resource, object, &|_| false)
+    }
+
+    /// [`CurrentObject::parse`] that leaves `managedFields` as text if `stays_text` accepts it.
+    pub fn parse_apart(resource: &Resource, object: Object, stays_text: EntriesTest<'_>) -> ApiResult<CurrentObject> {
         let text = resource.in_stored_group(protobuf::stored_json(&object.value).map_err(StatusError::internal)?);
-        let parsed = serde_json::from_slice::<Value>(&text)
-            .or_else(|error| nesting::shortened(&text).map_or(Err(error), |text| serde_json::from_slice(&text)));
+        let (parsed, entries) = match parse_without_entries(&text, stays_text) {
+            Some((value, entries)) => (Ok(value), Some(entries)),
+            None => (serde_json::from_slice::<Value>(&text), None),
+        };
+        let parsed =
+            parsed.or_else(|error| nesting::shortened(&text).map_or(Err(error), |text| serde_json::from_slice(&text)));
         let mut value = parsed.map_err(StatusError::internal)?;
         if let Some(codec) = &resource.codec {
             codec.decode(&mut value);
@@ -47,27 +70,32 @@ impl CurrentObject {
         } else {
             strategy::add_defaults(resource, &mut value);
         }
-        Ok(CurrentObject { object, value })
+        Ok(CurrentObject { object, value, entries })
     }
 
-    /// The object as the watch cache has it, which may be older than the store's. `None` for an object that is being
-    /// deleted or expires: these are read from the store, and so are custom resources whose text the cache changed.
-    pub fn cached(storage: &Storage, key: &[u8]) -> Option<CurrentObject> {
+    /// The object as the watch cache has it, which may be older than the store's. `None` for custom resources whose
+    /// text the cache has changed, and for another revision than `wanted`.
+    pub fn cached(
+        storage: &Storage,
+        key: &[u8],
+        wanted: Option<i64>,
+        stays_text: EntriesTest<'_>,
+    ) -> Option<CurrentObject> {
         let resource = &*storage.resource;
-        let entry = storage.cache.get(key).filter(|_| !resource.strategy.expires)?;
+        let entry = storage.cache.get(key).filter(|entry| wanted.is_none_or(|wanted| wanted == entry.revision))?;
         if resource.codec.as_ref().is_some_and(|codec| codec.has_changed_text()) {
             return None;
         }
         let served = &entry.object_bytes();
-        let edit = text_edit::without_version(served, json_scan::path(served, &["metadata"])?.start, "")?;
+        let version = json_scan::path(served, &["metadata", "resourceVersion"])?;
         let object = Object {
             key: entry.key.clone(),
-            value: text_edit::apply(served, vec![edit])?.into(),
+            value: text_edit::apply(served, vec![text_edit::remove(served, "resourceVersion", &version)?])?.into(),
             mod_revision: entry.revision,
             create_revision: 0,
-            lease: 0,
+            lease: entry.lease,
         };
-        CurrentObject::parse(resource, object).ok()
+        CurrentObject::parse_apart(resource, object, stays_text).ok()
     }
 
     /// Checks the depth of the object that replaces this one. An object that is too deep already may stay so, unless
@@ -86,11 +114,25 @@ impl CurrentObject {
 
 /// Serialises an object for the store: the only time a write does so. A custom resource gets its storage version.
 pub(crate) fn serialize(value: &Value, resource: &Resource, limit: usize) -> ApiResult<Bytes> {
+    serialize_apart(value, None, resource, limit)
+}
+
+/// [`serialize`] for an object whose `managedFields` are the text `entries`.
+pub(crate) fn serialize_apart(
+    value: &Value,
+    entries: Option<&str>,
+    resource: &Resource,
+    limit: usize,
+) -> ApiResult<Bytes> {
     let mut value = Cow::Borrowed(value);
     if let Some(codec) = resource.codec.as_ref().filter(|codec| value["apiVersion"] != codec.storage_version.as_str()) {
         codec.convert(value.to_mut(), &codec.storage_version).map_err(ConversionError)?;
     }
-    let bytes = serde_json::to_vec(&value).map_err(StatusError::internal)?;
+    let bytes = match entries {
+        Some(entries) => to_text_with(&value, entries),
+        None => serde_json::to_vec(&value),
+    };
+    let bytes = bytes.map_err(StatusError::internal)?;
     if bytes.len() > limit {
         return Err(StatusError::too_large_body(limit).with_cause(
             "",
@@ -99,6 +141,41 @@ pub(crate) fn serialize(value: &Value, resource: &Resource, limit: usize) -> Api
         ));
     }
     Ok(bytes.into())
+}
+
+/// The text of an object, with `managedFields` at the place that the order of names gives them.
+fn to_text_with(object: &Value, entries: &str) -> serde_json::Result<Vec<u8>> {
+    fn begin(name: &str, to: &mut Vec<u8>) -> serde_json::Result<()> {
+        to.extend_from_slice(if to.last() == Some(&b'{') { b"" } else { b"," });
+        serde_json::to_writer(&mut *to, name)?;
+        to.push(b':');
+        Ok(())
+    }
+    // The rest of most objects is less than twice as long as their entries.
+    let mut text = Vec::with_capacity(3 * entries.len() + 256);
+    text.push(b'{');
+    for (name, member) in object.as_object().into_iter().flatten() {
+        begin(name, &mut text)?;
+        let Some(metadata) = member.as_object().filter(|_| name == "metadata") else {
+            serde_json::to_writer(&mut text, member)?;
+            continue;
+        };
+        for is_after in [false, true] {
+            if is_after {
+                begin("managedFields", &mut text)?;
+                text.extend_from_slice(entries.as_bytes());
+            } else {
+                text.push(b'{');
+            }
+            for (name, member) in metadata.iter().filter(|(name, _)| (name.as_str() > "managedFields") == is_after) {
+                begin(name, &mut text)?;
+                serde_json::to_writer(&mut text, member)?;
+            }
+        }
+        text.push(b'}');
+    }
+    text.push(b'}');
+    Ok(text)
 }
 
 impl ClusterState {
@@ -146,12 +223,18 @@ impl ClusterState {
         CurrentObject::parse(resource, object)
     }
 
-    /// Stores a new object. `None`: the key is taken.
+    /// Stores a new object; `entries` is as for [`serialize_apart`]. `None`: the key is taken.
     ///
     /// # Errors
     /// Those of the store.
-    pub async fn write_new(&self, resource: &Resource, key: Bytes, value: &Value) -> ApiResult<Option<WriteResult>> {
-        let bytes = serialize(value, resource, self.config.max_body)?;
+    pub async fn write_new(
+        &self,
+        resource: &Resource,
+        key: Bytes,
+        value: &Value,
+        entries: Option<&str>,
+    ) -> ApiResult<Option<WriteResult>> {
+        let bytes = serialize_apart(value, entries, resource, self.config.max_body)?;
         let lease = match resource.strategy.expires {
             true => self.events.lease(&*self.stores.of(resource).store, self.config.event_ttl).await?,
             false => 0,
@@ -175,7 +258,7 @@ impl ClusterState {
     ) -> ApiResult<()> {
         let mut current = self.load(resource, namespace, name).await?;
         for _ in 0..MAX_ATTEMPTS {
-            let CurrentObject { object, mut value } = current;
+            let CurrentObject { object, mut value, .. } = current;
             change(&mut value);
             let bytes = self.stored_form(resource, &serialize(&value, resource, self.config.max_body)?);
             match self.store.put(object.key, bytes, object.mod_revision, object.lease).await? {

@@ -82,7 +82,7 @@ async fn load(gateway: &ServerState, definition: &Entry) -> ApiResult<Option<Cur
 
 /// Removes the finalizer, and the definition if it has no other one. After a conflict the next round tries again.
 async fn finish(gateway: &ServerState, definition: &Entry, reason: &str, message: &str) -> ApiResult<()> {
-    let Some(CurrentObject { object, mut value }) = load(gateway, definition).await? else { return Ok(()) };
+    let Some(CurrentObject { object, mut value, .. }) = load(gateway, definition).await? else { return Ok(()) };
     let metadata = metadata_mut(&mut value)?;
     let Some(Value::Array(finalizers)) = metadata.get_mut("finalizers") else { return Ok(()) };
     finalizers.retain(|name| name != CLEANUP);

@@ -11,7 +11,7 @@
 //! | `typed`, `compare`, `merge`, `configuration`, `nulls` | walks over values along their schema |
 //! | `versions`, `reset` | entries of other API versions; fields that an endpoint does not write |
 //! | `update`, `apply`, `last_applied` | the operations |
-//! | `scale`, `status_text` | the operations for a `Scale`, and for the text of a pod |
+//! | `scale`, `text` | the operations for a `Scale`, and for entries that stay text |
 
 mod apply;
 mod compare;
@@ -24,7 +24,7 @@ mod nulls;
 mod reset;
 pub(crate) mod scale;
 mod set;
-pub(crate) mod status_text;
+pub(crate) mod text;
 mod typed;
 mod update;
 mod versions;

@@ -56,6 +56,16 @@ impl FieldSet {
         self.children.get(element)
     }
 
+    /// The nodes below this one, in the order of their path elements.
+    pub fn children(&self) -> impl Iterator<Item = (&String, &FieldSet)> {
+        self.children.iter()
+    }
+
+    /// The levels of its nodes; 1 for a leaf.
+    pub fn depth(&self) -> usize {
+        1 + self.children.values().map(FieldSet::depth).max().unwrap_or(0)
+    }
+
     /// The nodes below this one. The caller leaves none of them empty.
     pub fn children_mut(&mut self) -> impl Iterator<Item = (&String, &mut FieldSet)> {
         self.children.iter_mut()

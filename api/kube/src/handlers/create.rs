@@ -27,7 +27,7 @@ pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         return Ok(created);
     }
     check_options(request)?;
-    insert(request, decode::decode(request)?).await
+    Box::pin(insert(request, decode::decode(request)?)).await
 }
 
 /// Creates a decoded object of the requested version; also for an update or an apply of what does not exist.
@@ -50,15 +50,26 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     let served = &request.target.served;
     let inherits_labels = defaults::inherits_labels(&value);
     decode::add_defaults(served, &mut value)?;
+    // The entries are written as text unless something reads them before the object is stored.
+    let is_partial = !dry_run
+        && resource.codec.is_none()
+        && field_manager::entries(&value).is_none()
+        && !field_manager::is_apply(request)
+        && !admission::has_hooks(request);
+    let mut entries = None;
     if !field_manager::is_apply(request) {
         metadata_repair::deduplicate_owners(request, &mut value);
-        FieldManager::of(request).update(None, &mut value);
+        match is_partial {
+            true => entries = FieldManager::of(request).update_text(None, None, &value),
+            false => FieldManager::of(request).update(None, &mut value),
+        }
     }
     if !served.is_stored() {
         decode::to_storage(served, &mut value)?;
         strategy::add_defaults(resource, &mut value);
     }
     let mut attributes = Attributes::create(request, &value, dry_run);
+    attributes.is_partial = is_partial;
     metadata_repair::mutate(&mut attributes, &mut value).await?;
     system_fields::stamp(resource, &mut value)?;
     if inherits_labels {
@@ -110,9 +121,9 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
             return Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message));
         }
         let key = Bytes::from(resource.key(namespace, &name));
-        let mut written = request.cluster.write_new(resource, key.clone(), &value).await;
-        if written.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut value)) {
-            written = request.cluster.write_new(resource, key, &value).await;
+        let mut written = request.cluster.write_new(resource, key.clone(), &value, entries.as_deref()).await;
+        if written.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut value, &mut entries)) {
+            written = request.cluster.write_new(resource, key, &value, None).await;
         }
         match written {
             Ok(Some(WriteResult { bytes, revision, .. })) => {

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Response, StatusCode};
 use kelson_wire::kube::{Body, timestamp};
-use kelson_wire::store::Written;
+use kelson_wire::store::{Object, Written};
 use serde_json::{Value, json};
 
-use super::{effects, encode, list};
+use super::{deletion_outline, effects, encode, list};
 use crate::admission::{self, Attributes, Operation};
 use crate::cluster::{ClusterState, CurrentObject, serialize};
 use crate::kinds::{self, DeletionStep};
@@ -92,53 +92,100 @@ pub(crate) async fn delete_object(
     dry_run: bool,
     request: Option<&ApiRequest<'_>>,
 ) -> ApiResult<Deleted> {
-    let mut current = cluster.load(resource, namespace, name).await?;
-    for _ in 0..MAX_ATTEMPTS {
-        check_preconditions(resource, name, options, &current)?;
-        if let Some(request) = request.filter(|_| !is_pending(resource, options, &current.value)) {
-            let old = (&current.value, current.object.mod_revision);
-            let mut attributes = Attributes::existing(request, Operation::Delete, old, dry_run);
-            attributes.delete_options = Some(options);
-            admission::delete(&mut attributes, &current.value).await?;
+    let deletion = Deletion { cluster, resource, name, options, dry_run, request };
+    // The revision of a cached object guards a write. Any other outcome needs the object of the store.
+    let outline = request.filter(|_| !dry_run).and_then(|request| deletion_outline::cached(request, namespace, name));
+    let mut known = None;
+    if let Some(outline) = outline
+        && let Ok(step @ (DeletionStep::Mark(_) | DeletionStep::Remove)) = deletion.plan(&outline, true).await
+    {
+        match deletion.run(step, &outline, true).await? {
+            Attempt::Done(deleted) => return Ok(deleted),
+            Attempt::Conflict(now) => known = Some(now),
         }
-        let own = kinds::hooks(resource).delete.map_or(Ok(None), |delete| delete(options, &current.value))?;
-        let step = match own {
-            Some(step) => step,
-            None => next_step(resource, options, &current.value)?,
-        };
-        let uid = metadata_text(&current.value, "uid").to_string();
-        let revision = current.object.mod_revision;
-        let key = current.object.key.clone();
-        let (bytes, written, gone) = match step {
-            DeletionStep::Leave => {
-                return Ok(Deleted { bytes: current.object.value, revision, uid, gone: false });
-            }
-            DeletionStep::Remove if dry_run => {
-                return Ok(Deleted { bytes: last_state(resource, &current)?, revision, uid, gone: true });
-            }
-            DeletionStep::Remove => (last_state(resource, &current)?, cluster.store.delete(key, revision).await?, true),
-            DeletionStep::Mark(value) => {
-                let bytes = serialize(&value, resource, cluster.config.max_body.saturating_add(MARK_BYTES))?;
-                if dry_run {
-                    return Ok(Deleted { bytes, revision, uid, gone: false });
-                }
-                let stored = cluster.stored_form(resource, &bytes);
-                (bytes, cluster.store.put(key, stored, revision, current.object.lease).await?, false)
-            }
-        };
-        match written {
-            Written::Done { revision } => {
-                if gone {
-                    kinds::release(cluster, resource, &current.value).await;
-                }
-                return Ok(Deleted { bytes, revision, uid, gone });
-            }
-            Written::Conflict { current: now, .. } => {
-                current = CurrentObject::parse(resource, now.ok_or_else(|| StatusError::not_found(resource, name))?)?;
-            }
+    }
+    let mut current = match known {
+        Some(now) => CurrentObject::parse(resource, now)?,
+        None => cluster.load(resource, namespace, name).await?,
+    };
+    for _ in 0..MAX_ATTEMPTS {
+        let step = deletion.plan(&current, false).await?;
+        match deletion.run(step, &current, false).await? {
+            Attempt::Done(deleted) => return Ok(deleted),
+            Attempt::Conflict(now) => current = CurrentObject::parse(resource, now)?,
         }
     }
     Err(StatusError::modified(resource, name))
+}
+
+/// The deletion of one object.
+#[derive(Clone, Copy)]
+struct Deletion<'a> {
+    cluster: &'a ClusterState,
+    resource: &'a Resource,
+    name: &'a str,
+    options: &'a DeleteOptions,
+    dry_run: bool,
+    request: Option<&'a ApiRequest<'a>>,
+}
+
+enum Attempt {
+    Done(Deleted),
+    /// The store has this other revision.
+    Conflict(Object),
+}
+
+impl Deletion<'_> {
+    /// Checks the deletion, and decides what becomes of the object.
+    async fn plan(&self, current: &CurrentObject, is_outline: bool) -> ApiResult<DeletionStep> {
+        let Deletion { resource, options, .. } = *self;
+        check_preconditions(resource, self.name, options, current)?;
+        if let Some(request) = self.request.filter(|_| !is_pending(resource, options, &current.value)) {
+            let old = (&current.value, current.object.mod_revision);
+            let mut attributes = Attributes::existing(request, Operation::Delete, old, self.dry_run);
+            attributes.delete_options = Some(options);
+            attributes.is_partial = is_outline;
+            admission::delete(&mut attributes, &current.value).await?;
+        }
+        let own = kinds::hooks(resource).delete.map_or(Ok(None), |delete| delete(options, &current.value))?;
+        own.map_or_else(|| next_step(resource, options, &current.value), Ok)
+    }
+
+    async fn run(&self, step: DeletionStep, current: &CurrentObject, is_outline: bool) -> ApiResult<Attempt> {
+        let Deletion { cluster, resource, .. } = *self;
+        let Object { key, value: text, mod_revision: revision, lease, .. } = &current.object;
+        let text_of = |value: &Value, limit| match is_outline {
+            true => deletion_outline::serialize(text, value),
+            false => serialize(value, resource, limit),
+        };
+        let (gone, is_written) = (matches!(step, DeletionStep::Remove), !matches!(step, DeletionStep::Leave));
+        let bytes = match step {
+            DeletionStep::Mark(value) => text_of(&value, cluster.config.max_body.saturating_add(MARK_BYTES))?,
+            DeletionStep::Remove if resource.strategy.graceful => {
+                text_of(&last_state(resource, &current.value)?, usize::MAX)?
+            }
+            DeletionStep::Remove | DeletionStep::Leave => text.clone(),
+        };
+        let uid = metadata_text(&current.value, "uid").to_string();
+        let written = if self.dry_run || !is_written {
+            return Ok(Attempt::Done(Deleted { bytes, revision: *revision, uid, gone }));
+        } else if gone {
+            cluster.store.delete(key.clone(), *revision).await?
+        } else {
+            cluster.store.put(key.clone(), cluster.stored_form(resource, &bytes), *revision, *lease).await?
+        };
+        match written {
+            Written::Done { revision } => {
+                if gone && !is_outline {
+                    Box::pin(kinds::release(cluster, resource, &current.value)).await;
+                }
+                Ok(Attempt::Done(Deleted { bytes, revision, uid, gone }))
+            }
+            Written::Conflict { current: now, .. } => {
+                now.map(Attempt::Conflict).ok_or_else(|| StatusError::not_found(resource, self.name))
+            }
+        }
+    }
 }
 
 fn check_preconditions(
@@ -230,18 +277,15 @@ fn mark(value: &mut Value, end: SystemTime, grace: i64) -> ApiResult<()> {
     Ok(())
 }
 
-/// The last state of an object that is removed. One with a graceful deletion shows that its period is over.
-fn last_state(resource: &Resource, current: &CurrentObject) -> ApiResult<Bytes> {
-    if !resource.strategy.graceful {
-        return Ok(current.object.value.clone());
-    }
-    let mut value = current.value.clone();
+/// The last state of a removed object of a kind with graceful deletion. It shows that its period is over.
+fn last_state(resource: &Resource, current: &Value) -> ApiResult<Value> {
+    let mut value = current.clone();
     // An object whose period had already ended is returned with the finalizers that it had.
     if value["metadata"]["deletionTimestamp"].is_null() || running_grace(resource, &value).is_some() {
         set_collector_finalizer(metadata_mut(&mut value)?, None);
     }
     mark(&mut value, SystemTime::now(), 0)?;
-    serialize(&value, resource, usize::MAX)
+    Ok(value)
 }
 
 /// Adds or takes away the two finalizers of garbage collection.

@@ -42,7 +42,8 @@ pub(crate) fn run_nested<'a>(request: &'a ApiRequest<'a>) -> BoxFuture<'a, ApiRe
     Box::pin(run(request))
 }
 
-/// Runs the verb that method and path ask for.
+/// Runs the verb that method and path ask for. Each handler is boxed, so that a request pays only for the size of its
+/// own future.
 pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let target = &request.target;
     let method = &request.parts.method;
@@ -64,18 +65,18 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
             return Err(StatusError::method_not_allowed());
         }
         return match (subresource, method) {
-            (Subresource::Scale, _) => scale::answer(request).await,
-            (Subresource::Binding, _) => binding::create(request).await,
-            (Subresource::Eviction, _) => eviction::create(request).await,
-            (Subresource::Log, _) => log::get(request).await,
-            (Subresource::Token, _) => token::create(request).await,
+            (Subresource::Scale, _) => Box::pin(scale::answer(request)).await,
+            (Subresource::Binding, _) => Box::pin(binding::create(request)).await,
+            (Subresource::Eviction, _) => Box::pin(eviction::create(request)).await,
+            (Subresource::Log, _) => Box::pin(log::get(request)).await,
+            (Subresource::Token, _) => Box::pin(token::create(request)).await,
             (Subresource::Attach | Subresource::Exec | Subresource::PortForward, _) => {
-                connect::connect(request, subresource).await
+                Box::pin(connect::connect(request, subresource)).await
             }
-            (Subresource::Proxy, _) => proxy::proxy(request).await,
-            (_, &Method::GET) => get::get(request).await,
-            (_, &Method::PATCH) => patch::patch(request).await,
-            _ => update::replace(request).await,
+            (Subresource::Proxy, _) => Box::pin(proxy::proxy(request)).await,
+            (_, &Method::GET) => Box::pin(get::get(request)).await,
+            (_, &Method::PATCH) => Box::pin(patch::patch(request)).await,
+            _ => Box::pin(update::replace(request)).await,
         };
     }
     let verb = match (method, target.name.is_empty()) {
@@ -89,17 +90,19 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     }
     let is_in_scope = !target.resource().namespaced || !target.namespace.is_empty();
     match (method, target.name.is_empty()) {
-        (&Method::GET, _) if request.verb == "watch" => watch::watch(request).await,
+        (&Method::GET, _) if request.verb == "watch" => Box::pin(watch::watch(request)).await,
         _ if request.verb == "watch" => Err(StatusError::method_not_allowed()),
         (&Method::GET, _) if target.resource().unstored => Box::pin(component_status::read(request)).await,
-        (&Method::GET, true) => list::list(request).await,
-        (&Method::GET, false) => get::get(request).await,
-        (&Method::POST, true) if target.served.resource.unstored && is_in_scope => reviews::create(request).await,
-        (&Method::POST, true) if is_in_scope => create::create(request).await,
-        (&Method::PUT, false) => update::replace(request).await,
-        (&Method::PATCH, false) => patch::patch(request).await,
-        (&Method::DELETE, false) => delete::delete(request).await,
-        (&Method::DELETE, true) if is_in_scope => delete::delete_collection(request).await,
+        (&Method::GET, true) => Box::pin(list::list(request)).await,
+        (&Method::GET, false) => Box::pin(get::get(request)).await,
+        (&Method::POST, true) if target.served.resource.unstored && is_in_scope => {
+            Box::pin(reviews::create(request)).await
+        }
+        (&Method::POST, true) if is_in_scope => Box::pin(create::create(request)).await,
+        (&Method::PUT, false) => Box::pin(update::replace(request)).await,
+        (&Method::PATCH, false) => Box::pin(patch::patch(request)).await,
+        (&Method::DELETE, false) => Box::pin(delete::delete(request)).await,
+        (&Method::DELETE, true) if is_in_scope => Box::pin(delete::delete_collection(request)).await,
         _ => Err(StatusError::method_not_allowed()),
     }
 }

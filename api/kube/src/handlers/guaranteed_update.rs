@@ -10,8 +10,9 @@ use super::metadata_repair;
 use super::prepare_update::{check_preconditions, completes_deletion, prepare_update, restore_fixed};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
-use crate::cluster::{CurrentObject, WriteResult, serialize};
-use crate::field_manager;
+use crate::cluster::{CurrentObject, EntriesTest, WriteResult, serialize_apart};
+use crate::field_manager::text::differ_by_times;
+use crate::field_manager::{self, FieldManager};
 use crate::kinds;
 use crate::object::metadata_mut;
 use crate::registry::{ObjectType, Subresource, strategy};
@@ -40,35 +41,25 @@ pub(crate) async fn guaranteed_update(
     subresource: Option<Subresource>,
     change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
 ) -> ApiResult<WriteResult> {
-    update(
-        request,
-        subresource,
-        CurrentObject::cached(&request.target.served.storage, &request.target.key()),
-        false,
-        change,
-    )
-    .await
+    update(request, subresource, None, &|_| false, change).await
 }
 
-/// [`guaranteed_update`] to an object that names a resource version. `change` runs once.
+/// [`guaranteed_update`] for a replacement or a patch. If the new object names a `version`, `change` runs once.
+///
+/// `managedFields` stay text if `keeps_entries` says that the request does not change them, and nothing else needs
+/// their tree. `change` then returns an object without entries, in the stored version and with its defaults.
 ///
 /// # Errors
 /// As above.
-pub(super) async fn conditional_update(
+pub(super) async fn recorded_update(
     request: &ApiRequest<'_>,
-    subresource: Option<Subresource>,
-    version: &str,
+    version: Option<&str>,
+    keeps_entries: EntriesTest<'_>,
     change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
 ) -> ApiResult<WriteResult> {
-    let is_meant = |current: &CurrentObject| version.parse() == Ok(current.object.mod_revision);
-    update(
-        request,
-        subresource,
-        CurrentObject::cached(&request.target.served.storage, &request.target.key()).filter(is_meant),
-        true,
-        change,
-    )
-    .await
+    let is_plain = request.resource().codec.is_none() && request.target.served.is_stored();
+    let stays_text = |entries: &str| is_plain && !admission::has_hooks(request) && keeps_entries(entries);
+    update(request, request.target.subresource, version, &stays_text, change).await
 }
 
 /// Begins with the object of the watch cache, if there is one. Its revision guards the write. Any other outcome counts
@@ -76,16 +67,22 @@ pub(super) async fn conditional_update(
 async fn update(
     request: &ApiRequest<'_>,
     subresource: Option<Subresource>,
-    cached: Option<CurrentObject>,
-    is_conditional: bool,
+    version: Option<&str>,
+    stays_text: EntriesTest<'_>,
     mut change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
 ) -> ApiResult<WriteResult> {
     let (target, cluster) = (&request.target, request.cluster);
     let resource = &**target.resource();
+    let wanted = version.map(|version| version.parse().unwrap_or(0));
+    let cached = CurrentObject::cached(&target.served.storage, &target.key(), wanted, stays_text);
     let mut is_cached = cached.is_some();
     let mut current = match cached {
         Some(cached) => cached,
-        None => cluster.load(resource, &target.namespace, &target.name).await?,
+        None => {
+            let stored = cluster.store.get(target.key()).await?.object;
+            let stored = stored.ok_or_else(|| StatusError::not_found(resource, &target.name))?;
+            CurrentObject::parse_apart(resource, stored, stays_text)?
+        }
     };
     for number in 1..=MAX_ATTEMPTS {
         let outcome = attempt(request, subresource, &current, &mut change).await;
@@ -112,10 +109,10 @@ async fn update(
             now = cluster.store.get(current.object.key.clone()).await?.object;
         }
         let now = now.ok_or_else(|| StatusError::not_found(resource, &target.name))?;
-        if is_conditional {
+        if version.is_some() {
             return Err(StatusError::modified(resource, &target.name));
         }
-        (current, is_cached) = (CurrentObject::parse(resource, now)?, false);
+        (current, is_cached) = (CurrentObject::parse_apart(resource, now, stays_text)?, false);
     }
     Err(StatusError::modified(resource, &target.name))
 }
@@ -140,9 +137,13 @@ async fn attempt(
     let dry_run = request.query.dry_run()?;
     let revision = current.object.mod_revision;
     let mut new = change(current)?;
+    let stored_entries = current.entries.as_deref();
+    let recorded = |stored| FieldManager::of(request).update_text(Some(stored), Some(&current.value), &new);
+    let mut entries = stored_entries.and_then(recorded);
     check_preconditions(request, subresource, current, &mut new)?;
     let mut attributes = Attributes::existing(request, Operation::Update, (&current.value, revision), dry_run);
     attributes.subresource = subresource;
+    attributes.is_partial = stored_entries.is_some();
     // What a binding changes was admitted as a `Binding`.
     let is_admitted = subresource == Some(Subresource::Binding);
     if !is_admitted {
@@ -159,9 +160,16 @@ async fn attempt(
         return Err(refusal);
     }
     let ending = completes_deletion(resource, &current.value, &new);
-    let mut outcome = write(request, current, &new, ending).await;
-    if outcome.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut new)) {
-        outcome = write(request, current, &new, ending).await;
+    if let (Some(stored), Some(written)) = (stored_entries, &mut entries)
+        && written != stored
+        && new == current.value
+        && differ_by_times(stored, written)
+    {
+        stored.clone_into(written);
+    }
+    let mut outcome = write(request, current, &new, entries.as_deref(), ending).await;
+    if outcome.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut new, &mut entries)) {
+        outcome = write(request, current, &new, None, ending).await;
     }
     // After an error, whether the write took place may be unknown: its claims stay until they prove abandoned.
     let outcome = outcome?;
@@ -207,13 +215,19 @@ async fn check(
 }
 
 /// Stores the final form of an object, or removes the object if `ending` is set.
-async fn write(request: &ApiRequest<'_>, current: &CurrentObject, new: &Value, ending: bool) -> ApiResult<Outcome> {
+async fn write(
+    request: &ApiRequest<'_>,
+    current: &CurrentObject,
+    new: &Value,
+    entries: Option<&str>,
+    ending: bool,
+) -> ApiResult<Outcome> {
     let (cluster, old) = (request.cluster, &current.object);
     let bytes = if ending && request.resource().codec.is_some() {
         // Nothing is stored, so the object stays in the version of the request.
         serde_json::to_vec(new).map_err(StatusError::internal)?.into()
     } else {
-        serialize(new, request.resource(), cluster.config.max_body)?
+        serialize_apart(new, entries, request.resource(), cluster.config.max_body)?
     };
     let stored = cluster.stored_form(request.resource(), &bytes);
     // An old object from the watch cache is always JSON.

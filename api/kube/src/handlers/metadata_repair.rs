@@ -17,7 +17,7 @@ use crate::status::{ApiResult, StatusError};
 /// Those of admission.
 pub(super) async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiResult<()> {
     let request = attributes.request;
-    let before = field_manager::entries(object).filter(|_| !admission::is_idle(request)).cloned();
+    let before = field_manager::entries(object).filter(|_| admission::has_hooks(request)).cloned();
     admission::mutate(attributes, object).await?;
     if attributes.is_hooked
         && field_manager::entries(object) != before.as_ref()
@@ -53,12 +53,19 @@ fn deduplicate(request: &ApiRequest<'_>, object: &mut Value, when: &str) {
     }
 }
 
-/// Removes `managedFields` from an object that was too large to be stored. Returns whether the write is worth another
-/// try. An apply needs its entries, so it fails.
-pub(super) fn shrink(request: &ApiRequest<'_>, failure: &StatusError, object: &mut Value) -> bool {
+/// Removes `managedFields` from an object that was too large to be stored, or their `text`. Returns whether the write
+/// is worth another try. An apply needs its entries, so it fails.
+pub(super) fn shrink(
+    request: &ApiRequest<'_>,
+    failure: &StatusError,
+    object: &mut Value,
+    text: &mut Option<String>,
+) -> bool {
     let is_too_large = failure.code() == StatusCode::PAYLOAD_TOO_LARGE
         || ["etcdserver: request is too large", "message larger than max"]
             .iter()
             .any(|words| failure.message().contains(words));
-    is_too_large && !field_manager::is_apply(request) && field_manager::take_entries(object).is_some()
+    is_too_large
+        && !field_manager::is_apply(request)
+        && (text.take().is_some() || field_manager::take_entries(object).is_some())
 }

@@ -6,6 +6,7 @@ mod continue_token;
 mod create;
 mod decode;
 mod delete;
+mod deletion_outline;
 pub(crate) mod dispatch;
 mod effects;
 mod encode;

@@ -5,15 +5,17 @@ use kelson_wire::kube::Body;
 use serde_json::{Value, json};
 
 use super::decode::{FieldValidation, normalize_written};
+use super::guaranteed_update::recorded_update;
 use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::{record, served_view};
 use super::write_options::check_options;
-use super::{apply, effects, encode, guaranteed_update};
+use super::{apply, effects, encode};
+use crate::field_manager::text::with_entries;
 use crate::patch::{PatchKind, go_text};
 use crate::registry::{ObjectType, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::subresources::pod_status;
+use crate::subresources::status;
 use crate::{field_manager, validate};
 
 /// The members of an operation of a JSON patch; all but the last are strings.
@@ -30,16 +32,21 @@ pub(crate) struct ParsedPatch {
 pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let kind = patch_kind(request)?;
     if kind == PatchKind::Apply {
-        return apply::apply(request).await;
+        return Box::pin(apply::apply(request)).await;
     }
-    if let Some(answered) = pod_status::patch(request, kind).await? {
+    if let Some(answered) = status::patch(request, kind).await? {
         return Ok(answered);
     }
+    Box::pin(patch_tree(request, kind)).await
+}
+
+async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Response<Body>> {
     let validation = FieldValidation::of(request)?;
     // An absent object is reported before a malformed patch.
     let parsed = ParsedPatch::parse(request, kind);
     let resource = &request.target.served.resource;
-    let outcome = guaranteed_update(request, request.target.subresource, |current| {
+    let keeps_entries = kind != PatchKind::Json && parsed.as_ref().is_ok_and(ParsedPatch::keeps_entries);
+    let outcome = recorded_update(request, None, &|_| keeps_entries, |current| {
         let ParsedPatch { document, findings } = parsed.as_ref().map_err(Clone::clone)?;
         let live = served_view(request, current)?;
         let patched = || {
@@ -50,6 +57,7 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
             }
             strategy::patch(resource, kind, value, document.clone())
         };
+        let shown = || patched().map(|value| with_entries(&value, current.entries.as_deref()));
         let mut value = patched()?;
         if !value.is_object() {
             return Err(invalid_patch(kind, document, &value, "the patched object is no object"));
@@ -57,18 +65,18 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         field_manager::mark_reset(resource, &mut value);
         let findings = match normalize_written(request, &mut value, &live) {
             Ok(unknown) => [findings.as_slice(), &unknown].concat(),
-            Err(error) => return Err(invalid_patch(kind, document, &patched()?, decoder_message(&error))),
+            Err(error) => return Err(invalid_patch(kind, document, &shown()?, decoder_message(&error))),
         };
         match validation {
             FieldValidation::Strict if !findings.is_empty() => {
                 let why = format!("strict decoding error: {}", findings.join(", "));
-                return Err(invalid_patch(kind, document, &patched()?, &why));
+                return Err(invalid_patch(kind, document, &shown()?, &why));
             }
             FieldValidation::Warn => request.notes.warn_all(findings),
             _ => {}
         }
         check_name(request, &value)?;
-        record(request, &live, &mut value)?;
+        record(request, current, &live, &mut value)?;
         Ok(value)
     })
     .await?;
@@ -88,6 +96,13 @@ pub(crate) fn patch_kind(request: &ApiRequest<'_>) -> ApiResult<PatchKind> {
 }
 
 impl ParsedPatch {
+    /// Whether a merge patch leaves `managedFields` alone.
+    fn keeps_entries(&self) -> bool {
+        let is_harmless = |name: &String| name != "managedFields" && !name.starts_with('$');
+        let is_plain = |value: &Value| value.as_object().is_some_and(|members| members.keys().all(is_harmless));
+        is_plain(&self.document) && self.document.get("metadata").is_none_or(is_plain)
+    }
+
     /// # Errors
     /// 400 if the body is no patch of this kind.
     pub fn parse(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<ParsedPatch> {

@@ -6,7 +6,7 @@ use http::{Response, StatusCode};
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
-use super::guaranteed_update::{conditional_update, guaranteed_update};
+use super::guaranteed_update::recorded_update;
 use super::metadata_repair::deduplicate_owners;
 use super::prepare_update::{check_name, uid_mismatch};
 use super::write_options::check_options;
@@ -26,17 +26,17 @@ pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     deduplicate_owners(request, &mut value);
     let version = metadata_text(&value, "resourceVersion").to_owned();
     let is_conditional = !matches!(version.as_str(), "" | "0");
+    // Entries that are absent, or those of the stored object, are no change. A subresource ignores them.
+    let sent = field_manager::entries(&value).filter(|_| target.subresource.is_none());
+    let sent = sent.map(|list| serde_json::to_string(list).unwrap_or_default());
+    let keeps_entries = |stored: &str| sent.as_ref().is_none_or(|sent| sent == stored);
     let mut body = Some(value);
     let change = |current: &CurrentObject| {
         let mut new = if is_conditional { body.take() } else { body.clone() }.unwrap_or_default();
-        record(request, &*served_view(request, current)?, &mut new)?;
+        record(request, current, &*served_view(request, current)?, &mut new)?;
         Ok(new)
     };
-    let outcome = if is_conditional {
-        conditional_update(request, target.subresource, &version, change).await
-    } else {
-        guaranteed_update(request, target.subresource, change).await
-    };
+    let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, change).await;
     let may_create = target.resource().strategy.create_on_update && target.subresource.is_none();
     match (outcome, body) {
         (Ok(outcome), _) => {
@@ -45,7 +45,7 @@ pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         }
         (Err(error), Some(value)) if may_create && error.code() == StatusCode::NOT_FOUND => {
             match metadata_text(&value, "uid") {
-                "" => create::insert(request, value).await,
+                "" => Box::pin(create::insert(request, value)).await,
                 uid => Err(uid_mismatch(request, uid, "")),
             }
         }
@@ -76,8 +76,18 @@ pub(super) fn served_view<'v>(request: &ApiRequest<'_>, current: &'v CurrentObje
 
 /// Gives a changed object its defaults and its `managedFields`, and converts it to the stored version. Defaults count
 /// as changes by the request's manager; those of admission belong to no manager.
-pub(super) fn record(request: &ApiRequest<'_>, live: &Value, new: &mut Value) -> ApiResult<()> {
+/// Entries that stay text are left to [`recorded_update`].
+pub(super) fn record(
+    request: &ApiRequest<'_>,
+    current: &CurrentObject,
+    live: &Value,
+    new: &mut Value,
+) -> ApiResult<()> {
     let served = &request.target.served;
+    if current.entries.is_some() {
+        field_manager::take_entries(new);
+        return decode::add_defaults(served, new);
+    }
     // A conversion there and back can add values, which must not be stored.
     let mut copy = decode::has_defaults_of_storage(served).then(|| new.clone());
     let compared = copy.as_mut().unwrap_or(new);

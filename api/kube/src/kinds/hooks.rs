@@ -27,7 +27,8 @@ pub(crate) struct KindHooks {
     pub delete: Option<Delete>,
     /// The warning for a deletion that names no propagation policy.
     pub orphan_warning: Option<&'static str>,
-    /// Seconds that an object gets to end in an ordinary deletion.
+    /// Seconds that an object gets to end in an ordinary deletion. It may get only the members that
+    /// `handlers/deletion_outline.rs` lists.
     pub grace_period: fn(&DeleteOptions, &Value) -> i64,
     /// Whether an object whose deletion has begun can go, now that its metadata has no finalizers.
     pub can_go: fn(&Value, &Value) -> bool,

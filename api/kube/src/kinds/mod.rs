@@ -21,6 +21,11 @@ pub(crate) use service::allocation::{claim, release};
 
 use crate::registry::Resource;
 
+/// Whether the deletion of an object reads more than its metadata and what its grace period depends on.
+pub(crate) fn is_read_when_deleted(resource: &Resource) -> bool {
+    hooks(resource).delete.is_some() || resource.is("", "services")
+}
+
 /// The hooks of a resource.
 pub(crate) fn hooks(resource: &Resource) -> &'static KindHooks {
     match (resource.group.as_str(), resource.plural.as_str()) {

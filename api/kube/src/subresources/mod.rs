@@ -5,7 +5,7 @@ pub mod connect;
 pub mod eviction;
 pub mod kubelet;
 pub mod log;
-pub mod pod_status;
 pub mod proxy;
 pub mod scale;
+pub mod status;
 pub mod token;

@@ -1,5 +1,7 @@
 //! Writes of the components in this process take shorter ways, which must lead to the same objects.
 
+mod text_writes;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -123,8 +125,8 @@ async fn a_status_in_process_is_patched_like_any_other() {
             cluster.get(PODS).await.ok();
             let patch = |pod: &Value| json!({"metadata": {"uid": pod["metadata"]["uid"]}, "status": status});
             let (code, patched) = component.send(Method::PATCH, &path(&ours), &media, &patch(&ours)).await;
-            let general = cluster.send(Method::PATCH, &path(&theirs), &media, patch(&theirs).to_string()).await;
-            assert_eq!((code, plain(&patched)), (200, plain(&general.ok())), "{how} {status}");
+            let slow = cluster.send(Method::PATCH, &general(&path(&theirs)), &media, patch(&theirs).to_string()).await;
+            assert_eq!((code, plain(&patched)), (200, plain(&slow.ok())), "{how} {status}");
             let name = ours["metadata"]["name"].as_str().unwrap();
             assert_eq!(cluster.get(&format!("{PODS}/{name}")).await.ok(), patched);
         }
@@ -211,7 +213,7 @@ async fn a_status_in_process_is_checked_like_any_other() {
         // A consistent read waits for the cache.
         cluster.get(PODS).await.ok();
         let ours = outcome(&component, Method::PATCH, path, "application/merge-patch+json", patch).await;
-        let theirs = cluster.send(Method::PATCH, path, "application/merge-patch+json", patch).await;
+        let theirs = cluster.send(Method::PATCH, &general(path), "application/merge-patch+json", patch).await;
         assert_eq!(ours, (theirs.code.as_u16(), warnings(&theirs.headers)), "{patch}");
         assert_eq!((ours.0, ours.1.len()), (code, warned), "{patch}");
     }

@@ -19,17 +19,20 @@ use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::status::{ApiResult, StatusError};
 use crate::text_edit::{Edit, apply};
-use crate::{admission, field_manager, json_scan};
+use crate::{admission, json_scan};
 
 /// What the random name of the volume with a token begins with.
 const TOKEN_VOLUME: &str = "kube-api-access-";
+
+/// Largest body that is kept, in bytes.
+const MAX_BODY: usize = 64 << 10;
 
 const SLOTS: [&[&str]; 3] = [&["metadata", "creationTimestamp"], &["metadata", "name"], &["metadata", "uid"]];
 
 /// What admission reads for the pod of a request; `None` if the pod needs the generic handler.
 pub(crate) fn inputs(request: &ApiRequest<'_>) -> Option<u64> {
-    let is_usual = request.internal
-        && request.parts.method == Method::POST
+    let is_usual = request.parts.method == Method::POST
+        && request.body.len() <= MAX_BODY
         && request.resource().is("", "pods")
         && request.parts.uri.query().is_none()
         && node_of(request.user).is_none()
@@ -67,6 +70,10 @@ pub(crate) fn remember(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text:
     if pod.pointer("/spec/nodeName").is_some() || !request.notes.annotations().is_empty() {
         return;
     }
+    // Other clients than controllers rarely repeat a body.
+    if !request.internal && pod["metadata"].get("ownerReferences").is_none() {
+        return;
+    }
     let mut slots = [const { 0..0 }; SLOTS.len()];
     json_scan::find_all(text, 0, &|path, depth| SLOTS[path].get(depth).copied(), &mut slots);
     // What appears somewhere else, too, may depend on it.
@@ -76,8 +83,10 @@ pub(crate) fn remember(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text:
     }
     let warnings = request.notes.warnings();
     // The body may name the volume itself, also with escapes, or bring entries of its own.
-    let Ok(sent) = serde_json::from_slice::<Value>(request.body) else { return };
-    if sent.to_string().contains(TOKEN_VOLUME) || field_manager::entries(&sent).is_some() {
+    let has = |text: &[u8], word: &str| memmem::find(text, word.as_bytes()).is_some();
+    let is_special = |text: &[u8]| has(text, TOKEN_VOLUME) || has(text, "managedFields");
+    let unescaped = || serde_json::from_slice::<Value>(request.body).unwrap_or_default().to_string();
+    if is_special(request.body) || (has(request.body, "\\u") && is_special(unescaped().as_bytes())) {
         return;
     }
     let entries = json_scan::path(text, &["metadata", "managedFields"]);

@@ -23,6 +23,10 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     if quick(request).await? {
         return Ok(created());
     }
+    Box::pin(bind_tree(request)).await
+}
+
+async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let mut body = negotiation::decode(&request.parts.headers, request.body)?;
     strategy::normalize_kind("", "v1", "Binding", &mut body)?;
     let text = |pointer: &str| body.pointer(pointer).and_then(Value::as_str).unwrap_or("");
@@ -119,7 +123,7 @@ async fn quick(request: &ApiRequest<'_>) -> ApiResult<bool> {
     let target = text::Placement { node: body.target.name, labels: &labels };
     let bound = text::bound(&entry.object_bytes(), body.metadata.uid, &target, &now);
     let Some(bound) = bound.filter(|bound| bound.len() <= request.cluster.config.max_body) else { return Ok(false) };
-    let written = request.cluster.store.put(key, bound.into(), entry.revision, 0).await?;
+    let written = request.cluster.store.put(key, bound.into(), entry.revision, entry.lease).await?;
     Ok(matches!(written, Written::Done { .. }))
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn clear(request: &ApiRequest<'_>, pod: &Value, dry_run: bool) 
     }
     let resource = &request.cluster.core.disruption_budgets.storage.resource;
     for _ in 0..MAX_ATTEMPTS {
-        let CurrentObject { object, mut value } = budget;
+        let CurrentObject { object, mut value, .. } = budget;
         check(&value)?;
         if dry_run {
             return Ok(Clearance::Granted);

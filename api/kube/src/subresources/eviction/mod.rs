@@ -119,7 +119,7 @@ impl Eviction<'_> {
         let target = &self.request.target;
         for _ in 0..MAX_ATTEMPTS {
             self.check_preconditions(&pod)?;
-            let CurrentObject { object, mut value } = pod;
+            let CurrentObject { object, mut value, .. } = pod;
             let condition = json!({
                 "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
                 "message": "Eviction API: evicting",

@@ -1,0 +1,196 @@
+//! Writes that copy parts of an object as text end like those on whole trees, which a cluster with a policy uses.
+
+use super::*;
+
+const STRATEGIC: &str = "application/strategic-merge-patch+json";
+const MERGE: &str = "application/merge-patch+json";
+
+/// Sends requests to one namespace, and records what a client and the store see of each.
+struct Script<'a> {
+    cluster: &'a Cluster,
+    namespace: &'a str,
+    results: Vec<(String, u16, String)>,
+    varying: regex::Regex,
+}
+
+impl Script<'_> {
+    /// `path` begins with the resource. Returns the response.
+    async fn send(&mut self, user: &User, method: Method, path: &str, media: &str, body: Value) -> Value {
+        let mut segments = path.split(['/', '?']);
+        let (resource, name) = (segments.next().unwrap(), segments.next().filter(|_| path.contains('/')));
+        let group = if matches!(resource, "replicasets" | "deployments") { "/apis/apps/v1" } else { "/api/v1" };
+        let base = format!("{group}/namespaces/{}", self.namespace);
+        // A consistent read waits for the cache.
+        self.cluster.get(&format!("{base}/{resource}")).await.ok();
+        let reply =
+            self.cluster.send_as(user, method.clone(), &format!("{base}/{path}"), media, &body.to_string()).await;
+        let name = name.or(reply.body["metadata"]["name"].as_str()).unwrap_or_default();
+        let key = format!("/registry/{resource}/{}/{name}", self.namespace);
+        let stored = self.cluster.store.get(key.into()).await.unwrap().object;
+        let tree = stored.as_ref().map_or(Value::Null, |stored| serde_json::from_slice(&stored.value).unwrap());
+        if let Some(stored) = &stored {
+            assert_eq!(stored.value, tree.to_string(), "members are sorted");
+        }
+        let has_lease = stored.is_some_and(|stored| stored.lease != 0);
+        let seen = json!([self.plain(&reply.body), self.plain(&tree), warnings(&reply.headers), has_lease]);
+        self.results.push((format!("{method} {path} {body}"), reply.code.as_u16(), seen.to_string()));
+        reply.body
+    }
+
+    /// The text of an object without times, random values and the order that times give its entries.
+    fn plain(&self, object: &Value) -> String {
+        let mut object = object.clone();
+        if let Some(Value::Array(entries)) = object.pointer_mut("/metadata/managedFields") {
+            entries.sort_by_key(|entry| ["manager", "subresource"].map(|name| entry[name].to_string()));
+        }
+        self.varying.replace_all(&object.to_string().replace(self.namespace, ""), "").into_owned()
+    }
+
+    async fn write(&mut self, method: Method, path: &str, body: Value) -> Value {
+        self.send(&admin(), method, path, "application/json", body).await
+    }
+
+    async fn patch(&mut self, path: &str, media: &str, body: Value) -> Value {
+        self.send(&admin(), Method::PATCH, path, media, body).await
+    }
+
+    async fn pods(&mut self) {
+        let mut body = generated();
+        body["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "K", "name": "o", "uid": "1"}]);
+        for _ in 0..2 {
+            self.write(Method::POST, "pods", body.clone()).await;
+        }
+        let mut body = pod("p");
+        body["spec"]["nodeName"] = json!("n1");
+        body["spec"]["restartPolicy"] = json!("Never");
+        body["metadata"]["finalizers"] = json!(["example.com/a"]);
+        let uid = self.write(Method::POST, "pods?fieldManager=a", body).await["metadata"]["uid"].take();
+        let state = |state: Value| json!({"containerStatuses": [{"name": "c", "state": state}]});
+        let node = |name: &str| User::new(&format!("system:node:{name}"), &["system:nodes", "system:masters"]);
+        for (user, status) in [
+            (
+                node("n1"),
+                json!({"phase": "Running", "podIP": "10.0.0.1", "conditions": [{"type": "Ready", "status": "True"}]}),
+            ),
+            (node("n2"), json!({"phase": "Failed"})),
+            (admin(), json!({"conditions": [{"type": "Ready", "$patch": "delete"}]})),
+            (admin(), json!({"nominatedNodeName": "n2"})),
+            (admin(), state(json!({"terminated": {"exitCode": 1}}))),
+            (admin(), state(json!({"running": {}}))),
+        ] {
+            let patch = json!({"metadata": {"uid": uid}, "status": status});
+            self.send(&user, Method::PATCH, "pods/p/status", STRATEGIC, patch).await;
+        }
+        self.patch("pods/p?fieldManager=b", MERGE, json!({"metadata": {"labels": {"app": null, "b": "1"}}})).await;
+        self.send(&node("n2"), Method::DELETE, "pods/p", "application/json", json!({})).await;
+        for options in [
+            json!({"preconditions": {"uid": "other"}}),
+            json!({"gracePeriodSeconds": 900}),
+            json!({}),
+            json!({"gracePeriodSeconds": 600, "propagationPolicy": "Foreground"}),
+            json!({"gracePeriodSeconds": 0, "propagationPolicy": "Background"}),
+        ] {
+            self.write(Method::DELETE, "pods/p", options.clone()).await;
+            self.patch("pods/p/status", MERGE, json!({"status": {"message": options.to_string()}})).await;
+        }
+        self.patch("pods/p", MERGE, json!({"metadata": {"finalizers": null}})).await;
+        self.write(Method::POST, "pods", pod("q")).await;
+        self.write(Method::DELETE, "pods/q", json!({})).await;
+    }
+
+    async fn workloads(&mut self, resource: &str) {
+        let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": pod("")["spec"]});
+        let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
+        self.write(Method::POST, resource, json!({"metadata": {"name": "w"}, "spec": spec})).await;
+        let (path, status) = (format!("{resource}/w"), format!("{resource}/w/status"));
+        for patch in [
+            json!({"status": {"replicas": 2, "readyReplicas": 1, "conditions": [{"type": "A", "status": "True"}]}}),
+            json!({"status": {"readyReplicas": 3}}),
+            json!({"status": {"replicas": 0, "readyReplicas": null, "conditions": null}}),
+            json!({"status": {"replicas": 0}}),
+            json!({"status": {"replicas": 1}, "metadata": {"resourceVersion": "1"}}),
+            json!({"status": {"replicas": 1}, "metadata": {"annotations": {"a": "\"1\""}}}),
+        ] {
+            self.patch(&status, MERGE, patch).await;
+        }
+        let mut object =
+            self.patch(&format!("{path}?fieldManager=b"), STRATEGIC, json!({"spec": {"replicas": 3}})).await;
+        for step in 0..4 {
+            match step {
+                0 => object["spec"]["replicas"] = json!(4),
+                1 => object["metadata"]["managedFields"] = Value::Null,
+                2 => {
+                    let entries = object["metadata"]["managedFields"].as_array_mut().unwrap();
+                    entries.iter_mut().for_each(|entry| entry["fieldsV1"]["f:other"] = json!({}));
+                }
+                _ => object["metadata"]["managedFields"] = json!([{}]),
+            }
+            object = self.write(Method::PUT, &format!("{path}?fieldManager=c"), object).await;
+        }
+        self.write(Method::DELETE, &path, json!({"propagationPolicy": "Orphan"})).await;
+        self.write(Method::DELETE, &path, json!({"propagationPolicy": "Background"})).await;
+    }
+
+    async fn events(&mut self) {
+        let about = json!({"kind": "Pod", "name": "p", "namespace": self.namespace});
+        self.write(Method::POST, "events", json!({"metadata": {"name": "e"}, "involvedObject": about})).await;
+        // The refusal quotes the patched object, with its only entry.
+        self.patch("events/e", MERGE, json!({"count": "many"})).await;
+        self.patch("events/e?fieldManager=a%22b", STRATEGIC, json!({"count": 2})).await;
+        self.patch("events/e", STRATEGIC, json!({"count": 3})).await;
+        self.write(Method::DELETE, "events/e", json!({})).await;
+    }
+}
+
+async fn run(cluster: &Cluster, namespace: &str) -> Vec<(String, u16, String)> {
+    cluster.post("/api/v1/namespaces", json!({"metadata": {"name": namespace}})).await.ok();
+    let varying = r#"[0-9-]{10}T[0-9:]{8}Z|[0-9a-f-]{36}|web-[a-z0-9]{5}|resourceVersion[\\":]+[0-9]+"#;
+    let mut script = Script { cluster, namespace, results: Vec::new(), varying: regex::Regex::new(varying).unwrap() };
+    script.pods().await;
+    script.workloads("replicasets").await;
+    script.workloads("deployments").await;
+    script.events().await;
+    script.results
+}
+
+#[tokio::test]
+async fn writes_in_text_end_like_writes_of_trees() {
+    let cluster = Cluster::new().await;
+    let ours = run(&cluster, "first-run").await;
+    let rule = json!({"apiGroups": ["none"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]});
+    let spec = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "true"}]});
+    let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
+    cluster.post(policies, json!({"metadata": {"name": "unused"}, "spec": spec})).await.ok();
+    let theirs = run(&cluster, "other-run").await;
+    for (ours, theirs) in ours.iter().zip(&theirs) {
+        assert_eq!((ours.1, &ours.2), (theirs.1, &theirs.2), "{}", ours.0);
+    }
+    let codes: std::collections::BTreeSet<u16> = ours.iter().map(|result| result.1).collect();
+    assert_eq!(Vec::from_iter(codes), [200, 201, 403, 409, 422]);
+}
+
+#[tokio::test]
+async fn a_deletion_reads_the_store_only_if_the_cache_is_behind() {
+    let cluster = Cluster::new().await;
+    let (path, key) = (format!("{MAPS}/m"), "/registry/configmaps/default/m");
+    let reads = async || {
+        let metrics = String::from_utf8(cluster.get("/metrics").await.text.to_vec()).unwrap();
+        let series = r#"etcd_requests_total{group="",operation="get",resource="pods"}"#;
+        metrics.lines().find(|line| line.starts_with(series)).unwrap().to_owned()
+    };
+    cluster.post(PODS, pod("p")).await.ok();
+    cluster.get(PODS).await.ok();
+    let before = reads().await;
+    cluster.delete(&format!("{PODS}/p"), json!({})).await.ok();
+    assert_eq!(reads().await, before);
+
+    cluster.post(MAPS, config_map("m")).await.ok();
+    cluster.get(MAPS).await.ok();
+    // This runtime has one thread, so the cache does not know of the finalizer before the next request.
+    let stored = cluster.store.get(key.into()).await.unwrap().object.unwrap();
+    let mut changed: Value = serde_json::from_slice(&stored.value).unwrap();
+    changed["metadata"]["finalizers"] = json!(["example.com/a"]);
+    cluster.store.put(key.into(), changed.to_string().into(), stored.mod_revision, 0).await.unwrap();
+    assert!(cluster.delete(&path, json!({})).await.ok()["metadata"]["deletionTimestamp"].is_string());
+    assert!(cluster.stored(key).await.is_some());
+}

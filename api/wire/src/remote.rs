@@ -2,28 +2,27 @@
 
 mod changes;
 mod endpoint;
+mod grpc;
 mod transfer;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use prost::Message;
 use tonic::{Code, Status};
 
+use crate::http2::connection::client::RequestSender;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use crate::pb::etcdserverpb::kv_client::KvClient;
-use crate::pb::etcdserverpb::lease_client::LeaseClient;
-use crate::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::pb::etcdserverpb::request_op::Request as RequestOpKind;
 use crate::pb::etcdserverpb::response_op::Response as ResponseOpKind;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
-    RequestOp, StatusRequest, TxnRequest, WatchProgressRequest, WatchRequest,
+    CompactionRequest, CompactionResponse, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseGrantResponse,
+    PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
+    WatchProgressRequest, WatchRequest,
 };
 use crate::pb::mvccpb::KeyValue;
 use crate::prefix::{prefix_end, prefix_range};
@@ -31,6 +30,7 @@ use crate::store::{Changes, Got, ListOptions, Listed, Object, Store, StoreError,
 
 use endpoint::Endpoints;
 pub use endpoint::{ClientTls, RemoteOptions};
+use grpc::{CallError, Method};
 pub use transfer::{LeaseLeft, Page, SnapshotStream, Transfer, TransferError};
 
 /// Keys in the first page of a list; later pages are sized by what the first ones weighed.
@@ -41,8 +41,6 @@ const MAX_PAGE: i64 = 20_000;
 const PAGE_BYTES: usize = 8 << 20;
 /// How often a list of the newest revision starts over because a compaction overtook it.
 const LIST_ATTEMPTS: usize = 4;
-/// Largest answer taken. etcd sends up to 2 GiB; pages keep us far below, except for single huge values.
-const MAX_ANSWER: usize = i32::MAX as usize;
 
 /// An etcd cluster as a [`Store`]. Clones share connections.
 ///
@@ -57,7 +55,7 @@ struct Shared {
     endpoints: Endpoints,
     request_timeout: Duration,
     /// Where open watches of this handle take requests; closed ones are swept out when a watch opens.
-    watches: Mutex<Vec<mpsc::WeakSender<WatchRequest>>>,
+    watches: Mutex<Vec<RequestSender>>,
 }
 
 impl RemoteStore {
@@ -71,63 +69,39 @@ impl RemoteStore {
         Ok(Self { shared: Arc::new(Shared { endpoints, request_timeout, watches: Mutex::default() }) })
     }
 
-    /// Runs `call` on the endpoint in use, moving on where that one cannot be reached.
-    ///
-    /// `repeatable`: the call changes nothing, so that it may also be repeated when an answer was lost.
-    async fn call<T, F, Fut>(&self, repeatable: bool, call: F) -> Result<T, StoreError>
-    where
-        F: Fn(tonic::transport::Channel) -> Fut,
-        Fut: Future<Output = Result<tonic::Response<T>, Status>>,
-    {
+    /// Makes a call at the endpoint in use, moving on where that one cannot be reached.
+    async fn call<T: Message + Default>(&self, method: Method, request: Bytes) -> Result<T, StoreError> {
+        // A call that changes nothing may also be repeated when its answer was lost.
+        let is_repeatable = matches!(method, Method::Range | Method::Status);
         let endpoints = &self.shared.endpoints;
         let mut tries = endpoints.len();
         loop {
             let (at, channel) = endpoints.current();
-            let status = match tokio::time::timeout(self.shared.request_timeout, call(channel)).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                Ok(Err(status)) => status,
-                Err(_) => Status::unavailable("etcdserver: request timed out"),
-            };
+            let call = channel.unary(method, request.clone());
+            let CallError { status, may_have_effect } =
+                match tokio::time::timeout(self.shared.request_timeout, call).await {
+                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Err(error)) => error,
+                    Err(_) => Status::unavailable("etcdserver: request timed out").into(),
+                };
             tries -= 1;
             if !endpoint::is_unavailable(&status) {
                 return Err(store_error(&status));
             }
             endpoints.move_on(at);
-            if tries == 0 || !(repeatable || endpoint::was_never_sent(&status)) {
+            if tries == 0 || may_have_effect && !is_repeatable {
                 return Err(store_error(&status));
             }
         }
     }
 
-    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, StoreError> {
-        self.call(true, |channel| {
-            let request = request.clone();
-            async move { KvClient::new(channel).max_decoding_message_size(MAX_ANSWER).range(request).await }
-        })
-        .await
+    fn range(&self, request: &RangeRequest) -> impl Future<Output = Result<RangeResponse, StoreError>> + use<'_> {
+        self.call(Method::Range, grpc::encode(request))
     }
 
-    /// A guarded write: `write` if the key's modification revision is `expected`, else a read of what is there.
-    async fn guarded(&self, key: Bytes, expected: i64, write: RequestOpKind) -> Result<Written, StoreError> {
-        let guard = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(expected)),
-            range_end: Bytes::new(),
-        };
-        let read = RequestOpKind::RequestRange(RangeRequest { key, ..Default::default() });
-        let request = TxnRequest {
-            compare: vec![guard],
-            success: vec![RequestOp { request: Some(write) }],
-            failure: vec![RequestOp { request: Some(read) }],
-        };
-        let answer = self
-            .call(false, |channel| {
-                let request = request.clone();
-                async move { KvClient::new(channel).max_decoding_message_size(MAX_ANSWER).txn(request).await }
-            })
-            .await?;
+    /// Makes a transaction of [`guarded`].
+    async fn write(&self, request: Bytes) -> Result<Written, StoreError> {
+        let answer: TxnResponse = self.call(Method::Txn, request).await?;
         let revision = answer.header.map_or(0, |header| header.revision);
         if answer.succeeded {
             return Ok(Written::Done { revision });
@@ -157,7 +131,7 @@ impl RemoteStore {
                 revision: pinned,
                 ..Default::default()
             };
-            let answer = self.range(request).await?;
+            let answer = self.range(&request).await?;
             let revision = answer.header.map_or(0, |header| header.revision);
             let into = listed.get_or_insert_with(|| Listed {
                 revision,
@@ -196,7 +170,7 @@ impl RemoteStore {
             let failure = match tokio::time::timeout(self.shared.request_timeout, opening).await {
                 Ok(Ok((requests, changes))) => {
                     let mut watches = self.shared.watches.lock();
-                    watches.retain(|open| open.strong_count() > 0);
+                    watches.retain(RequestSender::is_open);
                     watches.push(requests);
                     let shared = self.shared.clone();
                     let follow = move |item: &Result<_, _>| {
@@ -225,7 +199,7 @@ impl RemoteStore {
 #[async_trait::async_trait]
 impl Store for RemoteStore {
     async fn get(&self, key: Bytes) -> Result<Got, StoreError> {
-        let answer = self.range(RangeRequest { key, ..Default::default() }).await?;
+        let answer = self.range(&RangeRequest { key, ..Default::default() }).await?;
         let revision = answer.header.map_or(0, |header| header.revision);
         Ok(Got { revision, object: answer.kvs.into_iter().next().map(object) })
     }
@@ -243,18 +217,18 @@ impl Store for RemoteStore {
 
     async fn count(&self, prefix: Bytes) -> Result<(i64, i64), StoreError> {
         let (key, range_end) = prefix_range(&prefix);
-        let answer = self.range(RangeRequest { key, range_end, count_only: true, ..Default::default() }).await?;
+        let answer = self.range(&RangeRequest { key, range_end, count_only: true, ..Default::default() }).await?;
         Ok((answer.count, answer.header.map_or(0, |header| header.revision)))
     }
 
     async fn put(&self, key: Bytes, value: Bytes, expected: i64, lease: i64) -> Result<Written, StoreError> {
         let put = PutRequest { key: key.clone(), value, lease, ..Default::default() };
-        self.guarded(key, expected, RequestOpKind::RequestPut(put)).await
+        self.write(guarded(key, expected, RequestOpKind::RequestPut(put))).await
     }
 
     async fn delete(&self, key: Bytes, expected: i64) -> Result<Written, StoreError> {
         let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
-        self.guarded(key, expected, RequestOpKind::RequestDeleteRange(delete)).await
+        self.write(guarded(key, expected, RequestOpKind::RequestDeleteRange(delete))).await
     }
 
     async fn watch(&self, prefix: Bytes, start_revision: i64) -> Result<Changes, StoreError> {
@@ -266,33 +240,43 @@ impl Store for RemoteStore {
     }
 
     async fn request_progress(&self) -> Result<(), StoreError> {
-        // A full queue holds a request already that will be answered with a revision at least as new.
-        for watch in self.shared.watches.lock().iter().filter_map(mpsc::WeakSender::upgrade) {
-            let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
-            let _ = watch.try_send(WatchRequest { request_union: Some(progress) });
-        }
+        let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        let request = grpc::encode(&WatchRequest { request_union: Some(progress) });
+        // A request that still waits will be answered with a revision at least as new.
+        self.shared.watches.lock().iter().for_each(|watch| watch.try_send(request.clone()));
         Ok(())
     }
 
     async fn compact(&self, revision: i64) -> Result<(), StoreError> {
-        self.call(false, |channel| async move {
-            KvClient::new(channel).compact(CompactionRequest { revision, physical: false }).await
-        })
-        .await?;
-        Ok(())
+        let request = grpc::encode(&CompactionRequest { revision, physical: false });
+        self.call::<CompactionResponse>(Method::Compact, request).await.map(drop)
     }
 
     async fn grant_lease(&self, ttl: i64) -> Result<i64, StoreError> {
-        let request = LeaseGrantRequest { ttl, id: 0 };
-        let answer =
-            self.call(false, |channel| async move { LeaseClient::new(channel).lease_grant(request).await }).await?;
-        Ok(answer.id)
+        let request = grpc::encode(&LeaseGrantRequest { ttl, id: 0 });
+        Ok(self.call::<LeaseGrantResponse>(Method::LeaseGrant, request).await?.id)
     }
 
     async fn size(&self) -> Result<Option<i64>, StoreError> {
-        let status = |channel| async move { MaintenanceClient::new(channel).status(StatusRequest {}).await };
-        Ok(Some(self.call(true, status).await?.db_size))
+        Ok(Some(self.call::<StatusResponse>(Method::Status, grpc::encode(&StatusRequest {})).await?.db_size))
     }
+}
+
+/// A guarded write: `write` if the key's modification revision is `expected`, else a read of what is there.
+fn guarded(key: Bytes, expected: i64, write: RequestOpKind) -> Bytes {
+    let guard = Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(expected)),
+        range_end: Bytes::new(),
+    };
+    let read = RequestOpKind::RequestRange(RangeRequest { key, ..Default::default() });
+    grpc::encode(&TxnRequest {
+        compare: vec![guard],
+        success: vec![RequestOp { request: Some(write) }],
+        failure: vec![RequestOp { request: Some(read) }],
+    })
 }
 
 fn object(kv: KeyValue) -> Object {

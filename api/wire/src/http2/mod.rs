@@ -1,6 +1,7 @@
-//! The parts of HTTP/2 that clients and servers share (RFC 9113, RFC 7541): frames and header compression. Connections
-//! and streams are implemented by the users of this module.
+//! HTTP/2 (RFC 9113, RFC 7541): frames, header compression, and the connections of the API server and its clients. The
+//! store's server has connections of its own, which execute calls in the task that reads them.
 
+pub mod connection;
 pub mod frame;
 pub mod hpack;
 mod huffman;

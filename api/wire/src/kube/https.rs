@@ -1,11 +1,14 @@
-//! The transport over TLS: one pool of HTTP/2 (or 1.1) connections to one API server.
+//! The transport over TLS: one HTTP/2 connection to one API server, or a pool of HTTP/1.1 connections.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::uri::{Authority, Scheme};
+use http::{Method, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
@@ -14,18 +17,27 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kelson_common::tls::{Verifier, client_config, load_certificate, system_authorities};
 use parking_lot::RwLock;
 use rustls::pki_types::ServerName;
+use tower::ServiceExt;
 
 use super::credential_plugin::Credential;
 use super::kubeconfig::Kubeconfig;
 use super::transport::{Body, BoxError, Transport};
+use crate::http2::connection::client::{ClientPool, Outgoing};
+use crate::http2::connection::fields::Block;
+use crate::http2::connection::{ConnectionError, Settings};
 use crate::tls_connector::TlsConnector;
 
-/// Flow-control windows: large, because one connection carries every watch of a component.
-const STREAM_WINDOW: u32 = 4 << 20;
-const CONNECTION_WINDOW: u32 = 32 << 20;
-/// A dead peer is noticed after interval plus timeout.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
-const PING_TIMEOUT: Duration = Duration::from_secs(15);
+const SETTINGS: Settings = Settings {
+    // Large, because one connection carries every watch of a component.
+    stream_window: 4 << 20,
+    connection_window: 32 << 20,
+    max_streams: 100,
+    max_header_list: 256 << 10,
+    // A dead peer is noticed after interval plus timeout.
+    ping_interval: Duration::from_secs(30),
+    ping_timeout: Duration::from_secs(15),
+    idle_timeout: Some(Duration::from_secs(90)),
+};
 /// Maximum duration until a TCP connection is established.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -51,8 +63,10 @@ pub struct Https {
 }
 
 /// Connections with one client certificate.
-#[derive(Clone)]
 struct Pools {
+    http2: ClientPool,
+    /// Whether the server has chosen HTTP/1.1 in a handshake. `client` takes all requests from then on.
+    lacks_http2: Arc<AtomicBool>,
     client: HttpClient<TlsConnector, Full<Bytes>>,
     /// HTTP/1.1 only: other protocols cannot follow HTTP/2.
     upgrades: HttpClient<TlsConnector, Full<Bytes>>,
@@ -60,7 +74,7 @@ struct Pools {
 
 /// Credentials, and the connections that use them.
 struct Session {
-    pools: Pools,
+    pools: Arc<Pools>,
     credential: Credential,
     authorization: Option<http::HeaderValue>,
     /// Whether the server has answered with 401.
@@ -68,7 +82,7 @@ struct Session {
 }
 
 impl Pools {
-    fn new(config: &Kubeconfig, credential: &Credential) -> Result<Pools, BoxError> {
+    fn new(config: &Kubeconfig, credential: &Credential) -> Result<Arc<Pools>, BoxError> {
         let verifier = match system_authorities().filter(|_| config.certificate_authority.is_empty()) {
             _ if config.options.insecure_skip_tls_verify => Verifier::accept_any(),
             Some(bundle) => Verifier::new("the system's authorities", &std::fs::read(bundle)?)?,
@@ -87,23 +101,40 @@ impl Pools {
             let connector = TlsConnector::new(tls, CONNECT_TIMEOUT);
             name.iter().cloned().fold(connector, TlsConnector::with_server_name)
         };
-        Ok(Pools {
+        let (any_version, lacks_http2) = (connector(&["h2", "http/1.1"]), Arc::new(AtomicBool::new(false)));
+        let (dialler, refusal, server) = (any_version.clone(), lacks_http2.clone(), config.server.parse::<Uri>()?);
+        let http2 = ClientPool::new(SETTINGS, move || {
+            let (dialler, refusal, server) = (dialler.clone(), refusal.clone(), server.clone());
+            Box::pin(async move {
+                let stream =
+                    dialler.clone().oneshot(server).await.map_err(|error| ConnectionError::connect(&*error))?;
+                if stream.is_http2() {
+                    return Ok(stream.into_socket());
+                }
+                dialler.put_back(stream);
+                refusal.store(true, Ordering::Relaxed);
+                Err(ConnectionError::Connect("the server does not offer HTTP/2".into()))
+            })
+        });
+        Ok(Arc::new(Pools {
+            http2,
+            lacks_http2,
             upgrades: HttpClient::builder(TokioExecutor::new())
                 .pool_max_idle_per_host(0)
                 .build(connector(&["http/1.1"])),
             client: HttpClient::builder(TokioExecutor::new())
                 .timer(TokioTimer::new())
-                .http2_initial_stream_window_size(STREAM_WINDOW)
-                .http2_initial_connection_window_size(CONNECTION_WINDOW)
-                .http2_keep_alive_interval(PING_INTERVAL)
-                .http2_keep_alive_timeout(PING_TIMEOUT)
-                .build(connector(&["h2", "http/1.1"])),
-        })
+                .http2_initial_stream_window_size(SETTINGS.stream_window)
+                .http2_initial_connection_window_size(SETTINGS.connection_window)
+                .http2_keep_alive_interval(SETTINGS.ping_interval)
+                .http2_keep_alive_timeout(SETTINGS.ping_timeout)
+                .build(any_version),
+        }))
     }
 }
 
 impl Session {
-    fn new(pools: Pools, credential: Credential) -> Result<Arc<Session>, BoxError> {
+    fn new(pools: Arc<Pools>, credential: Credential) -> Result<Arc<Session>, BoxError> {
         let authorization = match credential.token.as_str() {
             "" => None,
             token => {
@@ -163,6 +194,10 @@ impl Https {
         if !is_renewed(&self.config) || !current.is_outdated() {
             return Ok(current);
         }
+        Box::pin(self.renewed_session(current)).await
+    }
+
+    async fn renewed_session(&self, current: Arc<Session>) -> Result<Arc<Session>, BoxError> {
         let _renewing = self.renewal.lock().await;
         let latest = self.session.read().clone();
         if !Arc::ptr_eq(&current, &latest) {
@@ -200,38 +235,73 @@ impl Https {
 impl Transport for Https {
     async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
         let session = self.session().await?;
-        let pools = &session.pools;
         let (mut parts, body) = request.into_parts();
-        let mut uri = parts.uri.into_parts();
-        uri.scheme = Some(Scheme::HTTPS);
-        uri.authority = Some(self.authority.clone());
-        if let Some(path) = uri.path_and_query.as_mut().filter(|_| !self.prefix.is_empty()) {
-            *path = format!("{}{path}", self.prefix).parse()?;
-        }
-        parts.uri = http::Uri::from_parts(uri)?;
         if let Some(value) = &session.authorization {
             parts.headers.insert(http::header::AUTHORIZATION, value.clone());
         }
         if !self.impersonation.is_empty() {
             parts.headers.extend(self.impersonation.clone());
         }
+        let response = match self.call_http2(&session.pools, &parts, &body).await? {
+            Some(response) => response,
+            None => Box::pin(self.call_http1(&session.pools, parts, body)).await?,
+        };
+        if response.status() == http::StatusCode::UNAUTHORIZED {
+            session.is_rejected.store(true, Ordering::Relaxed);
+        }
+        Ok(response)
+    }
+}
+
+impl Https {
+    /// The path and query of a request at the server.
+    fn target<'a>(&self, uri: &'a Uri) -> Cow<'a, str> {
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
+        if self.prefix.is_empty() { path.into() } else { format!("{}{path}", self.prefix).into() }
+    }
+
+    /// `None` if the request or the server needs HTTP/1.1.
+    async fn call_http2(
+        &self,
+        pools: &Pools,
+        parts: &Parts,
+        body: &Bytes,
+    ) -> Result<Option<http::Response<Body>>, ConnectionError> {
+        if parts.extensions.get::<OnUpgrade>().is_some() || pools.lacks_http2.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let mut head = Block::request(&parts.method, &Scheme::HTTPS, self.authority.as_str(), &self.target(&parts.uri));
+        let has_length = !body.is_empty() || !matches!(parts.method, Method::GET | Method::HEAD | Method::DELETE);
+        head.add_all(&parts.headers, has_length.then_some(body.len() as u64));
+        let is_head = parts.method == Method::HEAD;
+        let request = Outgoing { head: head.0.into(), body: body.clone(), stays_open: false, is_head };
+        // A server that stops may cut the connection of a request. A read can be repeated, as in client-go.
+        let mut can_repeat = parts.method == Method::GET;
+        loop {
+            match pools.http2.send(&request).await {
+                Ok(response) => return Ok(Some(response.map(BodyExt::boxed_unsync))),
+                Err(ConnectionError::Connect(_)) if pools.lacks_http2.load(Ordering::Relaxed) => return Ok(None),
+                Err(error) if can_repeat && error.may_have_effect() => can_repeat = false,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn call_http1(&self, pools: &Pools, mut parts: Parts, body: Bytes) -> Result<http::Response<Body>, BoxError> {
+        let uri = Uri::builder().scheme(Scheme::HTTPS).authority(self.authority.clone());
+        parts.uri = uri.path_and_query(self.target(&parts.uri).into_owned()).build()?;
         if let Some(client) = parts.extensions.remove::<OnUpgrade>() {
             let response = pools.upgrades.request(http::Request::from_parts(parts, Full::new(body))).await?;
             return Ok(relay(client, response));
         }
-        // A server that stops may cut the connection of a request. A read can be repeated, as in client-go.
-        let again = (parts.method == http::Method::GET).then(|| parts.clone());
+        let again = (parts.method == Method::GET).then(|| parts.clone());
         let mut response = pools.client.request(http::Request::from_parts(parts, Full::new(body.clone()))).await;
         if let (Err(error), Some(parts)) = (&response, again)
             && !error.is_connect()
         {
             response = pools.client.request(http::Request::from_parts(parts, Full::new(body))).await;
         }
-        let response = response?;
-        if response.status() == http::StatusCode::UNAUTHORIZED {
-            session.is_rejected.store(true, Ordering::Relaxed);
-        }
-        Ok(response.map(|body| body.map_err(BoxError::from).boxed_unsync()))
+        Ok(response?.map(|body| body.map_err(BoxError::from).boxed_unsync()))
     }
 }
 

@@ -2,66 +2,47 @@
 
 use bytes::Bytes;
 use futures_util::stream;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
-use tonic::{Request, Streaming};
 
-use crate::pb::etcdserverpb::watch_client::WatchClient;
+use super::grpc::{self, Answers, GrpcChannel, Method};
+use crate::http2::connection::client::RequestSender;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
 use crate::store::{Change, Changes, StoreError};
 
-/// Requests that wait to be sent on one watch stream: the creation, and progress requests.
-const REQUESTS: usize = 4;
-
-/// Opens a watch and waits until the server has it.
-///
-/// The sender takes further requests for it. The changes hold the only strong one: an HTTP/2 stream is closed only when
-/// both of its directions are, so dropping the changes must end the requests too.
+/// Opens a watch and waits until the server has it. The sender takes further requests for it.
 pub(super) async fn open(
-    channel: Channel,
+    channel: &GrpcChannel,
     (key, range_end): (Bytes, Bytes),
     start_revision: i64,
     prev_kv: bool,
-) -> Result<(mpsc::WeakSender<WatchRequest>, Changes), StoreError> {
+) -> Result<(RequestSender, Changes), StoreError> {
     let create =
         WatchCreateRequest { key, range_end, start_revision, prev_kv, progress_notify: true, ..Default::default() };
-    let (requests, receiver) = mpsc::channel(REQUESTS);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    requests.try_send(create).map_err(|_| lost())?;
-    let mut watching = Request::new(ReceiverStream::new(receiver));
-    // As kube-apiserver does: a member that has lost the others ends the watch, which would be silent else.
-    watching.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    let mut answers = WatchClient::new(channel)
-        .max_decoding_message_size(super::MAX_ANSWER)
-        .watch(watching)
-        .await
-        .map_err(|status| super::store_error(&status))?
-        .into_inner();
+    let opened = channel.open(Method::Watch, grpc::encode(&create)).await;
+    let mut answers = opened.map_err(|error| super::store_error(&error.status))?;
     let first = next(&mut answers).await?;
     if first.canceled {
         return Err(canceled(first));
     }
-    let weak = requests.downgrade();
-    let changes = stream::unfold(Some((answers, requests)), |open| async move {
-        let (mut answers, requests) = open?;
+    let requests = answers.sender();
+    let changes = stream::unfold(Some(answers), |open| async move {
+        let mut answers = open?;
         loop {
             match next(&mut answers).await.and_then(changes) {
                 Ok(batch) if batch.is_empty() => {}
-                Ok(batch) => return Some((Ok(batch), Some((answers, requests)))),
+                Ok(batch) => return Some((Ok(batch), Some(answers))),
                 Err(error) => return Some((Err(error), None)),
             }
         }
     });
-    Ok((weak, Box::pin(changes)))
+    Ok((requests, Box::pin(changes)))
 }
 
-async fn next(answers: &mut Streaming<WatchResponse>) -> Result<WatchResponse, StoreError> {
-    match answers.message().await {
+async fn next(answers: &mut Answers) -> Result<WatchResponse, StoreError> {
+    match answers.next().await {
         Ok(Some(answer)) => Ok(answer),
         Ok(None) => Err(lost()),
         Err(status) => Err(super::store_error(&status)),

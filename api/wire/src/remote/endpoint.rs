@@ -1,22 +1,35 @@
 //! Where the cluster is, and which of its members is asked.
 
-use std::error::Error as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use http::Uri;
+use http::uri::Scheme;
 use kelson_common::tls::{TlsError, Verifier, client_config, load_certificate};
 use rustls::pki_types::ServerName;
+use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, ConnectError, Status};
-use tower::ServiceExt;
+use tonic::{Code, Status};
+use tower::{BoxError, ServiceExt};
 
+use super::grpc::GrpcChannel;
+use crate::http2::connection::client::ClientPool;
+use crate::http2::connection::{ConnectionError, Settings, Socket};
 use crate::store::StoreError;
-use crate::tls_connector::TlsConnector;
+use crate::tls_connector::{TlsConnector, tcp_connector};
 
-/// HTTP/2 flow control windows in bytes: lists of many megabytes must not wait for window updates.
-const STREAM_WINDOW: u32 = 8 << 20;
-const CONNECTION_WINDOW: u32 = 32 << 20;
+const SETTINGS: Settings = Settings {
+    // Lists of many megabytes must not wait for window updates.
+    stream_window: 8 << 20,
+    connection_window: 32 << 20,
+    max_streams: 100,
+    max_header_list: 256 << 10,
+    // A peer that vanished without a word ends its watches.
+    ping_interval: Duration::from_secs(10),
+    ping_timeout: Duration::from_secs(5),
+    idle_timeout: None,
+};
 
 /// How to reach an etcd cluster.
 #[derive(Clone, Debug)]
@@ -56,7 +69,7 @@ pub struct ClientTls {
 
 /// One lazily connected channel for each endpoint, and which of them is in use.
 pub(super) struct Endpoints {
-    channels: Vec<Channel>,
+    channels: Vec<GrpcChannel>,
     current: AtomicUsize,
 }
 
@@ -65,7 +78,7 @@ impl Endpoints {
         if options.endpoints.is_empty() {
             return Err(StoreError::Rejected("no etcd endpoints are given".into()));
         }
-        let channels = options.endpoints.iter().map(|url| channel(url, &options)).collect::<Result<_, _>>()?;
+        let channels = options.endpoints.iter().map(|url| grpc_channel(url, &options)).collect::<Result<_, _>>()?;
         Ok(Self { channels, current: AtomicUsize::new(0) })
     }
 
@@ -74,9 +87,9 @@ impl Endpoints {
     }
 
     /// The channel in use, and a token for [`Self::move_on`].
-    pub(super) fn current(&self) -> (usize, Channel) {
+    pub(super) fn current(&self) -> (usize, &GrpcChannel) {
         let at = self.current.load(Ordering::Relaxed);
-        (at, self.channels[at % self.channels.len()].clone())
+        (at, &self.channels[at % self.channels.len()])
     }
 
     /// Switches to the next endpoint, unless another request did so since `at` was read.
@@ -85,31 +98,70 @@ impl Endpoints {
     }
 }
 
-pub(super) fn channel(url: &str, options: &RemoteOptions) -> Result<Channel, StoreError> {
-    let refused = |why: &dyn std::fmt::Display| StoreError::Rejected(format!("etcd endpoint {url:?}: {why}"));
-    let secure = match url.split_once("://") {
-        Some(("http" | "unix", _)) => false,
-        Some(("https", _)) => true,
-        _ => return Err(refused(&"it must begin with http://, https:// or unix://")),
-    };
-    // tonic refuses https URLs if it does not create the TLS connection itself.
-    let plain = if secure { url.replacen("https", "http", 1) } else { url.to_owned() };
-    let endpoint = Endpoint::from_shared(plain)
-        .map_err(|error| refused(&error))?
-        .tcp_nodelay(true)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        // A peer that vanished without a word ends its watches.
-        .http2_keep_alive_interval(Duration::from_secs(10))
-        .keep_alive_timeout(Duration::from_secs(5));
-    if !secure {
-        return Ok(endpoint.connect_timeout(options.connect_timeout).connect_lazy());
+/// How an endpoint is reached.
+enum Address {
+    Tcp(Uri),
+    Tls(Uri, TlsConnector),
+    /// The path of a Unix socket.
+    Unix(String),
+}
+
+fn refusal(url: &str, why: &dyn std::fmt::Display) -> StoreError {
+    StoreError::Rejected(format!("etcd endpoint {url:?}: {why}"))
+}
+
+fn address(url: &str, options: &RemoteOptions) -> Result<Address, StoreError> {
+    let uri = || url.parse::<Uri>().map_err(|error| refusal(url, &error));
+    match (url.split_once("://"), &options.tls) {
+        (Some(("unix", path)), _) => Ok(Address::Unix(path.to_owned())),
+        (Some(("http", _)), _) => Ok(Address::Tcp(uri()?)),
+        (Some(("https", _)), Some(tls)) => {
+            Ok(Address::Tls(uri()?, tls.connector(options.connect_timeout).map_err(|error| refusal(url, &error))?))
+        }
+        (Some(("https", _)), None) => Err(refusal(url, &"https:// needs the certificate of an authority to trust")),
+        _ => Err(refusal(url, &"it must begin with http://, https:// or unix://")),
     }
-    let Some(tls) = &options.tls else {
-        return Err(refused(&"https:// needs the certificate of an authority to trust"));
+}
+
+impl Address {
+    async fn connect(&self, timeout: Duration) -> Result<Socket, BoxError> {
+        Ok(match self {
+            Address::Tcp(uri) => Socket::plain(tcp_connector(timeout).oneshot(uri.clone()).await?.into_inner()),
+            Address::Tls(uri, connector) => connector.clone().oneshot(uri.clone()).await?.into_socket(),
+            Address::Unix(path) => Socket::plain(tokio::time::timeout(timeout, UnixStream::connect(path)).await??),
+        })
+    }
+}
+
+fn grpc_channel(url: &str, options: &RemoteOptions) -> Result<GrpcChannel, StoreError> {
+    let (address, timeout) = (Arc::new(address(url, options)?), options.connect_timeout);
+    let (scheme, authority) = match &*address {
+        Address::Tcp(uri) => (Scheme::HTTP, uri.authority().cloned()),
+        Address::Tls(uri, _) => (Scheme::HTTPS, uri.authority().cloned()),
+        Address::Unix(_) => (Scheme::HTTP, None),
     };
-    let uri = url.parse::<Uri>().map_err(|error| refused(&error))?;
-    let connector = tls.connector(options.connect_timeout).map_err(|error| refused(&error))?;
+    let pool = ClientPool::new(SETTINGS, move || {
+        let address = address.clone();
+        Box::pin(async move { address.connect(timeout).await.map_err(|error| ConnectionError::connect(&*error)) })
+    });
+    Ok(GrpcChannel::new(pool, &scheme, authority.as_ref().map_or("localhost", |authority| authority.as_str())))
+}
+
+/// A channel for tonic's clients, which have all of etcd's methods.
+pub(super) fn channel(url: &str, options: &RemoteOptions) -> Result<Channel, StoreError> {
+    let address = address(url, options)?;
+    // tonic refuses https URLs if it does not create the TLS connection itself.
+    let plain = url.strip_prefix("https").map_or_else(|| url.to_owned(), |rest| format!("http{rest}"));
+    let endpoint = Endpoint::from_shared(plain)
+        .map_err(|error| refusal(url, &error))?
+        .tcp_nodelay(true)
+        .initial_stream_window_size(SETTINGS.stream_window)
+        .initial_connection_window_size(SETTINGS.connection_window)
+        .http2_keep_alive_interval(SETTINGS.ping_interval)
+        .keep_alive_timeout(SETTINGS.ping_timeout);
+    let Address::Tls(uri, connector) = address else {
+        return Ok(endpoint.connect_timeout(options.connect_timeout).connect_lazy());
+    };
     let endpoint = endpoint.origin(uri.clone());
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| connector.clone().oneshot(uri.clone()))))
 }
@@ -152,16 +204,4 @@ pub(super) fn is_unavailable(status: &Status) -> bool {
         status.code(),
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Unknown | Code::Internal
     )
-}
-
-/// Whether the request certainly reached no server.
-pub(super) fn was_never_sent(status: &Status) -> bool {
-    let mut cause = status.source();
-    while let Some(error) = cause {
-        if error.is::<ConnectError>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
 }

@@ -1,0 +1,172 @@
+//! The server's end: a task for each request.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use http::{Request, Response, header};
+use http_body::Body as _;
+use http_body_util::BodyExt;
+use time::OffsetDateTime;
+use time::macros::format_description;
+
+use super::body::Incoming;
+use super::driver::Driver;
+use super::error::ConnectionError;
+use super::fields::Block;
+use super::receive::{Accepted, SHUTDOWN_PING};
+use super::settings::{Role, Settings};
+use super::socket::Socket;
+use super::state::Shared;
+use super::stream::register;
+use crate::http2::frame::{self, kind};
+use crate::http2::{MAX_WINDOW, Reason};
+use crate::kube::Body;
+
+/// The work on a request. It is dropped when the client cancels the request or the connection ends.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
+
+/// A served connection. The future completes at its end; dropping it cancels all requests.
+pub struct ServerConnection {
+    driver: Driver,
+    service: Box<dyn FnMut(Request<Body>) -> ResponseFuture + Send>,
+}
+
+impl ServerConnection {
+    /// Serves a socket from which nothing was read. Must be called within a runtime.
+    pub fn new(
+        socket: Socket,
+        settings: Settings,
+        service: impl FnMut(Request<Body>) -> ResponseFuture + Send + 'static,
+    ) -> ServerConnection {
+        ServerConnection { driver: Driver::new(Role::Server, socket, settings), service: Box::new(service) }
+    }
+
+    /// Asks the client to open no more streams. Requests that are on their way are served, then the connection ends.
+    pub fn shut_down(&mut self) {
+        self.driver.shared.with(|state| {
+            if !state.is_closing {
+                state.write_goaway(MAX_WINDOW, Reason::NoError);
+                frame::short(kind::PING, 0, 0, SHUTDOWN_PING, &mut state.output);
+            }
+        });
+    }
+}
+
+impl Future for ServerConnection {
+    type Output = Result<(), ConnectionError>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let ServerConnection { driver, service } = self.get_mut();
+        driver.poll(context, &mut |shared, Accepted { id, request, has_body, length }| {
+            let body =
+                if has_body { Incoming::new(shared.clone(), id, length).boxed_unsync() } else { Body::default() };
+            let responder = Responder { shared: shared.clone(), id };
+            tokio::spawn(responder.run(service(request.map(|()| body))));
+        })
+    }
+}
+
+/// The writing end of a stream. Dropping it before the end of the response resets the stream.
+struct Responder {
+    shared: Arc<Shared>,
+    id: u32,
+}
+
+impl Responder {
+    async fn run(self, mut answer: ResponseFuture) {
+        let body = poll_fn(|context| match self.poll_writable(context.waker()) {
+            Poll::Ready(false) => Poll::Ready(None),
+            _ => answer.as_mut().poll(context).map(|response| self.send_head(response)),
+        })
+        .await;
+        // A handler is large, and a watch stays for hours.
+        drop(answer);
+        if let Some(mut body) = body {
+            poll_fn(|context| self.poll_body(context, &mut body)).await;
+        }
+    }
+
+    /// Ready when earlier data is in the output: with whether the stream is open. Its failure wakes the task.
+    fn poll_writable(&self, waker: &Waker) -> Poll<bool> {
+        self.shared.with(|state| {
+            let Some(stream) = state.open_stream(self.id) else { return Poll::Ready(false) };
+            register(&mut stream.send.writer, waker);
+            stream.send.is_writer_blocked = !stream.send.data.is_empty();
+            if stream.send.is_writer_blocked { Poll::Pending } else { Poll::Ready(true) }
+        })
+    }
+
+    /// Returns the body unless it is empty.
+    fn send_head(&self, response: Response<Body>) -> Option<Body> {
+        let (head, body) = response.into_parts();
+        let body = Some(body).filter(|body| !body.is_end_stream());
+        let mut block = Block::new();
+        block.add(":status", head.status.as_str());
+        block.add_all(&head.headers, body.as_ref().and_then(|body| body.size_hint().exact()));
+        if !head.headers.contains_key(header::DATE) {
+            add_date(&mut block);
+        }
+        self.shared.with(|state| state.send_headers(self.id, &block.0, body.is_none()));
+        body
+    }
+
+    fn poll_body(&self, context: &mut Context<'_>, body: &mut Body) -> Poll<()> {
+        while ready!(self.poll_writable(context.waker())) {
+            let budget = ready!(tokio::task::coop::poll_proceed(context));
+            let next = ready!(Pin::new(&mut *body).poll_frame(context));
+            budget.made_progress();
+            let (data, ends) = match next.map(|frame| frame.map(http_body::Frame::into_data)) {
+                Some(Ok(Ok(data))) => (data, body.is_end_stream()),
+                None => (bytes::Bytes::new(), true),
+                Some(Ok(Err(frame))) => {
+                    let mut block = Block::new();
+                    block.add_all(&frame.into_trailers().unwrap_or_default(), None);
+                    self.shared.with(|state| state.send_headers(self.id, &block.0, true));
+                    break;
+                }
+                Some(Err(error)) => {
+                    tracing::debug!(%error, "the body of a response failed");
+                    break;
+                }
+            };
+            self.shared.with(|state| state.send_data(self.id, data, ends));
+            if ends {
+                break;
+            }
+        }
+        Poll::Ready(())
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        self.shared.with(|state| {
+            let Some(stream) = state.streams.get_mut(&self.id) else { return };
+            (stream.send.has_writer, stream.send.writer) = (false, None);
+            if !stream.send.is_last && !stream.send.has_ended {
+                state.reset(self.id, Reason::Internal);
+            }
+            state.settle(self.id);
+        });
+    }
+}
+
+/// Adds the header `date` (RFC 9110, section 5.6.7), which is formatted once a second.
+fn add_date(block: &mut Block) {
+    thread_local! {
+        static DATE: RefCell<(i64, String)> = const { RefCell::new((0, String::new())) };
+    }
+    let now = OffsetDateTime::now_utc();
+    DATE.with_borrow_mut(|(second, text)| {
+        if *second != now.unix_timestamp() {
+            let format = format_description!(
+                "[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT"
+            );
+            (*second, *text) = (now.unix_timestamp(), now.format(format).unwrap_or_default());
+        }
+        block.add("date", text.as_str());
+    });
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use kelson_wire::kube::Body;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -30,10 +30,10 @@ pub enum RequestBody {
 }
 
 /// A body that is still on its way; `None` once it has ended.
-pub struct Upload(Option<Incoming>);
+pub struct Upload(Option<Body>);
 
-impl From<Incoming> for RequestBody {
-    fn from(body: Incoming) -> RequestBody {
+impl From<Body> for RequestBody {
+    fn from(body: Body) -> RequestBody {
         RequestBody::Incoming(Upload(Some(body)))
     }
 }
@@ -66,7 +66,7 @@ impl Upload {
         if longest > limit {
             return Err(StatusError::too_large_body(limit));
         }
-        // Frames are copied, because a short one may keep a large buffer of the connection alive.
+        // Frames are copied unless there is only one, because a short one may keep a large buffer of hyper alive.
         let mut whole = Vec::new();
         while let Some(frame) = body.frame().await {
             let frame =
@@ -78,8 +78,12 @@ impl Upload {
             }
             if length > reservation.bytes {
                 reservation.grow_to(length.max(longest.min(2 * reservation.bytes)))?;
-                whole.reserve_exact(reservation.bytes - whole.len());
             }
+            if whole.is_empty() && body.is_end_stream() {
+                self.0 = None;
+                return Ok(data);
+            }
+            whole.reserve_exact(reservation.bytes - whole.len());
             whole.extend_from_slice(&data);
         }
         self.0 = None;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 use kelson_wire::kube::Body;
 
 use crate::User;
@@ -17,5 +16,5 @@ pub trait Extension: Send + Sync {
 
     /// `user` is `None` if the gateway would answer with 401. The request's extensions have the client's
     /// [`SocketAddr`](std::net::SocketAddr).
-    async fn answer(&self, user: Option<Arc<User>>, request: Request<Incoming>) -> Response<Body>;
+    async fn answer(&self, user: Option<Arc<User>>, request: Request<Body>) -> Response<Body>;
 }

@@ -5,16 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, Response, header};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use kelson_schema::features::Feature;
-use kelson_wire::kube::Body;
+use kelson_wire::http2::connection::{ResponseFuture, ServerConnection, Settings, Socket};
+use kelson_wire::kube::{Body, BoxError};
 use kelson_wire::panics;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -29,17 +32,22 @@ use crate::auth::ConnectionIdentity;
 use crate::controlplane::master_lease;
 use crate::pki::ServerTls;
 
-/// Connections at a time; more wait in the listener's backlog.
-const MAX_CONNECTIONS: usize = 20_000;
+/// Connections at a time, enough for 100,000 nodes; more wait in the listener's backlog.
+const MAX_CONNECTIONS: usize = 150_000;
 /// How long a client may take for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client may take for the headers of a request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Requests at a time on one HTTP/2 connection.
-const MAX_STREAMS: u32 = 1_000;
-/// HTTP/2 flow-control windows: one response of a few thousand objects fits.
-const STREAM_WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 4 << 20;
+const HTTP2: Settings = Settings {
+    // A body of the largest usual size needs no window update.
+    stream_window: 1 << 20,
+    connection_window: 4 << 20,
+    max_streams: 1_000,
+    max_header_list: 16 << 10,
+    ping_interval: Duration::from_secs(30),
+    ping_timeout: Duration::from_secs(20),
+    idle_timeout: None,
+};
 /// How long the removal of the gateway's endpoint may take at shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
@@ -102,7 +110,6 @@ impl Gateway {
         extension: Option<Arc<dyn Extension>>,
         shutdown: &CancellationToken,
     ) {
-        let acceptor = TlsAcceptor::from(tls.config.clone());
         let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let connections = TaskTracker::new();
         // Cut without grace, once that is over.
@@ -124,19 +131,16 @@ impl Gateway {
                     continue;
                 }
             };
-            let connection = Connection {
-                gateway: self.clone(),
-                acceptor: acceptor.clone(),
-                tls: tls.clone(),
-                extension: extension.clone(),
-                shutdown: shutdown.clone(),
-            };
-            let cut = cut.clone();
+            // Each poll of a token takes its lock, so connections do not share one.
+            let (shutdown, cut) = (shutdown.child_token(), cut.child_token());
+            let connection = Connection { gateway: self.clone(), extension: extension.clone(), shutdown };
+            let tls = tls.clone();
             connections.spawn(async move {
                 let _place = place;
                 tokio::select! {
-                    () = connection.run(stream) => {}
+                    biased;
                     () = cut.cancelled() => {}
+                    () = connection.run(stream, tls) => {}
                 }
             });
         }
@@ -155,7 +159,7 @@ impl Gateway {
         connection: &ConnectionIdentity,
         extension: Option<&dyn Extension>,
         closing: &CancellationToken,
-        request: Request<Incoming>,
+        request: Request<Body>,
     ) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         if let Some(peer) = connection.peer {
@@ -180,73 +184,103 @@ impl Gateway {
     }
 }
 
+/// What the requests of a connection share.
 struct Connection {
     gateway: Gateway,
-    acceptor: TlsAcceptor,
-    tls: ServerTls,
     extension: Option<Arc<dyn Extension>>,
     shutdown: CancellationToken,
 }
 
 impl Connection {
-    async fn run(self, stream: TcpStream) {
-        // Small answers must not wait for more.
-        let _ = stream.set_nodelay(true);
-        let handshake = self.acceptor.accept(stream);
-        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "TLS handshake failed");
-                return;
-            }
-            Err(_) => {
-                tracing::debug!("TLS handshake timed out");
-                return;
-            }
-        };
-        let (socket, session) = stream.get_ref();
-        let chain = session.peer_certificates().unwrap_or_default().to_vec();
-        let reads_uid = self.gateway.0.cluster.config.features.enabled(Feature::AllowParsingUserUIDFromCertAuth);
-        let client = Client::new(chain, socket.peer_addr().ok(), self.tls, reads_uid);
-        let gateway = self.gateway.clone();
-        let (extension, closing) = (self.extension, self.shutdown.clone());
-        let service = service_fn(move |request: Request<Incoming>| {
-            let (gateway, identity, closing) = (
-                gateway.clone(),
-                client.identity(&gateway.0.access.authenticator, &gateway.0.cluster.registry),
-                closing.clone(),
-            );
-            let extension = extension.clone();
-            async move {
-                let answer = pin!(gateway.receive(&identity, extension.as_deref(), &closing, request));
-                let answered = panics::catch_future(recovery::COMPONENT, answer).await;
-                let mut response = answered.unwrap_or_else(|_| recovery::failure().response());
-                if let Some(directives) = &gateway.0.cluster.config.strict_transport_security {
-                    response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, directives.clone());
-                }
-                Ok::<_, std::convert::Infallible>(response)
-            }
-        });
-        let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-        builder
-            .http2()
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(MAX_STREAMS)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .keep_alive_interval(Some(Duration::from_secs(30)));
-        let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-        tokio::pin!(connection);
-        let served = tokio::select! {
-            served = connection.as_mut() => served,
-            () = self.shutdown.cancelled() => {
-                connection.as_mut().graceful_shutdown();
+    /// The large futures are boxed, because the task of each open connection has the size of this one.
+    async fn run(self, stream: TcpStream, tls: ServerTls) {
+        let shutdown = self.shutdown.clone();
+        let Some(mut connection) = Box::pin(self.open(stream, tls)).await else { return };
+        let served = match shutdown.run_until_cancelled(&mut *connection).await {
+            Some(served) => served,
+            None => {
+                connection.shut_down();
                 connection.await
             }
         };
         if let Err(error) = served {
             tracing::debug!(%error, "a connection ended early");
         }
+    }
+
+    /// Returns the connection of a client that has chosen HTTP/2 in its handshake. Others are served to their end.
+    async fn open(self, stream: TcpStream, tls: ServerTls) -> Option<Box<ServerConnection>> {
+        // Small answers must not wait for more.
+        let _ = stream.set_nodelay(true);
+        let handshake = TlsAcceptor::from(tls.config.clone()).accept(stream);
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "TLS handshake failed");
+                return None;
+            }
+            Err(_) => {
+                tracing::debug!("TLS handshake timed out");
+                return None;
+            }
+        };
+        let (socket, session) = stream.get_ref();
+        let chain = session.peer_certificates().unwrap_or_default().to_vec();
+        let reads_uid = self.gateway.0.cluster.config.features.enabled(Feature::AllowParsingUserUIDFromCertAuth);
+        let client = Client::new(chain, socket.peer_addr().ok(), tls, reads_uid);
+        let (shutdown, connection) = (self.shutdown.clone(), Arc::new(self));
+        let service = move |request| connection.clone().respond(&client, request);
+        if session.alpn_protocol() != Some(b"h2") {
+            Box::pin(serve_with_hyper(stream, service, shutdown)).await;
+            return None;
+        }
+        let (socket, session) = stream.into_inner();
+        Some(Box::new(ServerConnection::new(Socket::secure(socket, session.into()), HTTP2, service)))
+    }
+
+    fn respond(self: Arc<Self>, client: &Client, request: Request<Body>) -> ResponseFuture {
+        let identity = client.identity(&self.gateway.0.access.authenticator, &self.gateway.0.cluster.registry);
+        // Allocating first lets the compiler build the future in its place, without a copy of its whole size.
+        Box::into_pin(Box::write(Box::new_uninit(), async move {
+            let answer = pin!(self.gateway.receive(&identity, self.extension.as_deref(), &self.shutdown, request));
+            let answered = panics::catch_future(recovery::COMPONENT, answer).await;
+            let mut response = answered.unwrap_or_else(|_| recovery::failure().response());
+            if let Some(directives) = &self.gateway.0.cluster.config.strict_transport_security {
+                response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, directives.clone());
+            }
+            response
+        }))
+    }
+}
+
+/// Serves HTTP/1.1 with its upgrades, and HTTP/2 for a client that has not announced it.
+async fn serve_with_hyper(
+    stream: TlsStream<TcpStream>,
+    service: impl Fn(Request<Body>) -> ResponseFuture + Send + 'static,
+    shutdown: CancellationToken,
+) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let answer = service(request.map(|body| body.map_err(BoxError::from).boxed_unsync()));
+        async move { Ok::<_, std::convert::Infallible>(answer.await) }
+    });
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(HTTP2.max_streams)
+        .initial_stream_window_size(HTTP2.stream_window)
+        .initial_connection_window_size(HTTP2.connection_window)
+        .keep_alive_interval(Some(HTTP2.ping_interval));
+    let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    let served = tokio::select! {
+        served = connection.as_mut() => served,
+        () = shutdown.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "a connection ended early");
     }
 }

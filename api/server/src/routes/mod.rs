@@ -12,7 +12,6 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
 use kelson_kube::{Extension, User};
 use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, TIME_HEADER, TUNNEL_PATH};
 use kelson_node::password::NODES_PATH;
@@ -43,14 +42,14 @@ impl Extension for Routes {
         PREFIX
     }
 
-    async fn answer(&self, user: Option<Arc<User>>, request: Request<Incoming>) -> Response<Body> {
+    async fn answer(&self, user: Option<Arc<User>>, request: Request<Body>) -> Response<Body> {
         let answered = tokio::time::timeout(TIMEOUT, self.route(user.as_deref(), request)).await;
         answered.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(Refusal::response)
     }
 }
 
 impl Routes {
-    async fn route(&self, user: Option<&User>, request: Request<Incoming>) -> Result<Response<Body>, Refusal> {
+    async fn route(&self, user: Option<&User>, request: Request<Body>) -> Result<Response<Body>, Refusal> {
         let (context, method, uri) = (&*self.context, request.method().clone(), request.uri().clone());
         if request.headers().keys().any(|name| name.as_str().starts_with("impersonate-")) {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "these paths do not support impersonation"));
@@ -122,7 +121,7 @@ impl Routes {
         }
     }
 
-    fn require_secret(&self, request: &Request<Incoming>) -> Result<(), Refusal> {
+    fn require_secret(&self, request: &Request<Body>) -> Result<(), Refusal> {
         let sent = request.headers().get(SECRET_HEADER).map_or(&[][..], |value| value.as_bytes());
         if bool::from(sent.ct_eq(self.context.keys().token_secret().as_bytes())) {
             return Ok(());
@@ -169,7 +168,7 @@ fn require<'a>(user: Option<&'a User>, group: &str) -> Result<&'a User, Refusal>
     }
 }
 
-async fn read_body<T: DeserializeOwned>(request: Request<Incoming>) -> Result<T, Refusal> {
+async fn read_body<T: DeserializeOwned>(request: Request<Body>) -> Result<T, Refusal> {
     let malformed = |why: &dyn std::fmt::Display| Refusal::new(StatusCode::BAD_REQUEST, format!("bad request: {why}"));
     let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await.map_err(|error| malformed(&error))?;
     serde_json::from_slice(&body.to_bytes()).map_err(|error| malformed(&error))

@@ -1,0 +1,66 @@
+//! The allocator, and the pages that it takes from the system.
+
+#[cfg(any(test, not(debug_assertions)))]
+mod thread_cache;
+
+use libmimalloc_sys::{
+    mi_manage_os_memory_ex, mi_option_large_os_pages, mi_option_set, mi_option_set_enabled_default, mi_option_t,
+    mi_option_use_numa_nodes,
+};
+
+// The C library's allocator is measurably slower here and keeps more memory.
+#[cfg(any(test, not(debug_assertions)))]
+#[global_allocator]
+static ALLOCATOR: thread_cache::ThreadCache = thread_cache::ThreadCache;
+
+// Without optimisation the lists are slower than mimalloc, which is always optimised.
+#[cfg(all(debug_assertions, not(test)))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Before anything is allocated, since what the allocator has reserved by then stays as it is.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = reserve;
+
+/// Memory that the allocator uses first, in bytes; a multiple of 32 MiB. It has small pages: a small store or cluster
+/// touches about a third of it, and would take all of it in huge ones. Growing on small pages halves the throughput of
+/// puts, because each page is cleared at its first use.
+const SMALL_PAGES: usize = (96 << 20) + ALIGNMENT;
+/// Boundary at which that memory begins, in bytes: what is before it is lost.
+const ALIGNMENT: usize = 64 << 10;
+
+/// Asks the system for huge pages beyond [`SMALL_PAGES`]. Reads of an index of millions of keys are spread over all of
+/// its memory, and with small pages most of the time of a write is TLB misses. `MIMALLOC_ALLOW_LARGE_OS_PAGES=0` in the
+/// environment turns it off.
+extern "C" fn reserve() {
+    // SAFETY: the functions write the allocator's own options and list of arenas, which are initialized statically; no
+    // other thread exists before `main`. The memory is fresh, zero, and never unmapped.
+    unsafe {
+        mi_option_set_enabled_default(mi_option_large_os_pages, true);
+        let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
+        let start = libc::mmap(std::ptr::null_mut(), SMALL_PAGES, access, kind | libc::MAP_NORESERVE, -1, 0);
+        // Without this memory, or where the system has no huge pages, the allocator does as always.
+        if start != libc::MAP_FAILED {
+            libc::madvise(start, SMALL_PAGES, libc::MADV_NOHUGEPAGE);
+            mi_manage_os_memory_ex(start, SMALL_PAGES, true, false, true, -1, false, std::ptr::null_mut());
+        }
+    }
+}
+
+/// Makes the system use small pages for memory that is touched from now on. For processes that start often and hold
+/// little: clearing huge pages would be half of the start's CPU time, and they take three times the memory.
+pub fn use_small_pages() {
+    // SAFETY: prctl(2) with this option takes numbers only. Older systems refuse it, and keep the huge pages.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) };
+}
+
+/// The bindings leave it out: it stands before the number of NUMA nodes.
+const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
+
+/// Keeps freed memory from now on and does not return it to the system. For measurements: page faults on fresh memory
+/// may be half of a run's time, and vary from run to run.
+pub fn keep_what_is_freed() {
+    // SAFETY: the function writes one of the allocator's own options, which any thread reads at any time.
+    unsafe { mi_option_set(PURGE_DELAY, -1) }
+}

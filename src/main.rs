@@ -28,6 +28,7 @@ mod nodesim;
 mod output;
 mod portal;
 mod progress;
+mod runtime;
 mod scheduler;
 mod server;
 mod shutdown;
@@ -109,8 +110,11 @@ fn start(cli: Cli) -> Result<()> {
     } else {
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("starting the runtime")?;
-    runtime.block_on(async {
+    let runtime = match cli.command {
+        Command::Controllers(_) | Command::Scheduler(_) => runtime::for_clients(),
+        _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
+    };
+    runtime.context("starting the runtime")?.block_on(async {
         match cli.command {
             Command::Dev(options) => dev::run(options).await,
             Command::Server(server) => server::run(*server).await,

@@ -52,7 +52,7 @@ fn main(program: Program, arguments: &[String], run: impl AsyncFnOnce(&FlagValue
     }
     log::warn_of_flags(&values);
     let outcome = check(&values).and_then(|()| {
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let runtime = crate::runtime::for_clients()?;
         let ended = runtime.block_on(run(&values));
         // Blocking tasks that still wait for a name server must not delay the end.
         runtime.shutdown_background();

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
+use crate::inline_volume::InlineVolumes;
+
 /// Resource of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SourceKind {
@@ -19,6 +21,8 @@ pub(crate) enum SourceKind {
     Driver,
     /// NetworkPolicy. Pods wait for all of them at once, by the empty key.
     Policy,
+    /// Content of an inline volume. It comes from the CSI driver in place of a watch.
+    Inline,
     /// Attachment of a volume to a node: `NODE/VOLUME`. It is part of the node's status and needs no watch.
     Attachment,
 }
@@ -43,6 +47,7 @@ impl SourceKind {
             SourceKind::Volume => "persistentvolume",
             SourceKind::Driver => "csidriver",
             SourceKind::Policy => "networkpolicy",
+            SourceKind::Inline => "volume",
             SourceKind::Attachment => "volumeattachment",
         }
     }
@@ -59,6 +64,8 @@ pub(crate) enum Source {
     Volume(Option<(Box<str>, Box<str>)>),
     /// Whether volumes of the driver must be attached before a node mounts them.
     Driver { attach: bool },
+    /// Why the driver has no content for an inline volume.
+    Failure(Box<str>),
 }
 
 impl std::fmt::Debug for Source {
@@ -68,6 +75,7 @@ impl std::fmt::Debug for Source {
             Source::Data(data) => formatter.debug_set().entries(data.keys()).finish(),
             Source::Claim(volume) => formatter.debug_tuple("Claim").field(volume).finish(),
             Source::Volume(volume) => formatter.debug_tuple("Volume").field(volume).finish(),
+            Source::Failure(reason) => formatter.debug_tuple("Failure").field(reason).finish(),
             Source::Driver { attach } => formatter.debug_struct("Driver").field("attach", attach).finish(),
         }
     }
@@ -103,7 +111,8 @@ enum WatchState {
 #[derive(Debug, Default)]
 struct Table {
     objects: FxHashMap<(SourceKind, Arc<str>), Arc<Source>>,
-    states: [WatchState; WATCHED.len()],
+    /// Of the watched resources, and of [`SourceKind::Inline`].
+    states: [WatchState; WATCHED.len() + 1],
 }
 
 /// Objects by kind and `namespace/name`. Programs of containers read from it while they run.
@@ -128,6 +137,7 @@ impl SourceTable {
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     pub table: Arc<SourceTable>,
+    pub inline: InlineVolumes,
     /// Keys of waiting pods by the object that they wait for. A pod that has ended is dropped when it is woken.
     waiting: BTreeMap<(SourceKind, Arc<str>), Vec<Arc<str>>>,
     /// Resources whose watch has to be started.

@@ -54,7 +54,9 @@ view! {
         ephemeral: Option<IgnoredAny>,
         host_path: Option<HostPathSource>,
         empty_dir: Option<IgnoredAny>,
+        csi: Option<CsiSource>,
     }
+    CsiSource { driver: String, }
     HostPathSource { path: String, }
     /// Reference to a ConfigMap or Secret. In volumes the name of a Secret is `secretName`.
     ObjectSource { name: String, secret_name: String, items: Vec<KeyPath>, optional: bool, }

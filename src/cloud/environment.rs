@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use kelson_client::region::{CONNECTION, Connection};
+use kelson_client::region::{CONNECTION, Connection, install_az_extension};
 use kelson_common::file::replace_private;
 use kelson_managed::login::Identity;
 
@@ -33,7 +33,7 @@ pub fn write(folder: &Path, url: &str, identity: &Identity) -> Result<()> {
     };
     secret_file(&folder.join(CONNECTION), &serde_json::to_string_pretty(&connection)?)?;
     let azure = folder.join("azure");
-    std::fs::create_dir_all(&azure).with_context(|| format!("cannot write {}", azure.display()))?;
+    install_az_extension(&azure).with_context(|| format!("cannot write {}", azure.display()))?;
     secret_file(&folder.join(SECRET), &identity.secret)?;
     secret_file(&folder.join(TERRAFORM), &terraform(folder, url, identity))?;
     secret_file(&folder.join(SCRIPT), &script(folder, url, identity))

@@ -8,11 +8,16 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
+use kelson_client::region::{MountedSecrets, mount_secrets};
 use kelson_common::tasks::Tasks;
+use kelson_managed::cluster::SECRETS_STORE_DRIVER;
 use kelson_managed::cluster::network::range;
 use kelson_managed::logs::ingest::ContainerLine;
 use kelson_managed::pool::{NodeSpec, SizeSpec};
-use kelson_nodesim::{DiskKind, Handle, LogCollector, LogLine, NodeClass, NodeTaint, Provider, Simulator, VmSize};
+use kelson_nodesim::{
+    DiskKind, Handle, InlineDriver, InlineVolume, LogCollector, LogLine, NodeClass, NodeTaint, Provider, Simulator,
+    VmSize, VolumeFiles,
+};
 
 use super::members::NODES_KUBECONFIG;
 use super::service::open_log;
@@ -29,6 +34,21 @@ struct Vms {
     sizes: HashMap<String, &'static VmSize>,
 }
 
+/// The CSI driver of the Key Vault add-on, with the folder of its cluster.
+struct SecretsStore(PathBuf);
+
+#[async_trait::async_trait]
+impl InlineDriver for SecretsStore {
+    fn name(&self) -> &str {
+        SECRETS_STORE_DRIVER
+    }
+
+    async fn publish(&self, volume: &InlineVolume) -> Result<VolumeFiles, String> {
+        let mounted = mount_secrets(&self.0, &volume.pod, &volume.pod_uid, &volume.name).await;
+        mounted.map(|MountedSecrets { files, refresh }| VolumeFiles { files, refresh }).map_err(|why| why.to_string())
+    }
+}
+
 /// `kelson cloud-nodes`: each line on its standard input lists all VMs. Runs until the input ends.
 pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     let stop = shutdown::token()?;
@@ -42,6 +62,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     config.region = region;
     config.pod_network = Some(range(pods).with_context(|| format!("range of pods {pods:?}"))?);
     let (simulator, handle) = Simulator::new(client, config).await?;
+    let simulator = simulator.with_inline_driver(SecretsStore(folder.into()));
     let mut vms = Vms::default();
     // Before the simulator lists the pods, so that those of an earlier process are taken over.
     vms.apply(specs, &handle).await?;

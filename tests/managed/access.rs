@@ -138,7 +138,8 @@ fn secrets_are_written_and_never_read() {
             "Microsoft.Compute/virtualMachines",
             json!({"osProfile": {"adminUsername": "shown", "adminPassword": "hidden"}}),
         ),
-        ("Microsoft.KeyVault/vaults/v/secrets", json!({"contentType": "shown", "value": "hidden"})),
+        ("Microsoft.KeyVault/vaults", json!({"tenantId": "shown"})),
+        ("Microsoft.KeyVault/vaults/one/secrets", json!({"contentType": "shown", "value": "hidden"})),
         (
             "Microsoft.Resources/deployments",
             json!({"template": template, "parameters": {"a": {"value": "hidden"}, "b": {"value": "shown"}}}),

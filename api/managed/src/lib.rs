@@ -6,7 +6,7 @@
 //! | requests | `arm` (routes in `arm/router.rs`); `apimodel` turns a file into a request |
 //! | background work | `run` starts it: `region/driver.rs` for operations, `upgrade`, `autoscaler`, `load_balancer` |
 //! | records | `region` |
-//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing`, `login`, `logs` |
+//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing`, `login`, `logs`, `vault` |
 //! | sizes and prices | `catalogue`, with the files of `data/` |
 
 pub mod apimodel;
@@ -32,6 +32,7 @@ mod secrets;
 pub mod template;
 pub mod text;
 pub mod upgrade;
+mod vault;
 
 pub use kelson_compose as compose;
 pub use kelson_kql as kql;

@@ -1,5 +1,5 @@
-//! Values that clients write and never read: passwords, client secrets and the like. Nothing in a region uses them, so
-//! they are dropped before a resource is stored.
+//! Values that clients write and never read: passwords, client secrets and the like. They are dropped before a resource
+//! is stored. Only key vaults keep values, in records of their own.
 
 use serde_json::{Map, Value};
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Agents;
 use crate::Millis;
 use crate::agents::queue::Slot;
-use crate::sources::{Source, SourceKind};
+use crate::inline_volume::{InlineVolume, VolumeFiles, source_key};
+use crate::sources::{Found, Source, SourceKind};
 
 impl Agents {
     /// Sets or removes an object.
@@ -49,6 +50,32 @@ impl Agents {
     /// Whether a watch has to be started.
     pub fn requests_sources(&self) -> bool {
         self.runtime.sources.is_requested()
+    }
+
+    /// Drops the inline volumes of pods that are gone, and returns up to `limit` that the driver is to be asked for.
+    pub fn due_inline_volumes(&mut self, now: Millis, limit: usize) -> Vec<InlineVolume> {
+        let is_used = |volume: &InlineVolume| {
+            let pod = self.keys.get(&volume.pod).and_then(|slot| self.pods.get(*slot));
+            pod.is_some_and(|pod| pod.uid == volume.pod_uid)
+        };
+        for key in self.runtime.sources.inline.take_unused(is_used) {
+            self.runtime.sources.set(SourceKind::Inline, key.into(), None);
+        }
+        self.runtime.sources.inline.due(now, limit)
+    }
+
+    /// Applies a result of the driver. A mounted volume keeps its files after a failure.
+    pub fn inline_volume_published(&mut self, now: Millis, volume: &InlineVolume, result: Result<VolumeFiles, String>) {
+        let key = source_key(&volume.pod_uid, &volume.name);
+        self.runtime.sources.inline.published(now, &key, &result);
+        let source = match (result, self.runtime.sources.table.get(SourceKind::Inline, &key)) {
+            (Ok(content), _) => {
+                Source::Data(content.files.into_iter().map(|(path, bytes)| (path.into(), bytes.into())).collect())
+            }
+            (Err(_), Found::Present(earlier)) if earlier.data().is_some() => return,
+            (Err(reason), _) => Source::Failure(reason.into()),
+        };
+        self.source_changed(now, SourceKind::Inline, key.into(), Some(source));
     }
 
     /// Applies the list of volumes that are attached to a node.

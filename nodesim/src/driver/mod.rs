@@ -2,6 +2,7 @@
 
 mod event_loop;
 pub(crate) mod handle;
+mod inline_volumes;
 pub(crate) mod metrics;
 mod node_connections;
 pub(crate) mod shared;

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use super::node_connections::NodeConnections;
 use crate::Millis;
 use crate::agents::Agents;
+use crate::inline_volume::InlineDriver;
 
 /// Wake-ups are rounded up to this interval, so that actions are combined.
 pub(super) const TIMER_RESOLUTION: Millis = 10;
@@ -54,6 +55,7 @@ pub(crate) struct SimulatorState {
     pub client: Client,
     /// Unset if all nodes use `client`.
     pub(super) node_connections: OnceLock<NodeConnections>,
+    pub(super) inline_driver: OnceLock<Box<dyn InlineDriver>>,
     pub(super) recorder: Recorder,
     pub(super) wake: Notify,
     /// Watches of objects that pods refer to. Each is started when the first pod needs it.

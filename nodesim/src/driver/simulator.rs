@@ -16,6 +16,7 @@ use super::shared::{Clock, LockedState, SimulatorState, contain};
 use crate::agents::Agents;
 use crate::config::Config;
 use crate::error::Error;
+use crate::inline_volume::InlineDriver;
 use crate::kubelet::KubeletListener;
 use crate::view::{Node, Pod, TakeOnce};
 
@@ -62,6 +63,7 @@ impl Simulator {
             clock,
             client,
             node_connections: OnceLock::new(),
+            inline_driver: OnceLock::new(),
             recorder,
             wake: Notify::new(),
             source_watches: Mutex::default(),
@@ -76,6 +78,14 @@ impl Simulator {
     #[must_use]
     pub fn with_node_connections(self, connect: impl Fn() -> Option<Client> + Send + Sync + 'static) -> Simulator {
         self.shared.node_connections.get_or_init(|| NodeConnections::new(Box::new(connect)));
+        self
+    }
+
+    /// Takes the files of the inline volumes of one CSI driver from `driver`. Only the first call has an effect.
+    #[must_use]
+    pub fn with_inline_driver(self, driver: impl InlineDriver) -> Simulator {
+        let name = self.shared.inline_driver.get_or_init(|| Box::new(driver)).name();
+        self.shared.core.lock().agents.runtime.sources.inline.driver = Some(name.into());
         self
     }
 

@@ -92,7 +92,7 @@ impl SourceObject {
                 (csi.driver.into(), name.into())
             })),
             SourceKind::Driver => Source::Driver { attach: self.spec.attach_required.unwrap_or(true) },
-            SourceKind::ConfigMap | SourceKind::Attachment | SourceKind::Policy => {
+            SourceKind::ConfigMap | SourceKind::Inline | SourceKind::Attachment | SourceKind::Policy => {
                 let text = self.data.into_iter().map(|(key, value)| (key.into(), value.into_bytes().into()));
                 Source::Data(text.chain(binary(self.binary_data)).collect())
             }
@@ -102,7 +102,7 @@ impl SourceObject {
 
 fn resource(kind: SourceKind) -> (Gvr, &'static str) {
     match kind {
-        SourceKind::ConfigMap | SourceKind::Attachment => (Gvr::CONFIG_MAPS, ""),
+        SourceKind::ConfigMap | SourceKind::Inline | SourceKind::Attachment => (Gvr::CONFIG_MAPS, ""),
         // Release records of Helm are large, and no pod uses them.
         SourceKind::Secret => (Gvr::SECRETS, "type!=helm.sh/release.v1"),
         SourceKind::Claim => (CLAIMS, ""),
@@ -114,6 +114,9 @@ fn resource(kind: SourceKind) -> (Gvr, &'static str) {
 
 /// Watches a resource until dropped.
 pub(crate) async fn run(shared: Arc<SimulatorState>, kind: SourceKind) {
+    if kind == SourceKind::Inline {
+        return super::inline_volumes::run(shared).await;
+    }
     let (gvr, field_selector) = resource(kind);
     let params = ListParams { field_selector: field_selector.into(), ..ListParams::default() };
     let cache = Cache::new();

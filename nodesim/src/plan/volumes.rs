@@ -25,6 +25,8 @@ pub(crate) enum VolumeContent {
     EmptyDir,
     /// Directory of the node.
     HostPath(Box<str>),
+    /// Inline volume of this CSI driver.
+    Inline(Box<str>),
     /// Not simulated.
     Other,
 }
@@ -102,7 +104,10 @@ impl VolumePlan {
             None => match &volume.host_path {
                 Some(source) => VolumeContent::HostPath(source.path.as_str().into()),
                 None if volume.empty_dir.is_some() => VolumeContent::EmptyDir,
-                None => VolumeContent::Other,
+                None => volume
+                    .csi
+                    .as_ref()
+                    .map_or(VolumeContent::Other, |csi| VolumeContent::Inline(csi.driver.as_str().into())),
             },
         };
         VolumePlan { name: volume.name.as_str().into(), content }
@@ -123,7 +128,7 @@ impl VolumePlan {
     pub fn has_sources(&self) -> bool {
         match &self.content {
             VolumeContent::Files(files) => files.iter().any(|file| matches!(file, FileSource::Object { .. })),
-            VolumeContent::Claim(_) | VolumeContent::EphemeralClaim => true,
+            VolumeContent::Claim(_) | VolumeContent::EphemeralClaim | VolumeContent::Inline(_) => true,
             VolumeContent::EmptyDir | VolumeContent::HostPath(_) | VolumeContent::Other => false,
         }
     }

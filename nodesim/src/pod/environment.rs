@@ -8,6 +8,7 @@ use kelson_wire::kube::{ObjectKey, quantity};
 
 use crate::Millis;
 use crate::config::Timings;
+use crate::inline_volume::source_key;
 use crate::node::Node;
 use crate::node::written_files::WrittenFiles;
 use crate::plan::resources::ResourceAmounts;
@@ -16,7 +17,7 @@ use crate::plan::volumes::{FileSource, VolumeContent};
 use crate::plan::{ContainerPlan, Plan, RestartPolicy};
 use crate::pod::Pod;
 use crate::shell::ScriptEnvironment;
-use crate::sources::{Found, SourceTable};
+use crate::sources::{Found, SourceKind, SourceTable};
 
 /// Content of a mounted file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,7 +188,14 @@ impl ProgramEnvironment {
     /// Returns the files of a volume by path.
     fn files(&self, volume: usize) -> BTreeMap<String, FileContent> {
         let mut files = BTreeMap::new();
-        let VolumeContent::Files(sources) = &self.plan.volumes[volume].content else { return files };
+        let volume = &self.plan.volumes[volume];
+        if matches!(volume.content, VolumeContent::Inline(_))
+            && let Found::Present(source) = self.sources.get(SourceKind::Inline, &source_key(&self.uid, &volume.name))
+        {
+            let published = source.data().into_iter().flatten();
+            files.extend(published.map(|(path, bytes)| (path.to_string(), FileContent::Text(bytes.to_vec()))));
+        }
+        let VolumeContent::Files(sources) = &volume.content else { return files };
         for source in sources {
             match source {
                 FileSource::Field { path, field } => {
@@ -312,7 +320,7 @@ mod tests {
 
     use super::*;
     use crate::plan::variables::EnvError;
-    use crate::sources::{Source, SourceKind, Sources};
+    use crate::sources::{Source, Sources};
     use crate::view;
 
     /// Kind, name and values of an object that variables come from.

@@ -304,7 +304,8 @@ impl Pod {
 
     /// Mounts the volumes if everything that they need is there.
     fn mount(&mut self, context: &mut StepContext) {
-        match mounts::check(&self.plan.volumes, &self.key, context.node, context.sources) {
+        let inline = mounts::check_inline(&self.plan.volumes, &self.key, &self.uid, context.sources);
+        match inline.and_then(|()| mounts::check(&self.plan.volumes, &self.key, context.node, context.sources)) {
             Ok(attached) => {
                 context.node.volumes.mount(&attached);
                 // The node reports which volumes it uses.

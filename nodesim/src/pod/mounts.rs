@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kelson_wire::kube::ObjectKey;
 
+use crate::inline_volume::{InlineVolume, source_key};
 use crate::node::Node;
 use crate::plan::volumes::{FileSource, VolumeContent, VolumePlan};
 use crate::sources::{Found, Source, SourceKind, Sources};
@@ -74,6 +75,33 @@ fn check_claim(
     Err(waiting)
 }
 
+/// Checks that the CSI driver has given the files of the pod's inline volumes. Those of other drivers are empty.
+///
+/// # Errors
+/// Returns the first reason. The pod is woken when this changes.
+pub(crate) fn check_inline(
+    volumes: &[VolumePlan],
+    pod: &Arc<str>,
+    uid: &Arc<str>,
+    sources: &mut Sources,
+) -> Result<(), MountError> {
+    for VolumePlan { name, content } in volumes {
+        if !matches!(content, VolumeContent::Inline(driver) if sources.inline.driver.as_ref() == Some(driver)) {
+            continue;
+        }
+        sources.inline.request(InlineVolume { pod: pod.clone(), pod_uid: uid.clone(), name: name.clone() });
+        let key = source_key(uid, name);
+        let Found::Present(source) = sources.get_or_wait(SourceKind::Inline, &key, pod) else {
+            return Err(MountError::Waiting);
+        };
+        if let Source::Failure(reason) = &*source {
+            sources.wait(SourceKind::Inline, &key, pod);
+            return Err(MountError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}")));
+        }
+    }
+    Ok(())
+}
+
 /// Checks all volumes of a pod. Returns the names of attached volumes, which the node reports as used.
 ///
 /// # Errors
@@ -88,7 +116,7 @@ pub(crate) fn check(
     for volume in volumes {
         let name = &volume.name;
         match &volume.content {
-            VolumeContent::EmptyDir | VolumeContent::HostPath(_) | VolumeContent::Other => {}
+            VolumeContent::EmptyDir | VolumeContent::HostPath(_) | VolumeContent::Inline(_) | VolumeContent::Other => {}
             VolumeContent::Claim(claim) => attached.extend(check_claim(claim, pod, node, sources)?),
             VolumeContent::EphemeralClaim => {
                 let owner = ObjectKey::parse(pod).name;
@@ -137,6 +165,27 @@ mod tests {
         let data = Source::Data([("a".into(), Box::from(*b"1"))].into());
         assert_eq!(sources.set(SourceKind::ConfigMap, "n/settings".into(), Some(data)), std::slice::from_ref(&pod));
         assert_eq!(check(&volumes, &pod, &node, &mut sources), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn an_inline_volume_waits_for_its_driver_and_is_asked_for_again_after_a_failure() {
+        let volumes =
+            volumes(json!([{"name": "other", "csi": {"driver": "e"}}, {"name": "v", "csi": {"driver": "d"}}]));
+        let (mut sources, pod, uid) = (Sources::default(), Arc::from("n/web"), Arc::from("u"));
+        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Ok(()));
+        sources.inline.driver = Some("d".into());
+        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(MountError::Waiting));
+        assert_eq!(sources.take_requested(), [SourceKind::Inline]);
+        assert_eq!(sources.inline.due(0, 9).len(), 1);
+        sources.synced(SourceKind::Inline);
+        sources.inline.published(0, "u/v", &Err("denied".into()));
+        sources.set(SourceKind::Inline, "u/v".into(), Some(Source::Failure("denied".into())));
+        let message = "MountVolume.SetUp failed for volume \"v\" : denied";
+        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(MountError::Failed(message.into())));
+        assert_eq!([499, 500].map(|now| sources.inline.due(now, 9).len()), [0, 1]);
+        let woken = sources.set(SourceKind::Inline, "u/v".into(), Some(Source::Data([].into())));
+        assert_eq!((woken.len(), check_inline(&volumes, &pod, &uid, &mut sources)), (1, Ok(())));
+        assert_eq!(sources.inline.take_unused(|_| false), ["u/v"]);
     }
 
     #[test]

@@ -1,17 +1,21 @@
 //! A region of managed clusters, as `kelson cluster` uses it.
 
+mod az_extension;
 mod backups;
 mod client;
 mod cluster_file;
 mod clusters;
 mod import;
 pub mod process;
+mod secrets_store;
 mod session;
 mod simulation;
 
+pub use az_extension::install_az_extension;
 pub use client::{CONNECTION, Connection, RegionClient};
 pub use cluster_file::{ClusterFile, PoolEntry, Tier};
 pub use clusters::{ClusterAccess, Clusters, group_of, node_count, wait_for_default_namespace};
 pub use import::{Import, Imported};
+pub use secrets_store::{MountedSecrets, mount_secrets};
 pub use session::{ON_DEMAND_FLAG, RegionSession, RegionStart, register_region};
 pub use simulation::planned_pods;

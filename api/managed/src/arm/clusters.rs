@@ -12,6 +12,7 @@ use super::{generic, groups, pools, run_command};
 use crate::cluster::version::{self, Version};
 use crate::cluster::{Cluster, ClusterRequest, Rotations};
 use crate::error::{ArmError, ArmResult};
+use crate::login::Caller;
 use crate::region::{OperationKind, Region, now};
 use crate::upgrade::removed_apis;
 
@@ -92,6 +93,7 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
     throttle(region, key)?;
     let before = region.clusters.get(key);
     let subscription = region.identity().subscription.clone();
+    let caller = &request.caller;
     let change = |record: &mut Option<Cluster>| {
         request.check_etag(record.as_ref().map(Cluster::etag).as_deref())?;
         check_running(record.as_ref())?;
@@ -105,6 +107,8 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
             now: now(),
         };
         let mut cluster = Cluster::merged(record.as_ref(), &request)?;
+        check_kubelet_identity(region, caller, &cluster, record.as_ref())?;
+        region.check_provisioning(&cluster, record.as_ref())?;
         region.check_quota(key, &cluster)?;
         region.place_pools(&mut cluster, record.as_ref())?;
         if record.is_none() {
@@ -124,6 +128,25 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
     let (cluster, operation) = region.begin(key, kind, change).await?;
     let reply = Reply::json(if before.is_none() { 201 } else { 200 }, cluster.document());
     Ok(reply.started(region, &cluster.location, &operation))
+}
+
+/// Pods can read secrets with the identity of the kubelets, so choosing it needs the right to assign it.
+fn check_kubelet_identity(
+    region: &Region,
+    caller: &Caller,
+    cluster: &Cluster,
+    before: Option<&Cluster>,
+) -> ArmResult<()> {
+    let path = ["identityProfile", "kubeletidentity", "resourceId"];
+    let id = cluster.property(&path);
+    match id.as_str().filter(|_| before.is_none_or(|before| before.property(&path) != id)) {
+        Some(id) => region.authorize(
+            caller,
+            "microsoft.managedidentity/userassignedidentities/assign/action",
+            &id.to_lowercase(),
+        ),
+        None => Ok(()),
+    }
 }
 
 /// What a changed document is about, for the state that clients see meanwhile.
@@ -177,6 +200,12 @@ async fn rotate(region: &Arc<Region>, cluster: &Cluster, count: fn(&mut Rotation
 }
 
 async fn power(region: &Arc<Region>, cluster: &Cluster, key: &str, kind: OperationKind) -> ArmResult<Reply> {
+    if kind == OperationKind::Stop && cluster.is_automatic() {
+        return Err(ArmError::bad(
+            "OperationNotAllowed",
+            "A cluster with a managed system node pool cannot be stopped.",
+        ));
+    }
     let changed = region.begin(key, kind, |record| {
         if let Some(cluster) = record {
             if cluster.stopped && kind == OperationKind::Start {

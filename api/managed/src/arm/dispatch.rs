@@ -9,7 +9,7 @@ use http::Method;
 
 use super::extensions;
 use super::request::{Reply, Request, no_such_path};
-use super::{clusters, compute, generic, groups, locations, locks, reservations, roles, subscriptions};
+use super::{clusters, compute, generic, groups, locations, locks, reservations, roles, scale_sets, subscriptions};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
 use crate::resource::ResourceId;
@@ -50,7 +50,22 @@ pub fn guard(region: &Region, request: &Request) -> ArmResult<()> {
     };
     let kind = ResourceId::parse(&scope).map_or("microsoft.resources/providers".into(), |id| id.kind().to_lowercase());
     region.authorize(&request.caller, &format!("{kind}/{verb}"), &scope)?;
+    check_node_group(region, &path, verb, &kind)?;
     locks::check(region, request, &path)
+}
+
+/// Refuses changes in a node resource group with the restriction level `ReadOnly`. Roles and locks can be assigned.
+fn check_node_group(region: &Region, path: &[&str], verb: &str, kind: &str) -> ArmResult<()> {
+    let ["subscriptions", _, "resourcegroups", group, ..] = path else { return Ok(()) };
+    if !["write", "delete"].contains(&verb) || kind.starts_with("microsoft.authorization/") {
+        return Ok(());
+    }
+    let mut locked = region.clusters.list("").into_iter().filter(|(_, cluster)| cluster.is_node_group_locked());
+    let Some((_, cluster)) = locked.find(|(_, cluster)| cluster.node_resource_group().to_lowercase() == *group) else {
+        return Ok(());
+    };
+    let message = format!("The access is denied: the node resource group of {} is read-only.", cluster.name);
+    Err(ArmError::new(403, "DenyAssignmentAuthorizationFailed", message))
 }
 
 /// Responds to an authenticated request.
@@ -93,6 +108,9 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
             if request.method == Method::POST =>
         {
             compute::evict(region, group, vm).await
+        }
+        ["resourcegroups", group, "providers", "microsoft.compute", "virtualmachinescalesets", rest @ ..] => {
+            scale_sets::route(region, request, group, rest).await
         }
         ["providers", "microsoft.compute", rest @ ..] if is_get => compute::get(region, request, rest),
         ["providers", "microsoft.containerservice", "managedclusters"] if is_get => clusters::list(region, None),

@@ -8,11 +8,12 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::request::{Reply, Request, no_such_path};
-use super::{groups, ssh_keys};
+use super::{groups, ssh_keys, vaults};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::region::Region;
 use crate::resource::{InlineChild, ResourceId};
+use crate::vault::VAULTS;
 
 /// A request for a resource, a collection or an action.
 pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
@@ -23,6 +24,9 @@ pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
     match request.method {
         Method::GET => get(region, request),
         Method::HEAD => Ok(Reply::empty(if region.resource(&id.text).is_some() { 204 } else { 404 })),
+        Method::PUT if id.is_resource() && id.is("Microsoft.KeyVault/vaults/accessPolicies") => {
+            vaults::change_policies(region, request, &id).await
+        }
         Method::PUT | Method::PATCH if id.is_resource() => put(region, request, &id).await,
         Method::DELETE => {
             let Some(resource) = region.resource(&id.text) else { return Ok(Reply::empty(204)) };
@@ -52,10 +56,21 @@ fn missing(id: &ResourceId) -> ArmError {
 /// The actions that clients call while they manage a resource.
 fn act(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
     match id.kind().to_lowercase().as_str() {
-        "microsoft.containerregistry/checknameavailability" => {
+        "microsoft.containerregistry/registries/importimage"
+        | "microsoft.containerregistry/registries/listbuildsourceuploadurl"
+        | "microsoft.containerregistry/registries/schedulerun" => {
+            let message = "The registries of this region hold no images, so none can be imported or built. Real VMs \
+                           get images from `kelson cloud --image`, or from another registry.";
+            Err(ArmError::bad("OperationNotSupported", message))
+        }
+        "microsoft.containerregistry/checknameavailability" | "microsoft.keyvault/checknameavailability" => {
             let body = request.json()?;
-            let all = region.resources_of("Microsoft.ContainerRegistry/registries");
-            let is_taken = all.iter().any(|(_, registry)| registry["name"] == body["name"]);
+            let all = region.resources_of(if id.is("Microsoft.KeyVault/checkNameAvailability") {
+                VAULTS
+            } else {
+                "Microsoft.ContainerRegistry/registries"
+            });
+            let is_taken = all.iter().any(|(_, found)| found["name"] == body["name"]);
             Ok(Reply::ok(json!({"nameAvailable": !is_taken, "reason": is_taken.then_some("AlreadyExists")})))
         }
         // These keys open nothing: a region takes in no logs from outside.
@@ -99,7 +114,10 @@ pub fn get(region: &Region, request: &Request) -> ArmResult<Reply> {
 }
 
 async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
-    let body = request.json()?;
+    let mut body = request.json()?;
+    if id.is("Microsoft.KeyVault/vaults/secrets") {
+        vaults::take_secret(region, id, &mut body).await?;
+    }
     let stored = region.put_resource(id, |before| {
         if request.method == Method::PUT {
             return Ok(body);

@@ -11,6 +11,10 @@ use crate::region::{OperationStatus, Region, Target};
 pub fn get(region: &Region, path: &[&str]) -> ArmResult<Reply> {
     match path {
         ["kubernetesversions"] => Ok(Reply::ok(version::document())),
+        ["meshrevisionprofiles", ..] => {
+            let message = "This region offers no revision of the Istio add-on, because it does not run Istio.";
+            Err(ArmError::bad("OperationNotSupported", message))
+        }
         ["operations"] => Ok(operations(region)),
         ["operations", id] => {
             let operation = region.operations.get(id).ok_or_else(|| no_operation(id))?;

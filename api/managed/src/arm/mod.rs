@@ -22,9 +22,12 @@ mod reservations;
 mod roles;
 mod router;
 mod run_command;
+mod scale_sets;
+mod secrets_store;
 mod serve;
 mod ssh_keys;
 mod subscriptions;
+mod vaults;
 mod workload_identity;
 
 pub use crate::error::{ArmError, ArmResult};

@@ -25,11 +25,11 @@ pub async fn one(
             let kind = "Microsoft.ContainerService/managedClusters/agentPools";
             ArmError::no_resource(kind, &format!("{}/{name}", cluster.name), &cluster.group)
         };
-        cluster.pool(name).ok_or_else(missing)
+        cluster.user_pools().find(|record| record.pool.name.eq_ignore_ascii_case(name)).ok_or_else(missing)
     };
     let post = request.method == Method::POST;
     match path {
-        [] => Ok(Reply::list(cluster.pools.iter().map(|record| cluster.pool_document(record)).collect())),
+        [] => Ok(Reply::list(cluster.user_pools().map(|record| cluster.pool_document(record)).collect())),
         [name] => match request.method {
             Method::GET => Ok(Reply::ok(cluster.pool_document(existing(name)?))),
             Method::PUT => put(region, request, cluster, key).await,
@@ -157,6 +157,7 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
     };
     let changed = change(region, key, &name, kind, |cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;
+        cluster.check_user_pool(&name)?;
         cluster.put_pool(&name, properties, region.catalogue, now())?;
         pool::check_all(cluster.live_pools().map(|record| &record.pool))
     });

@@ -239,6 +239,11 @@ impl Reply {
         self.with_retry()
     }
 
+    pub(super) fn with_header(mut self, name: &'static str, value: String) -> Reply {
+        self.headers.push((name, value));
+        self
+    }
+
     /// Says when the client may ask again.
     pub fn with_retry(mut self) -> Reply {
         self.headers.push(("retry-after", RETRY_AFTER.into()));

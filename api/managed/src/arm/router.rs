@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::request::{Reply, Request};
-use super::{cluster_webhooks, deployments, directory, dispatch, login, logs};
+use super::{cluster_webhooks, deployments, directory, dispatch, login, logs, secrets_store, vaults};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{Region, now};
 
@@ -53,9 +53,19 @@ async fn route(region: &Arc<Region>, mut request: Request) -> ArmResult<Reply> {
     if let Some(reply) = login::route(region, &request).await {
         return Ok(reply);
     }
-    request.caller = region.login.authenticate(request.header("authorization"), now() / 1000).map_err(|why| {
+    let caller = region.login.authenticate(request.header("authorization"), now() / 1000).map_err(|why| {
         ArmError::new(401, "AuthenticationFailed", format!("Authentication failed. The 'Authorization' header {why}."))
-    })?;
+    });
+    request.caller = match (caller, &path[..]) {
+        (Err(error), ["vaults", ..]) => return Ok(vaults::challenge(region, &error)),
+        (caller, _) => caller?,
+    };
+    if let ["vaults", vault, ref rest @ ..] = path[..] {
+        return vaults::route(region, &request, vault, rest).await;
+    }
+    if let (["nodes", uid, "volumes"], &http::Method::POST) = (&path[..], &request.method) {
+        return secrets_store::mount(region, &request, uid).await;
+    }
     if let ["v1", "workspaces", workspace, "query"] = path[..] {
         return logs::query(region, &request, workspace).await;
     }

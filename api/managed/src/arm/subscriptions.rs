@@ -16,6 +16,8 @@ const PROVIDERS: &[(&str, &[&str])] = &[
     ("Microsoft.OperationalInsights", &["workspaces"]),
     ("Microsoft.Insights", &["dataCollectionRules", "dataCollectionRuleAssociations"]),
     ("Microsoft.ContainerRegistry", &["registries"]),
+    ("Microsoft.KeyVault", &["vaults"]),
+    ("Microsoft.Monitor", &["accounts"]),
 ];
 
 pub fn tenants(region: &Region) -> Reply {

@@ -5,6 +5,7 @@
 mod plan;
 mod pod;
 mod profile;
+mod provision;
 mod simulate;
 mod status;
 
@@ -15,11 +16,12 @@ use std::time::{Duration, Instant};
 use kelson_wire::kube::{Gvr, ListParams};
 use tokio::task::JoinSet;
 
+use crate::catalogue::VmSize;
 use crate::cluster::Cluster;
 use crate::cluster::addons::KUBE_PROXY_MILLICORES;
 use crate::cluster::kubernetes::{Kubernetes, Node, Refused, Taint};
 use crate::error::{ArmError, ArmResult};
-use crate::pool::{self, NodePhase, NodeVm, PoolRecord};
+use crate::pool::{self, NodePhase, NodeVm, PoolOwner, PoolRecord};
 use crate::region::{OperationKind, Region, now};
 use plan::{Candidate, Growth};
 use pod::{Pod, ResourceAmounts};
@@ -63,7 +65,8 @@ pub async fn run(region: Arc<Region>) {
 }
 
 fn is_scaled(cluster: &Cluster) -> bool {
-    !cluster.stopped && !cluster.deleting && cluster.live_pools().any(|record| record.pool.enable_auto_scaling)
+    let has_scaled_pool = cluster.live_pools().any(|record| record.pool.enable_auto_scaling);
+    !cluster.stopped && !cluster.deleting && (has_scaled_pool || cluster.is_autoprovisioned())
 }
 
 /// Scales one cluster until none of its pools asks for it. Returns its key.
@@ -123,6 +126,19 @@ async fn scan(
             let fitting: Vec<&Pod> =
                 waiting.into_iter().filter(|pod| grown.is_some_and(|growth| growth.template.takes(pod))).collect();
             status::scaled_up(&kubernetes, &fitting, &pool, count).await;
+        } else if let Some(purchase) = purchase(region, cluster, &waiting) {
+            let (pool, count) = (provision::pool_name(purchase.size), purchase.count);
+            log(format!("ScaleUp: {count} nodes of the size {} are provisioned", purchase.size.name));
+            let begun = region.begin_on_pool(key, &pool, OperationKind::Autoscale, |cluster| {
+                if cluster.stopped || !cluster.is_autoprovisioned() {
+                    return Err(ArmError::conflict("OperationNotAllowed", "Node autoprovisioning has ended."));
+                }
+                provision::add_nodes(cluster, purchase.size, count, region.catalogue, now())?;
+                region.check_quota(key, cluster)
+            });
+            begun.await?;
+            history.added = Some(Instant::now());
+            status::scaled_up(&kubernetes, &purchase.pods, &pool, count).await;
         } else {
             log(format!("NotTriggerScaleUp: no agent pool can grow for {} pending pods", pending.len()));
             history.reporter.no_scale_up(&kubernetes, &waiting).await;
@@ -131,6 +147,17 @@ async fn scan(
         return Ok(());
     }
     scale_down(region, key, cluster, &existing, &kubernetes, profile, history).await
+}
+
+/// The nodes that autoprovisioning adds for pods that no pool of the user takes.
+fn purchase<'a>(region: &Region, cluster: &Cluster, waiting: &[&'a Pod]) -> Option<provision::Purchase<'a>> {
+    let node = |size: &VmSize, count: usize| {
+        let mut grown = cluster.clone();
+        provision::add_nodes(&mut grown, size, count, region.catalogue, now()).ok()?;
+        region.check_quota(&cluster.key(), &grown).ok()?;
+        added_node(region, &grown, grown.pool(&provision::pool_name(size))?)
+    };
+    cluster.is_autoprovisioned().then(|| provision::choose(region.catalogue, &cluster.location, waiting, node))?
 }
 
 fn age(pod: &Pod) -> Duration {
@@ -152,7 +179,7 @@ fn candidate<'a>(node: &Node, pods: Vec<&'a Pod>) -> Candidate<'a> {
 /// Pools that may grow, each with a node as it would be.
 fn growths<'a>(region: &Region, cluster: &Cluster) -> Vec<Growth<'a>> {
     let scaled = cluster.live_pools().filter(|record| record.pool.enable_auto_scaling && !record.pool.is_stopped());
-    let growths = scaled.filter_map(|record| {
+    let growths = scaled.filter(|record| record.owner == PoolOwner::User).filter_map(|record| {
         let room = record.pool.max_count.unwrap_or(0).saturating_sub(record.pool.count) as usize;
         Some(Growth { pool: record.pool.name.clone(), template: added_node(region, cluster, record)?, room })
     });
@@ -164,7 +191,8 @@ fn added_node<'a>(region: &Region, cluster: &Cluster, record: &PoolRecord) -> Op
     let mut node = template(region, cluster, record)?;
     if !record.pool.is_windows() {
         node.allocatable.cpu -= KUBE_PROXY_MILLICORES;
-        node.allocatable.pods -= 1;
+        // The Key Vault add-on has two more pods on each node.
+        node.allocatable.pods -= if cluster.secrets_store().is_some() { 3 } else { 1 };
     }
     Some(node)
 }

@@ -32,7 +32,7 @@ impl Cluster {
     /// The resource, as `GET` returns it.
     pub fn document(&self) -> Value {
         let mut properties = self.properties.clone();
-        let pools: Vec<Value> = self.pools.iter().map(|record| self.pool_properties(record, true)).collect();
+        let pools: Vec<Value> = self.user_pools().map(|record| self.pool_properties(record, true)).collect();
         let version = if self.version.is_empty() { &self.target_version } else { &self.version };
         let own = json!({
             "provisioningState": self.provisioning_state,
@@ -116,7 +116,8 @@ impl Cluster {
     pub fn upgrade_profile(&self) -> Value {
         let version = Version::parse(&self.version).unwrap_or_else(|| self.control_plane());
         let pools: Vec<Value> = self
-            .live_pools()
+            .user_pools()
+            .filter(|record| !record.deleting)
             .map(|record| {
                 let mut profile = profile(&record.target_version, &record.pool.os_type, self.control_plane());
                 profile["name"] = record.pool.name.clone().into();

@@ -76,6 +76,14 @@ impl Cluster {
         identities.collect()
     }
 
+    /// The identities that its VMs have: that of the kubelets, and those of the add-ons.
+    pub(crate) fn vm_identities(&self) -> Vec<Value> {
+        let chosen = Some(self.property(&["identityProfile", "kubeletidentity"]).clone()).filter(Value::is_object);
+        let kubelet = chosen.unwrap_or_else(|| self.default_kubelet_identity());
+        let addons = self.addon_identities().into_iter().map(|(_, identity)| identity);
+        addons.chain(self.app_routing_identity()).chain([kubelet]).collect()
+    }
+
     /// The identity of the application routing add-on, while that is on.
     pub(crate) fn app_routing_identity(&self) -> Option<Value> {
         let name = format!("webapprouting-{}", self.name);

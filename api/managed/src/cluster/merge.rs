@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::version::Version;
-use super::{Cluster, Rotations};
+use super::{Cluster, Rotations, automatic};
 use crate::catalogue::{Catalogue, normalize_region};
 use crate::error::{ArmError, ArmResult};
 use crate::pool;
@@ -52,6 +52,10 @@ impl Cluster {
             Some(before) => before.clone(),
             None => Cluster::new(request, location.as_deref().unwrap_or(request.location))?,
         };
+        if before.is_none() && body.get("sku").is_some_and(|sku| sku["name"] == "Automatic") {
+            cluster.envelope["sku"]["tier"] = "Standard".into();
+            automatic::complete_request(&mut properties);
+        }
         cluster.take_envelope(body, location.as_deref())?;
         if before.is_some_and(|before| before.tier() != cluster.tier()) {
             cluster.tier_since = request.now;
@@ -70,6 +74,8 @@ impl Cluster {
         cluster.take_private_access(before)?;
         cluster.take_outbound(before)?;
         cluster.take_version(before, version.as_ref())?;
+        cluster.take_sku(before, request.catalogue, request.now)?;
+        cluster.upgrade_managed_pools(request.catalogue, request.now)?;
         cluster.take_pools(before, pools.as_ref(), request)?;
         Ok(cluster)
     }
@@ -211,6 +217,7 @@ impl Cluster {
             let (Some(properties), Some(name)) = (pool.as_object(), pool["name"].as_str()) else {
                 return Err(ArmError::parameter("agentPoolProfile.name", "Each agent pool needs a name."));
             };
+            self.check_user_pool(name)?;
             // The first pool of a cluster is a system pool where the request does not say.
             let mut properties = properties.clone();
             if before.is_none() && requested.len() == 1 && properties.get("mode").is_none_or(Value::is_null) {

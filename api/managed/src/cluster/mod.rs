@@ -4,6 +4,7 @@ mod access;
 pub(crate) mod addons;
 pub(crate) mod adoption;
 pub(crate) mod app_routing;
+mod automatic;
 mod autoscaler_settings;
 mod document;
 pub(crate) mod events;
@@ -20,13 +21,15 @@ mod outbound;
 mod private_access;
 pub(crate) mod real_vms;
 mod restrictions;
+pub(crate) mod safeguards;
+pub(crate) mod secrets_store;
 pub mod version;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::catalogue::Catalogue;
-use crate::pool::{Pool, PoolRecord};
+use crate::pool::{Pool, PoolOwner, PoolRecord};
 use version::Version;
 
 pub use crate::guid::guid;
@@ -37,6 +40,7 @@ pub(crate) use kubeconfig::entra_kubeconfig;
 pub use kubeconfig::kubeconfig;
 pub use merge::ClusterRequest;
 pub(crate) use private_access::{PrivateZone, invalid_access};
+pub use secrets_store::SECRETS_STORE_DRIVER;
 
 /// Members of the control plane in the paid tiers: one of them may fail.
 const PAID_MEMBERS: usize = 3;
@@ -152,7 +156,8 @@ impl Cluster {
     /// Virtual CPUs that its pools may take.
     pub fn cores(&self, catalogue: &Catalogue) -> u64 {
         let cores = |pool: &Pool| catalogue.size(&pool.vm_size).map_or(0, |size| u64::from(size.vcpus));
-        self.live_pools().map(|record| u64::from(record.pool.count) * cores(&record.pool)).sum()
+        let counted = self.live_pools().filter(|record| record.owner != PoolOwner::Hosted);
+        counted.map(|record| u64::from(record.pool.count) * cores(&record.pool)).sum()
     }
 }
 

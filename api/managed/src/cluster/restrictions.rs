@@ -96,6 +96,9 @@ impl Cluster {
         let pools = self.pools.iter().flat_map(|record| unenforced(Section::Pool, &record.pool.rest));
         let warning = |found: Unenforced<'_>| format!("{} is set and NOT enforced: {}", found.rule, found.reason);
         let mut warnings: Vec<String> = own.chain(pools).map(warning).chain(self.prerequisite_warnings()).collect();
+        if self.has_automatic_sku() && !self.is_automatic() {
+            warnings.push("sku.name is set and NOT enforced: only new clusters get the presets of Automatic".into());
+        }
         warnings.dedup();
         warnings
     }

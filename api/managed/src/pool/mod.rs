@@ -151,6 +151,19 @@ pub struct PoolRecord {
     /// Its VMs run containers. That is decided at its creation.
     #[serde(default)]
     pub is_real: bool,
+    #[serde(default)]
+    pub owner: PoolOwner,
+}
+
+/// What creates and changes a pool. Clients see only their own pools.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PoolOwner {
+    #[default]
+    User,
+    /// The service, which pays for it: the system pool of an Automatic cluster.
+    Hosted,
+    /// Node autoprovisioning.
+    Provisioner,
 }
 
 impl PoolRecord {
@@ -171,6 +184,7 @@ impl PoolRecord {
             ignores_budgets: false,
             lost_machines: Vec::new(),
             is_real: false,
+            owner: PoolOwner::User,
         }
     }
 }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::DEFINITION;
 use crate::guid::guid;
+use crate::vault::{Permission, VAULTS};
 
 const CLUSTERS: &str = "Microsoft.ContainerService/managedClusters";
 
@@ -34,7 +35,8 @@ const ROLES: [(&str, &str, &str); 24] = [
     (
         "f1a07417-d97a-45cb-824c-7a7467783830",
         "Managed Identity Operator",
-        "Microsoft.ManagedIdentity/userAssignedIdentities/read",
+        "Microsoft.ManagedIdentity/userAssignedIdentities/read \
+         Microsoft.ManagedIdentity/userAssignedIdentities/assign/action",
     ),
     ("73c42c96-874c-492b-b04d-ab87d138a893", "Log Analytics Reader", "*/read"),
     ("43d0d8ad-25c7-4714-9337-8ba259a9fe05", "Monitoring Reader", "*/read"),
@@ -82,7 +84,12 @@ fn data_actions(name: &str) -> String {
             "~/* -~/resourcequotas/write -~/resourcequotas/delete -~/namespaces/write -~/namespaces/delete".into()
         }
         Some("Cluster Admin") => "~/*".into(),
-        _ => String::new(),
+        _ => match name.strip_prefix("Key Vault ") {
+            Some("Administrator") => format!("{VAULTS}/*"),
+            Some("Secrets Officer") => format!("{VAULTS}/secrets/*"),
+            Some("Secrets User") => format!("{} {}", Permission::Get.action(), Permission::List.action()),
+            _ => String::new(),
+        },
     }
 }
 

@@ -13,7 +13,7 @@ use super::Region;
 use super::host::{ControlPlane, HostError, ReviewService};
 use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS};
 use crate::cluster::kubernetes::{Kubernetes, failed};
-use crate::cluster::{Cluster, app_routing, real_vms};
+use crate::cluster::{Cluster, app_routing, real_vms, safeguards, secrets_store};
 use crate::error::{ArmError, ArmResult};
 use crate::login::ClusterKey;
 
@@ -106,7 +106,11 @@ impl Region {
             return Ok(());
         }
         let mut installing = JoinSet::new();
-        for object in real_vms::adapt(cluster, addons::objects(cluster)) {
+        let mut objects = addons::objects(cluster);
+        if cluster.secrets_store().is_some() {
+            objects.extend([secrets_store::definition()].into_iter().chain(secrets_store::objects()));
+        }
+        for object in real_vms::adapt(cluster, objects) {
             let client = kubernetes.client.clone();
             installing.spawn(async move {
                 let is_new = install(&client, &object).await?;
@@ -122,12 +126,18 @@ impl Region {
         }
         installing.join_all().await.into_iter().try_for_each(|result| result.map_err(failed))?;
         let mut unwanted = addons::storage_classes(cluster, false);
+        if cluster.secrets_store().is_none() {
+            unwanted.extend(secrets_store::objects());
+        }
         if cluster.has_ingress_class() {
             for object in [app_routing::namespace()].into_iter().chain(app_routing::objects(cluster)) {
                 install(&kubernetes.client, &object).await.map_err(failed)?;
             }
         } else {
             unwanted.extend(app_routing::objects(cluster));
+        }
+        for object in cluster.is_automatic().then(safeguards::objects).into_iter().flatten() {
+            install(&kubernetes.client, &object).await.map_err(failed)?;
         }
         for object in unwanted {
             uninstall(&kubernetes.client, &object).await.or_else(unless_absent).map_err(failed)?;

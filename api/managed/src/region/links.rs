@@ -47,6 +47,16 @@ impl Region {
         self.link_private_access(cluster, before)
     }
 
+    /// Refuses to turn on node autoprovisioning where users expect real VMs: it adds simulated ones.
+    pub(crate) fn check_provisioning(&self, cluster: &Cluster, before: Option<&Cluster>) -> ArmResult<()> {
+        let is_new = cluster.is_autoprovisioned() && !before.is_some_and(Cluster::is_autoprovisioned);
+        if is_new && (cluster.has_real_vms() || self.host.has_real_vms_by_default()) {
+            let message = "Node autoprovisioning and the SKU Automatic are not supported with real VMs.";
+            return Err(ArmError::parameter("nodeProvisioningProfile.mode", message));
+        }
+        Ok(())
+    }
+
     /// Gives a cluster its issuer, once: federated credentials name it.
     pub(super) fn link_issuer(&self, cluster: &mut Cluster) {
         if cluster.has_issuer() && cluster.issuer().is_none() {

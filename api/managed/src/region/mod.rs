@@ -24,6 +24,7 @@ mod table;
 pub(crate) mod throttle;
 pub(crate) mod unenforced;
 mod usage;
+mod vaults;
 mod vms;
 
 use std::collections::HashMap;
@@ -39,6 +40,7 @@ use crate::cluster::Cluster;
 use crate::error::ArmError;
 use crate::login::{Identity, Login};
 use crate::pool::NodeVm;
+use crate::vault::Secret;
 use table::RecordTable;
 use throttle::Throttle;
 
@@ -76,6 +78,8 @@ pub struct Region {
     pub(crate) groups: RecordTable<Group>,
     /// All resources other than clusters and groups, by id in lower case.
     pub(crate) resources: RecordTable<Value>,
+    /// The secrets of key vaults, by `VAULT_ID/secrets/NAME` in lower case.
+    vault_secrets: RecordTable<Secret>,
     /// By id.
     pub(crate) operations: RecordTable<Operation>,
     /// What clusters used and use, by id.
@@ -125,6 +129,7 @@ impl Region {
             nodes: RecordTable::open(store.clone(), "/managed/nodes/").await?.notifying(&changed),
             groups: RecordTable::open(store.clone(), "/managed/groups/").await?.notifying(&changed),
             resources: RecordTable::open(store.clone(), "/managed/resources/").await?,
+            vault_secrets: RecordTable::open(store.clone(), "/managed/vault-secrets/").await?,
             operations: RecordTable::open(store.clone(), "/managed/operations/").await?.notifying(&changed),
             usage: RecordTable::open(store, "/managed/usage/").await?,
             login: Login::new(identity, &config.url),

@@ -63,6 +63,7 @@ impl Region {
             return Err(ArmError::bad("ResourceTypeNotSupported", message));
         }
         self.complete(id, &mut body, before)?;
+        self.check_vault_name(&body, before)?;
         self.check_role(&body, before)?;
         self.check_role_assignment(&body, before)?;
         secrets::remove_from_resource(&mut body);
@@ -126,7 +127,11 @@ impl Region {
     pub(crate) async fn delete_resource(&self, id: &ResourceId) -> ArmResult<()> {
         let key = id.text.to_lowercase();
         self.delete_resources(&format!("{key}/")).await?;
-        let Some(child) = InlineChild::of(id) else { return self.resources.delete(&key).await };
+        let Some(child) = InlineChild::of(id) else {
+            self.resources.delete(&key).await?;
+            // A secret that was set meanwhile must not appear in a later vault of this name.
+            return self.delete_secrets(&format!("{key}/")).await;
+        };
         let removed = self.resources.change(&child.parent, |parent| {
             parent.iter_mut().for_each(|parent| child.set(parent, None));
             Ok(())
@@ -136,9 +141,10 @@ impl Region {
 
     /// Deletes the resources whose keys begin with `prefix`.
     pub(crate) async fn delete_resources(&self, prefix: &str) -> ArmResult<()> {
+        self.delete_secrets(prefix).await?;
         for (key, _) in self.resources.list(prefix) {
             self.resources.delete(&key).await?;
         }
-        Ok(())
+        self.delete_secrets(prefix).await
     }
 }

@@ -9,7 +9,7 @@ use crate::billing::{Amount, Invoice, Lifetime, Owner, Period, Resource, Timesta
 use crate::catalogue::{Os, OsDisk};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
-use crate::pool::NodePhase;
+use crate::pool::{NodePhase, PoolOwner};
 
 /// How long usage is kept after its end, in seconds: thirteen months.
 const RETENTION: Timestamp = 400 * 24 * 3600;
@@ -68,7 +68,10 @@ impl Region {
             Resource::Service { name: tier.clone() },
         );
         for vm in self.vms(cluster).into_iter().filter(|vm| vm.phase != NodePhase::Removing) {
-            let Some(record) = cluster.pool(&vm.pool) else { continue };
+            // The system pool of an Automatic cluster is free of charge.
+            let Some(record) = cluster.pool(&vm.pool).filter(|record| record.owner != PoolOwner::Hosted) else {
+                continue;
+            };
             let (pool, tags) = (&record.pool, json!(record.pool.tags));
             let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
             let machine = Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() };

@@ -2,7 +2,7 @@ use super::*;
 use crate::guid::guid;
 use crate::region::now;
 
-const OBJECT: &str = "11111111-1111-1111-1111-111111111111";
+pub(super) const OBJECT: &str = "11111111-1111-1111-1111-111111111111";
 
 impl Api {
     /// Assigns a role by its name.

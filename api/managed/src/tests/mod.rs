@@ -1,6 +1,7 @@
 //! A region in this process, with a host whose clusters are small stand-ins for API servers.
 
 mod addons;
+mod automatic;
 mod billing;
 mod deployments;
 mod forks_and_sleep;
@@ -11,6 +12,7 @@ mod poll;
 mod private_access;
 mod real_vms;
 mod resources;
+mod vaults;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

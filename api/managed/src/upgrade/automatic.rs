@@ -82,7 +82,8 @@ async fn to_version(region: &Region, key: &str, next: Version) -> ArmResult<()> 
     let begun = region.begin(key, OperationKind::Upgrade, |record| {
         let Some(before) = record.as_ref() else { return Ok(()) };
         let pools: Vec<Value> = before
-            .live_pools()
+            .user_pools()
+            .filter(|record| !record.deleting)
             .map(|record| json!({"name": record.pool.name, "orchestratorVersion": next.to_string()}))
             .collect();
         let body = json!({"properties": {"kubernetesVersion": next.to_string(), "agentPoolProfiles": pools}});

@@ -1,0 +1,62 @@
+//! The scale sets in a node resource group: a view of the cluster's pools.
+
+use http::Method;
+use serde_json::{Map, Value, json};
+
+use super::generic;
+use super::request::{Reply, Request};
+use crate::cluster::Cluster;
+use crate::error::{ArmError, ArmResult};
+use crate::pool::Pool;
+use crate::region::Region;
+
+const KIND: &str = "Microsoft.Compute/virtualMachineScaleSets";
+
+/// A request for `.../virtualMachineScaleSets/<path>` in a group. Other scale sets are stored like any resource.
+pub async fn route(region: &std::sync::Arc<Region>, request: &Request, group: &str, path: &[&str]) -> ArmResult<Reply> {
+    let clusters = region.clusters.list("");
+    let own = clusters.iter().filter(|(_, cluster)| cluster.node_resource_group().to_lowercase() == group);
+    let mut sets: Vec<Value> = Vec::new();
+    for (_, cluster) in own {
+        let pools = cluster.user_pools().map(|record| &record.pool);
+        sets.extend(pools.filter(|pool| pool.r#type == "VirtualMachineScaleSets").map(|pool| document(cluster, pool)));
+    }
+    let is_get = request.method == Method::GET;
+    let Some(name) = path.first() else {
+        let mut stored = generic::one(region, request).await?.into_document();
+        sets.append(stored["value"].as_array_mut().unwrap_or(&mut Vec::new()));
+        return Ok(Reply::list(sets));
+    };
+    match sets.into_iter().find(|set| set["name"] == *name) {
+        Some(set) if is_get && path.len() == 1 => Ok(Reply::ok(set)),
+        Some(_) => {
+            let message = "The scale set of an agent pool can only be read. Use the agent pool and its machines.";
+            Err(ArmError::bad("OperationNotAllowed", message))
+        }
+        None => generic::one(region, request).await,
+    }
+}
+
+fn document(cluster: &Cluster, pool: &Pool) -> Value {
+    let name = match pool.is_windows() {
+        true => format!("aks{}", pool.name),
+        false => format!("aks-{}-{}-vmss", pool.name, cluster.uid),
+    };
+    let identities = cluster.vm_identities().into_iter().map(|one| {
+        let ids = json!({"clientId": one["clientId"], "principalId": one["objectId"]});
+        (one["resourceId"].as_str().unwrap_or_default().to_owned(), ids)
+    });
+    let mut tags = pool.tags.clone();
+    tags.insert("aks-managed-poolName".into(), pool.name.clone());
+    let (subscription, group) = (&cluster.subscription, cluster.node_resource_group());
+    json!({
+        "id": format!("/subscriptions/{subscription}/resourceGroups/{group}/providers/{KIND}/{name}"),
+        "name": name, "type": KIND, "location": cluster.location, "tags": tags, "zones": pool.availability_zones,
+        "sku": {"name": pool.vm_size, "tier": "Standard", "capacity": pool.wanted_nodes()},
+        "identity": {"type": "UserAssigned", "userAssignedIdentities": Map::from_iter(identities)},
+        "properties": {
+            "provisioningState": pool.provisioning_state, "orchestrationMode": "Uniform",
+            "upgradePolicy": {"mode": "Manual"}, "virtualMachineProfile": {"priority": pool.scale_set_priority},
+        },
+    })
+}

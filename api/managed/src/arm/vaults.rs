@@ -1,0 +1,180 @@
+//! Key vaults: their own API for secrets at `/vaults/<name>/...`, and what Resource Manager writes into them.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::request::{Reply, Request};
+use crate::error::{ArmError, ArmResult};
+use crate::region::{Region, now};
+use crate::resource::ResourceId;
+use crate::vault::{Permission, Secret, Vault};
+
+/// The response to a request without a valid token. Clients of vaults learn from it where to get one.
+pub fn challenge(region: &Region, error: &ArmError) -> Reply {
+    let (url, tenant) = (&region.config.url, &region.identity().tenant);
+    let header = format!("Bearer authorization=\"{url}/{tenant}\", resource=\"{url}\"");
+    Reply::json(401, error.body()).with_header("www-authenticate", header)
+}
+
+/// The version with this id, or the newest one, without its value.
+fn document(vault: &Vault, secret: &Secret, id: &str) -> ArmResult<Value> {
+    Ok(vault.document(secret, &secret.versions[secret.position(id)?]))
+}
+
+/// A version with its value, for a principal that may read it.
+pub fn read_secret(region: &Region, vault: &Vault, object: &str, name: &str, id: &str) -> ArmResult<Value> {
+    region.authorize_secret(vault, object, Permission::Get, name)?;
+    let secret = region.secret(vault, name, false)?;
+    let version = &secret.versions[secret.position(id)?];
+    if !version.is_enabled {
+        return Err(ArmError::new(403, "Forbidden", "Operation get is not allowed on a disabled secret."));
+    }
+    let mut document = vault.document(&secret, version);
+    document["value"] = version.value.as_str().into();
+    Ok(document)
+}
+
+/// Responds to an authenticated request for a path below a vault. Lists have one page.
+pub async fn route(region: &Region, request: &Request, vault: &str, path: &[&str]) -> ArmResult<Reply> {
+    let vault = &region.vault(vault)?;
+    let (object, name, id) = (&request.caller.object, request.segment(3), request.segment(4));
+    let allow = |permission| region.authorize_secret(vault, object, permission, name);
+    let secret = match (&request.method, path) {
+        (&Method::GET, [collection @ ("secrets" | "deletedsecrets")]) => {
+            allow(Permission::List)?;
+            let mut items = Vec::new();
+            for secret in region.secrets(vault).iter().filter(|one| one.deleted.is_none() == (*collection == "secrets"))
+            {
+                let mut item = document(vault, secret, "")?;
+                item["id"] = vault.url("secrets", &secret.name).into();
+                items.push(item);
+            }
+            return Ok(Reply::list(items));
+        }
+        (&Method::GET, ["secrets", _, "versions"]) => {
+            allow(Permission::List)?;
+            let secret = region.secret(vault, name, false).unwrap_or_default();
+            return Ok(Reply::list(secret.versions.iter().map(|version| vault.document(&secret, version)).collect()));
+        }
+        (&Method::GET, ["secrets", _] | ["secrets", _, _]) => {
+            return read_secret(region, vault, object, name, id).map(Reply::ok);
+        }
+        (&Method::PUT, ["secrets", _]) => {
+            allow(Permission::Set)?;
+            let body = request.json()?;
+            let mut document = document(vault, &region.set_secret(vault, name, &body).await?, "")?;
+            document["value"] = body["value"].clone();
+            return Ok(Reply::ok(document));
+        }
+        (&Method::PATCH, ["secrets", _] | ["secrets", _, _]) => {
+            allow(Permission::Update)?;
+            let body = request.json()?;
+            let update = |secret: &mut Secret| {
+                let at = secret.position(id)?;
+                secret.versions[at].update(&body, now() / 1000).map(|()| true)
+            };
+            return document(vault, &region.change_secret(vault, name, false, update).await?, id).map(Reply::ok);
+        }
+        (&Method::DELETE, ["secrets", _]) => {
+            allow(Permission::Delete)?;
+            set_deleted(region, vault, name, Some(now() / 1000)).await?
+        }
+        (&Method::GET, ["deletedsecrets", _]) => {
+            allow(Permission::List).or_else(|_| allow(Permission::Get))?;
+            Secret::clone(&*region.secret(vault, name, true)?)
+        }
+        (&Method::POST, ["deletedsecrets", _, "recover"]) => {
+            allow(Permission::Recover)?;
+            set_deleted(region, vault, name, None).await?
+        }
+        (&Method::DELETE, ["deletedsecrets", _]) => {
+            allow(Permission::Purge)?;
+            if *vault.property("enablePurgeProtection") == true {
+                return Err(ArmError::new(403, "Forbidden", "Purge protection is enabled for this vault."));
+            }
+            return region.change_secret(vault, name, true, |_| Ok(false)).await.map(|_| Reply::empty(204));
+        }
+        _ => {
+            let message = "The vaults of this region hold only secrets: no keys, certificates or backups.";
+            return Err(ArmError::bad("OperationNotSupported", message));
+        }
+    };
+    document(vault, &secret, "").map(Reply::ok)
+}
+
+async fn set_deleted(region: &Region, vault: &Vault, name: &str, time: Option<u64>) -> ArmResult<Secret> {
+    let mark = |secret: &mut Secret| {
+        secret.deleted = time;
+        Ok(true)
+    };
+    region.change_secret(vault, name, time.is_none(), mark).await
+}
+
+fn parent(region: &Region, id: &ResourceId) -> ArmResult<Vault> {
+    let key = id.parent().to_lowercase();
+    let missing = || ArmError::new(404, "ParentResourceNotFound", format!("The key vault '{key}' could not be found."));
+    let resource = region.resources.get(&key).ok_or_else(missing)?;
+    Ok(Vault { key, resource })
+}
+
+/// `Microsoft.KeyVault/vaults/secrets`: puts the value of a request into the vault, and the secret's ids into `body`.
+pub async fn take_secret(region: &Region, id: &ResourceId, body: &mut Value) -> ArmResult<()> {
+    let vault = parent(region, id)?;
+    if body["properties"]["value"].is_null() {
+        return Ok(());
+    }
+    let mut request = body["properties"].clone();
+    request["tags"] = body["tags"].clone();
+    let secret = region.set_secret(&vault, id.name(), &request).await?;
+    body["properties"]["secretUri"] = vault.url("secrets", &secret.name).into();
+    body["properties"]["secretUriWithVersion"] = document(&vault, &secret, "")?["id"].take();
+    Ok(())
+}
+
+/// `PUT .../accessPolicies/<add, replace or remove>`: changes the permissions of the principals in the request.
+pub async fn change_policies(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
+    let (body, operation) = (request.json()?, id.name().to_lowercase());
+    let is_policy = |policy: &Value| policy["objectId"].is_string() && policy["permissions"].is_object();
+    let changes = body["properties"]["accessPolicies"].as_array().filter(|all| all.iter().all(is_policy));
+    let Some(changes) = changes.filter(|_| ["add", "replace", "remove"].contains(&operation.as_str())) else {
+        let message = "The operation is add, replace or remove, with a list of policies that have ids and permissions.";
+        return Err(ArmError::parameter("accessPolicies", message));
+    };
+    let key = parent(region, id)?.key;
+    let changed = region.resources.change(&key, |record| {
+        let vault = record.as_mut().ok_or_else(|| ArmError::new(404, "VaultNotFound", "The key vault was deleted."))?;
+        let mut policies = vault["properties"]["accessPolicies"].as_array().cloned().unwrap_or_default();
+        changes.iter().for_each(|change| change_policy(&mut policies, &operation, change));
+        vault["properties"]["accessPolicies"] = json!(policies);
+        Ok(policies)
+    });
+    let policies = changed.await?;
+    Ok(Reply::ok(json!({"id": id.text, "type": id.kind(), "properties": {"accessPolicies": policies}})))
+}
+
+fn change_policy(policies: &mut Vec<Value>, operation: &str, change: &Value) {
+    let lower = |value: &Value| value.as_str().unwrap_or_default().to_lowercase();
+    let is_same =
+        |policy: &Value| ["objectId", "applicationId"].iter().all(|id| lower(&policy[id]) == lower(&change[id]));
+    if operation == "replace" {
+        policies.retain(|policy| !is_same(policy));
+    }
+    if operation != "remove" && !policies.iter().any(is_same) {
+        return policies.push(change.clone());
+    }
+    for policy in policies.iter_mut().filter(|policy| is_same(policy)) {
+        let Some(permissions) = policy.get_mut("permissions").and_then(Value::as_object_mut) else { continue };
+        for (kind, named) in change["permissions"].as_object().into_iter().flatten() {
+            let named = named.as_array().map(Vec::as_slice).unwrap_or_default();
+            let mut all = permissions.get(kind).and_then(Value::as_array).cloned().unwrap_or_default();
+            all.retain(|one| named.iter().all(|other| lower(other) != lower(one)));
+            all.extend(named.iter().filter(|_| operation == "add").cloned());
+            permissions.insert(kind.clone(), all.into());
+        }
+    }
+    let is_empty = |policy: &Value| {
+        let mut lists = policy["permissions"].as_object().into_iter().flatten();
+        lists.all(|(_, list)| list.as_array().is_none_or(Vec::is_empty))
+    };
+    policies.retain(|policy| !is_same(policy) || !is_empty(policy));
+}

@@ -1,0 +1,143 @@
+//! Key vaults: the access to their secrets, and the records of these. No path of Resource Manager reads the records.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::Region;
+use super::clock::now;
+use crate::error::{ArmError, ArmResult};
+use crate::rbac::Action;
+use crate::vault::{MAX_SECRETS, Permission, Secret, VAULTS, Vault, no_secret};
+
+impl Region {
+    /// The vault with this name, in any resource group.
+    pub(crate) fn vault(&self, name: &str) -> ArmResult<Vault> {
+        let ending = format!("/{}", name.to_lowercase());
+        let found = self.resources_of(VAULTS).into_iter().find(|(key, _)| key.ends_with(&ending));
+        let missing = || ArmError::new(404, "VaultNotFound", format!("The key vault '{name}' was not found."));
+        found.map(|(key, resource)| Vault { key, resource }).ok_or_else(missing)
+    }
+
+    /// Refuses a new vault with the name of another one: the name alone is its address.
+    pub(super) fn check_vault_name(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
+        let is_new =
+            before.is_none() && resource["type"].as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(VAULTS));
+        match resource["name"].as_str().filter(|name| is_new && self.vault(name).is_ok()) {
+            Some(name) => Err(ArmError::conflict("VaultAlreadyExists", format!("The vault name '{name}' is in use."))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the principal with this object id may act on a secret, or on all of them for an empty name. Owners
+    /// of the subscription have no such right by themselves.
+    pub(crate) fn authorize_secret(
+        &self,
+        vault: &Vault,
+        object: &str,
+        permission: Permission,
+        name: &str,
+    ) -> ArmResult<()> {
+        let forbidden = |message: String| Err(ArmError::new(403, "Forbidden", message));
+        if vault.is_closed() {
+            return forbidden("The network rules of the vault allow no client of this region.".into());
+        }
+        let mut principals = self.groups_of(object);
+        principals.push(object.to_lowercase());
+        let scope = if name.is_empty() { vault.key.clone() } else { vault.secret_key(name) };
+        let action = permission.action();
+        let (is_allowed, means) = if *vault.property("enableRbacAuthorization") == true {
+            (self.is_assigned(&principals, Action::Data(&action.to_lowercase()), &scope), "role assignment")
+        } else {
+            // A policy with an application is for that application on behalf of the principal, which no token here is.
+            let is_own = |policy: &&Value| {
+                policy["applicationId"].as_str().is_none_or(str::is_empty)
+                    && policy["objectId"].as_str().is_some_and(|id| principals.contains(&id.to_lowercase()))
+            };
+            let policies = vault.property("accessPolicies").as_array().into_iter().flatten();
+            (policies.filter(is_own).any(|policy| permission.is_in(policy)), "access policy")
+        };
+        if is_allowed {
+            return Ok(());
+        }
+        forbidden(format!(
+            "Caller is not authorized to perform action on resource. No {means} allows the object id '{object}' the \
+             action '{action}' on '{scope}'."
+        ))
+    }
+
+    /// The secrets of a vault, with the deleted ones that can still be recovered.
+    pub(crate) fn secrets(&self, vault: &Vault) -> Vec<Arc<Secret>> {
+        let all = self.vault_secrets.list(&vault.secret_key("")).into_iter().map(|(_, secret)| secret);
+        all.filter(|secret| !is_purged(vault, secret)).collect()
+    }
+
+    /// A secret that is deleted, or one that is not.
+    pub(crate) fn secret(&self, vault: &Vault, name: &str, is_deleted: bool) -> ArmResult<Arc<Secret>> {
+        let found = self.vault_secrets.get(&vault.secret_key(name));
+        found.filter(|secret| is_in_state(vault, secret, is_deleted)).ok_or_else(|| no_secret(name))
+    }
+
+    /// Changes such a secret, or removes it where `change` returns false. Returns it.
+    pub(crate) async fn change_secret(
+        &self,
+        vault: &Vault,
+        name: &str,
+        is_deleted: bool,
+        change: impl FnOnce(&mut Secret) -> ArmResult<bool>,
+    ) -> ArmResult<Secret> {
+        let key = vault.secret_key(name);
+        let changed = self.vault_secrets.change(&key, |record| {
+            let found = record.take().filter(|secret| is_in_state(vault, secret, is_deleted));
+            let mut secret = found.ok_or_else(|| no_secret(name))?;
+            *record = change(&mut secret)?.then(|| secret.clone());
+            Ok(secret)
+        });
+        changed.await
+    }
+
+    /// Adds a version to a secret, which may be new. Returns the secret.
+    pub(crate) async fn set_secret(&self, vault: &Vault, name: &str, body: &Value) -> ArmResult<Secret> {
+        let folder = vault.secret_key("");
+        for (key, _) in self.vault_secrets.list(&folder).into_iter().filter(|(_, one)| is_purged(vault, one)) {
+            let purge = |record: &mut Option<Secret>| Ok(record.take_if(|secret| is_purged(vault, secret)));
+            self.vault_secrets.change(&key, purge).await?;
+        }
+        let key = vault.secret_key(name);
+        let changed = self.vault_secrets.change(&key, |record| {
+            if self.resources.get(&vault.key).is_none() {
+                return Err(ArmError::new(404, "VaultNotFound", "The key vault was deleted."));
+            }
+            let mut secret = match record.take() {
+                Some(secret) if secret.deleted.is_some() => {
+                    let message = format!("Secret {name} is in a deleted but recoverable state. Recover or purge it.");
+                    return Err(ArmError::conflict("Conflict", message));
+                }
+                Some(secret) => secret,
+                None if self.vault_secrets.list(&folder).len() >= MAX_SECRETS => {
+                    return Err(ArmError::conflict("Conflict", format!("A vault has at most {MAX_SECRETS} secrets.")));
+                }
+                None => Secret::new(name)?,
+            };
+            secret.add_version(body, now() / 1000)?;
+            Ok(record.insert(secret).clone())
+        });
+        changed.await
+    }
+
+    /// Deletes the secrets of the vaults whose keys begin with `prefix`.
+    pub(super) async fn delete_secrets(&self, prefix: &str) -> ArmResult<()> {
+        for (key, _) in self.vault_secrets.list(prefix) {
+            self.vault_secrets.delete(&key).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_purged(vault: &Vault, secret: &Secret) -> bool {
+    vault.purge_time(secret).is_some_and(|time| time <= now() / 1000)
+}
+
+fn is_in_state(vault: &Vault, secret: &Secret, is_deleted: bool) -> bool {
+    secret.deleted.is_some() == is_deleted && !is_purged(vault, secret)
+}

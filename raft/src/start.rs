@@ -1,8 +1,8 @@
 //! Starts a node from its configuration, and stops it in order.
 //!
 //! Each node has a thread of its own. raft, the state machine and the proposer exchange work many times per batch,
-//! which is cheap within one thread, and other tasks cannot delay them. Only a caller that submits a single command to
-//! an idle node may run all of this on another thread, see [`Node::try_drive`](crate::Node::try_drive).
+//! which is cheap within one thread, and other tasks cannot delay them. Only a caller that submits a few commands to an
+//! idle node may run all of this on another thread, see [`Node::try_drive`](crate::Node::try_drive).
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -21,6 +21,7 @@ use crate::{
         cluster_log,
         membership::Change,
         reconfiguration::{self, Reconfigurator},
+        sole_member,
     },
     codec::Identity,
     handles::Handles,
@@ -281,6 +282,7 @@ fn spawn_tasks(
         executor.spawn(prober::run(transport.clone(), traffic.clone())),
         executor.spawn(cluster_log::run(raft.clone())),
         executor.spawn(monitor::run(raft.clone(), traffic.clone(), config.heartbeat)),
+        executor.spawn(sole_member::pause_ticks(raft.clone())),
     ]
 }
 
@@ -594,15 +596,10 @@ async fn flush(state: Reader) -> Result<(), Error> {
 
 /// Waits until raft stops by itself.
 async fn failure_of(raft: &Raft) -> Error {
-    let mut metrics = raft.metrics();
-    loop {
-        if let Err(e) = &metrics.borrow_watched().running_state {
-            return fatal(e);
-        }
-        if metrics.changed().await.is_err() {
-            return Error::Stopped;
-        }
-    }
+    // The core publishes its error and then closes this channel. The other metrics would wake the task for each entry.
+    let mut server = raft.server_metrics();
+    while server.changed().await.is_ok() {}
+    raft.metrics().borrow_watched().running_state.as_ref().err().map_or(Error::Stopped, fatal)
 }
 
 fn fatal(error: &Fatal<Types>) -> Error {

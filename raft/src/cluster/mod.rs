@@ -6,3 +6,4 @@ pub(crate) mod cluster_log;
 pub(crate) mod history;
 pub(crate) mod membership;
 pub(crate) mod reconfiguration;
+pub(crate) mod sole_member;

@@ -21,7 +21,10 @@ use tokio::{
 
 use crate::{
     Error,
-    cluster::membership::{Change, ClusterView, shares},
+    cluster::{
+        membership::{Change, ClusterView, shares},
+        sole_member,
+    },
     peer::{CallError, Kind, Transport, message, prober},
     proposal::proposer,
     state::Raft,
@@ -57,16 +60,21 @@ pub(crate) struct Reconfigurator {
 impl Reconfigurator {
     /// Runs until the node stops.
     pub(crate) async fn run(self, mut asked: mpsc::Receiver<ChangeRequest>) {
-        let mut checked = Instant::now();
+        let (mut server, mut checked) = (self.raft.server_metrics(), Instant::now());
         loop {
-            match timeout(PAUSE, asked.recv()).await {
-                Ok(None) => return,
-                Ok(Some(ChangeRequest { change, reply })) => {
+            let next_check = async {
+                sole_member::wait_for_others(&mut server).await;
+                tokio::time::sleep(PAUSE).await;
+            };
+            tokio::select! {
+                biased;
+                request = asked.recv() => {
+                    let Some(ChangeRequest { change, reply }) = request else { return };
                     let made = self.make(&change, || !reply.is_closed()).await;
                     // The caller may have timed out.
                     let _ = reply.send(made);
                 }
-                Err(_) => {
+                () = next_check => {
                     self.leave_joint_configuration().await;
                     self.promote_caught_up().await;
                     if checked.elapsed() > self.transport.timing.lead {

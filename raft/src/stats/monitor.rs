@@ -19,7 +19,8 @@ const LEADER: u8 = 3;
 /// Runs until the node ends. Wakes up for a new leader or membership, not for entries.
 pub(crate) async fn run(raft: Raft, traffic: Arc<Traffic>, heartbeat: Duration) {
     let (mut metrics, mut last) = (raft.server_metrics(), None);
-    let mut recorder = Some(Arc::new(Heartbeats::new(heartbeat, traffic.late_heartbeats.clone())));
+    let heartbeats = Arc::new(Heartbeats::new(heartbeat, traffic.late_heartbeats.clone()));
+    let (mut recorder, mut was_alone) = (Some(heartbeats.clone()), false);
     loop {
         let (leader, is_alone) = {
             let now = metrics.borrow_watched();
@@ -30,7 +31,10 @@ pub(crate) async fn run(raft: Raft, traffic: Arc<Traffic>, heartbeat: Duration) 
             traffic.leaders.fetch_add(1, Relaxed);
             last = leader;
         }
-        // A member that is alone sends no heartbeats.
+        // A member that is alone sends no heartbeats, so the first one afterwards is not late.
+        if std::mem::replace(&mut was_alone, is_alone) {
+            heartbeats.last.store(0, Relaxed);
+        }
         if !is_alone
             && let Some(recorder) = recorder.take()
             && raft.set_metrics_recorder(Some(recorder)).await.is_err()

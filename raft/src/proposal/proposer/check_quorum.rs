@@ -13,6 +13,7 @@ use kelson_engine::planted_bugs::{Bug, planted};
 use openraft::{ServerState, async_runtime::WatchReceiver, raft::VoteRequest};
 
 use crate::{
+    cluster::sole_member,
     peer::Transport,
     state::Raft,
     types::{LeaderId, LocalVote, LogId, NO_MEMBER},
@@ -25,8 +26,9 @@ const CHECKS: u32 = 8;
 /// Runs until raft has stopped.
 pub(super) async fn run(raft: Raft, transport: Arc<Transport>) {
     let (metrics, election) = (raft.metrics(), transport.timing.stall);
-    let mut answers_of_voters = VoterAnswers::default();
+    let (mut server, mut answers_of_voters) = (raft.server_metrics(), VoterAnswers::default());
     loop {
+        sole_member::wait_for_others(&mut server).await;
         tokio::time::sleep(election / CHECKS).await;
         let term = {
             let now = metrics.borrow_watched();

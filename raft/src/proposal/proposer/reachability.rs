@@ -15,6 +15,7 @@ use openraft::{
 };
 
 use crate::{
+    cluster::sole_member,
     peer::{Transport, prober},
     state::Raft,
     types::Types,
@@ -26,8 +27,9 @@ const CHECKS: u32 = 4;
 
 /// Runs until raft has stopped.
 pub(super) async fn run(raft: Raft, transport: Arc<Transport>) {
-    let (metrics, mut callers) = (raft.metrics(), Callers::default());
+    let (metrics, mut server, mut callers) = (raft.metrics(), raft.server_metrics(), Callers::default());
     loop {
+        sole_member::wait_for_others(&mut server).await;
         tokio::time::sleep((prober::INTERVAL + transport.timing.stall) / 2).await;
         let successor = {
             let now = metrics.borrow_watched();

@@ -3,6 +3,8 @@
 #[cfg(feature = "rocksdb")]
 mod health;
 pub(crate) mod memory;
+#[cfg(feature = "rocksdb")]
+mod memtable_size;
 pub mod remedy;
 #[cfg(feature = "rocksdb")]
 mod rocksdb;

@@ -19,14 +19,16 @@ use rocksdb::{
 };
 
 use super::health::Health;
+use super::memtable_size::{MemtableSize, MemtableSizing};
 use super::rocksdb_tail::check_tails;
 use super::write_pace::WritePace;
 use super::{Backend, Batch, Change, Space, SpaceKey, Visit, remedy};
 use crate::{Error, backend};
 
-/// Size of a memtable in bytes. One memtable receives writes while others are written to disk.
-const WRITE_BUFFER: usize = 16 << 20;
-const WRITE_BUFFERS: i32 = 3;
+/// Numbers of files in level 0 at which writes are slowed down and stopped. They are four times RocksDB's defaults: the
+/// files are small, and those of records rarely overlap.
+const LEVEL0_SLOWDOWN: i32 = 80;
+const LEVEL0_STOP: i32 = 144;
 /// Small batches are collected up to this many bytes and then written together.
 const MAX_BUFFERED_BYTES: usize = 16 << 10;
 /// Allocation unit of a memtable in bytes. A small unit keeps the reported size of a small store accurate.
@@ -76,6 +78,7 @@ pub struct RocksBackend {
 struct BufferedWrites {
     changes: Vec<Change>,
     bytes: usize,
+    sizing: MemtableSizing,
 }
 
 impl RocksBackend {
@@ -167,7 +170,8 @@ impl RocksBackend {
     /// Writes the buffered changes to the database. They stay buffered after an error.
     fn write_buffered(&self, buffered: &mut BufferedWrites) -> Result<(), Error> {
         let families = self.families()?;
-        let mut writes = WriteBatch::default();
+        // Each change has a type, a column family and two lengths.
+        let mut writes = WriteBatch::with_capacity_bytes(buffered.bytes + 12 * (buffered.changes.len() + 1));
         for change in &buffered.changes {
             let family = families[change.space as usize];
             match &change.value {
@@ -179,9 +183,20 @@ impl RocksBackend {
         if let Some(pace) = &self.pace {
             pace.record(buffered.bytes);
         }
-        *buffered = BufferedWrites::default();
+        if let Some(size) = buffered.sizing.record(buffered.bytes, || self.size_bytes()) {
+            // The former size stays valid after an error. An error of the disk also fails the next flush.
+            let _ = self.resize_memtables(size);
+        }
+        (buffered.changes, buffered.bytes) = (Vec::new(), 0);
         self.has_buffered.store(false, Ordering::Release);
         Ok(())
+    }
+
+    fn resize_memtables(&self, size: MemtableSize) -> Result<(), Error> {
+        let (bytes, count) = (size.bytes.to_string(), size.count().to_string());
+        let options = [("write_buffer_size", &bytes[..]), ("max_write_buffer_number", &count[..])];
+        let resized = self.db.set_options_cf(self.family(Space::Revisions)?, &options);
+        resized.map_err(|error| Error::Storage(error.into_string()))
     }
 
     /// Returns the database after writing all buffered changes.
@@ -312,14 +327,10 @@ fn database_options() -> Options {
 fn family_options(space: Space) -> Options {
     let mut blocks = BlockBasedOptions::default();
     let mut options = Options::default();
-    match space {
-        Space::Revisions => {
-            // This cache needs no lock. Its entries can be slightly larger than the block size.
-            blocks.set_block_cache(&Cache::new_hyper_clock_cache(BLOCK_CACHE, BLOCK));
-            options.set_write_buffer_size(WRITE_BUFFER);
-        }
-        // These keyspaces share the small default cache: meta fits in one block, and leases are read once.
-        Space::Meta | Space::Leases => options.set_write_buffer_size(WRITE_BUFFER / 4),
+    // The other keyspaces share the small default cache: meta fits in one block, and leases are read once.
+    if space == Space::Revisions {
+        // This cache needs no lock. Its entries can be slightly larger than the block size.
+        blocks.set_block_cache(&Cache::new_hyper_clock_cache(BLOCK_CACHE, BLOCK));
     }
     blocks.set_block_size(BLOCK);
     blocks.set_format_version(5);
@@ -327,7 +338,10 @@ fn family_options(space: Space) -> Options {
     blocks.set_cache_index_and_filter_blocks(false);
     options.set_block_based_table_factory(&blocks);
     options.set_arena_block_size(ARENA_BLOCK);
-    options.set_max_write_buffer_number(WRITE_BUFFERS);
+    options.set_write_buffer_size(MemtableSize::SMALL.bytes);
+    options.set_max_write_buffer_number(MemtableSize::SMALL.count());
+    options.set_level_zero_slowdown_writes_trigger(LEVEL0_SLOWDOWN);
+    options.set_level_zero_stop_writes_trigger(LEVEL0_STOP);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
     options
@@ -591,6 +605,23 @@ mod tests {
                 assert_eq!(found.as_deref(), Some(value.as_bytes()));
             }
         }
+    }
+
+    #[test]
+    fn memtables_can_be_enlarged_while_the_database_is_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let backend = RocksBackend::open(dir.path()).unwrap();
+        let (family, value) = (backend.family(Space::Revisions).unwrap(), "x".repeat(MemtableSize::SMALL.bytes / 4));
+        let entries_after_six_writes = || {
+            for key in ["a", "b", "c", "d", "e", "f"] {
+                backend.write(batch(&[(Space::Revisions, key, Some(&value))])).unwrap();
+            }
+            backend.db.property_int_value_cf(family, "rocksdb.num-entries-active-mem-table").unwrap().unwrap()
+        };
+        assert!(entries_after_six_writes() < 6);
+        backend.resize_memtables(MemtableSize::LARGE).unwrap();
+        backend.flush().unwrap();
+        assert_eq!(entries_after_six_writes(), 6);
     }
 
     #[test]

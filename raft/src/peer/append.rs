@@ -205,6 +205,7 @@ impl Appends {
         self.since = Instant::now();
         self.look = self.since + self.stall / LOOKS;
         self.settled = self.flow.written();
+        self.flow.settle();
     }
 }
 

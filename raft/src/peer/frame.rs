@@ -1,6 +1,10 @@
 //! Frames of a stream: `length of kind and body (4, little endian) | kind (1) | body`.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io::{self, IoSlice},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::{
@@ -25,6 +29,9 @@ pub(super) const LONGEST_BEFORE: usize = 256 << 20;
 /// Pieces up to this length are copied into a common buffer. Longer ones are written directly.
 const COPIED: usize = 8 << 10;
 
+/// Most bytes that are allocated for data that has not arrived.
+const MAX_RESERVED: usize = 1 << 20;
+
 /// Reads frames. [`Frames::next`] is cancel safe.
 pub(crate) struct Frames<R> {
     from: R,
@@ -33,6 +40,8 @@ pub(crate) struct Frames<R> {
     /// Bytes received since the handshake.
     arrived: u64,
     arrivals: Option<Arc<Arrivals>>,
+    /// Bytes to reserve once, when the buffer is empty, for another frame like the last long one.
+    expected: usize,
 }
 
 /// Result of the handshake.
@@ -57,7 +66,7 @@ impl Agreed {
 impl<R: AsyncRead + Unpin> Frames<R> {
     pub(crate) fn new(from: R) -> Self {
         let read = BytesMut::with_capacity(16 << 10);
-        Frames { from, read, agreed: Agreed::default(), arrived: 0, arrivals: None }
+        Frames { from, read, agreed: Agreed::default(), arrived: 0, arrivals: None, expected: 0 }
     }
 
     /// Sets the result of the handshake.
@@ -101,20 +110,32 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 
     /// Reads available data. Returns `false` at the end of the stream.
     async fn fill(&mut self) -> io::Result<bool> {
+        // With room for a whole frame, it takes one system call and no receipt.
+        if self.read.is_empty() {
+            self.read.reserve(std::mem::take(&mut self.expected));
+        }
         let came = self.from.read_buf(&mut self.read).await?;
         if came == 0 {
             return if self.read.is_empty() { Ok(false) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
         }
         self.arrived += came as u64;
         if let Some(arrivals) = &self.arrivals {
-            arrivals.note(self.arrived, self.is_long());
+            arrivals.note(self.arrived, self.needs_receipt());
         }
         Ok(true)
     }
 
-    /// Whether the sender of the current frame waits for receipts.
-    fn is_long(&self) -> bool {
-        self.read.first_chunk().is_some_and(|head| u32::from_le_bytes(*head) as usize + HEAD > SHORT)
+    /// Whether the sender may wait for a receipt: the last frame in the buffer is long and incomplete.
+    fn needs_receipt(&self) -> bool {
+        let mut rest = &self.read[..];
+        while let Some(head) = rest.first_chunk() {
+            let length = u32::from_le_bytes(*head) as usize + HEAD;
+            match rest.get(length..) {
+                Some(next) => rest = next,
+                None => return length > SHORT,
+            }
+        }
+        false
     }
 
     fn whole(&mut self) -> io::Result<Option<(u8, Bytes)>> {
@@ -125,10 +146,13 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
         if self.read.len() < 4 + length {
             // Allocated in steps: the length field alone does not cause a large allocation.
-            self.read.reserve((4 + length - self.read.len()).min(1 << 20));
+            self.read.reserve((4 + length - self.read.len()).min(MAX_RESERVED));
             return Ok(None);
         }
         self.read.advance(4);
+        if length > SHORT {
+            self.expected = (length + length / 4).min(MAX_RESERVED);
+        }
         let mut frame = self.read.split_to(length).freeze();
         let kind = frame.get_u8();
         Ok(Some((kind, frame)))
@@ -144,8 +168,8 @@ impl<S: AsyncRead + AsyncWrite> Frames<S> {
     /// Splits the stream into its directions. Buffered data is kept.
     pub(crate) fn split(self) -> (Frames<ReadHalf<S>>, WriteHalf<S>) {
         let (from, into) = tokio::io::split(self.from);
-        let Frames { read, agreed, arrived, arrivals, .. } = self;
-        (Frames { from, read, agreed, arrived, arrivals }, into)
+        let Frames { read, agreed, arrived, arrivals, expected, .. } = self;
+        (Frames { from, read, agreed, arrived, arrivals, expected }, into)
     }
 }
 
@@ -202,10 +226,21 @@ impl Frame {
 
 /// Writes a frame and flushes the stream.
 pub(crate) async fn write<W: AsyncWrite + Unpin>(into: &mut W, frame: Frame) -> io::Result<()> {
-    for piece in frame.finish()? {
-        into.write_all(&piece).await?;
-    }
+    write_pieces(into, &frame.finish()?).await?;
     into.flush().await
+}
+
+/// Writes the pieces with as few system calls as the stream allows.
+async fn write_pieces<W: AsyncWrite + Unpin>(into: &mut W, pieces: &[Bytes]) -> io::Result<()> {
+    let mut slices: Vec<_> = pieces.iter().filter(|piece| !piece.is_empty()).map(|piece| IoSlice::new(piece)).collect();
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        match into.write_vectored(rest).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => IoSlice::advance_slices(&mut rest, written),
+        }
+    }
+    Ok(())
 }
 
 /// Like [`write()`], but fails if no data can be written for `patience`. A whole frame may take longer.
@@ -248,6 +283,53 @@ mod tests {
             assert_eq!(frames.next().await.unwrap(), Some((3, Bytes::new())));
             assert_eq!(frames.next().await.unwrap(), None);
             sending.await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_long_frame_needs_receipts_only_until_it_is_complete() {
+        let long = Frame::with(1, &[7; SHORT]).finish().unwrap().concat();
+        let short = Frame::with(2, b"abc").finish().unwrap().concat();
+        let needs_receipt = |parts: &[&[u8]]| {
+            let mut frames = Frames::new(tokio::io::empty());
+            frames.read.extend_from_slice(&parts.concat());
+            frames.needs_receipt()
+        };
+        assert!(needs_receipt(&[&long[..SHORT]]) && needs_receipt(&[&short, &long, &long[..SHORT]]));
+        assert!(!needs_receipt(&[&long]) && !needs_receipt(&[&long, &short[..6]]) && !needs_receipt(&[]));
+    }
+
+    #[tokio::test]
+    async fn long_frames_pass_the_flow_control_whole_and_in_order() {
+        let (mut near, far) = tokio::io::duplex(4 * SHORT);
+        let mut frames = Frames::new(far);
+        frames.agree(Agreed { version: RECEIPTS, caller: 1 });
+        let (arrivals, flow) = (frames.arrivals(), Flow::new(RECEIPTS));
+        let bodies = [SHORT, 10, 3 * SHORT + 1, SHORT + 7, 9 * SHORT]
+            .map(|length| Bytes::from_iter((0..length).map(|at| (at % 251) as u8)));
+        let sending = async {
+            for body in &bodies {
+                let mut frame = Frame::with(1, b"head");
+                frame.put_shared(body);
+                frame.put(b"tail");
+                flow.write(&mut near, frame).await.unwrap();
+            }
+        };
+        let receiving = async {
+            for body in &bodies {
+                assert_eq!(frames.next().await.unwrap(), Some((1, [b"head", &body[..], b"tail"].concat().into())));
+            }
+        };
+        let receipts = async {
+            loop {
+                arrivals.due().await;
+                arrivals.receipt();
+                flow.receipt(arrivals.bytes());
+            }
+        };
+        tokio::select! {
+            done = timeout(Duration::from_secs(20), async { tokio::join!(sending, receiving) }) => _ = done.unwrap(),
+            () = receipts => {}
         }
     }
 

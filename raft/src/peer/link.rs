@@ -318,8 +318,13 @@ impl Shared {
         }
         let mut number = [0; 8];
         number.copy_from_slice(&body.split_to(8));
+        let mut pending = self.pending.lock();
         // The caller may have timed out.
-        let Some(answer) = self.pending.lock().answers.remove(&u64::from_le_bytes(number)) else { return Ok(()) };
+        let Some(answer) = pending.answers.remove(&u64::from_le_bytes(number)) else { return Ok(()) };
+        if pending.answers.is_empty() {
+            self.flow.settle();
+        }
+        drop(pending);
         let _ = match kind {
             DONE => answer.send(Ok(body)),
             REFUSED => answer.send(Err(message::error(body))),

@@ -3,6 +3,7 @@
 mod browsers;
 mod connection;
 mod connection_threads;
+mod peer_socket;
 mod preface;
 mod socket_owner;
 
@@ -36,6 +37,7 @@ use crate::{Error, background, panics};
 pub(crate) use browsers::BrowserFilter;
 use connection::{ConnectionServer, TlsClient};
 use connection_threads::ConnectionThreads;
+use peer_socket::PeerSocket;
 
 /// Maximum number of connections for metrics and peers. They have their own limit, so that they are served when there
 /// are too many clients.
@@ -312,7 +314,12 @@ impl Server {
                     .select_tls(stream.async_io(Interest::READABLE, || first_byte(&stream)), &self.context)
                     .await?;
                 let queue = SendQueue::of(&stream);
-                self.connection(stream, queue, Some(from), tls, listener_context).await;
+                match listener_context.serves {
+                    Serves::Peers => {
+                        self.connection(PeerSocket::new(stream), queue, Some(from), tls, listener_context).await;
+                    }
+                    _ => self.connection(stream, queue, Some(from), tls, listener_context).await,
+                }
             }
             Stream::Unix(stream) => {
                 let stream = UnixStream::from_std(stream)?;

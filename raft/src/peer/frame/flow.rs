@@ -6,11 +6,13 @@
 //! that heartbeats and other short frames are not delayed.
 
 use std::{
+    collections::VecDeque,
     io,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
@@ -18,7 +20,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Frame, HEAD, LONGEST_BEFORE, write};
+use super::{Frame, HEAD, LONGEST_BEFORE, write, write_pieces};
 use crate::peer::stream::broken;
 
 /// First protocol version with receipts.
@@ -91,18 +93,16 @@ impl Flow {
             return Ok(());
         }
         let begin = self.written.load(Ordering::Relaxed);
-        let mut at = begin;
-        for piece in frame.finish()? {
-            let mut rest = &piece[..];
-            while !rest.is_empty() {
-                let room = usize::try_from(self.wait_for_window(begin, at).await).unwrap_or(usize::MAX);
-                let (next, later) = rest.split_at(rest.len().min(room));
-                into.write_all(next).await?;
-                into.flush().await?;
-                at += next.len() as u64;
-                self.record_write(at);
-                rest = later;
-            }
+        let (mut at, mut rest) = (begin, VecDeque::from(frame.finish()?));
+        while at < begin + length as u64 {
+            let room = usize::try_from(self.wait_for_window(begin, at).await).unwrap_or(usize::MAX);
+            let next = take(&mut rest, room);
+            write_pieces(into, &next).await?;
+            into.flush().await?;
+            let start = at;
+            at += next.iter().map(|piece| piece.len() as u64).sum::<u64>();
+            // The end of a frame gets no receipt, so the start of its last write is timed.
+            self.record_write(at, if at < begin + length as u64 { at } else { start + 1 });
         }
         Ok(())
     }
@@ -124,14 +124,21 @@ impl Flow {
         }
     }
 
-    fn record_write(&self, at: u64) {
+    /// Records a write up to `at`. The time until the receipt for `timed` is measured, unless another one is.
+    fn record_write(&self, at: u64, timed: u64) {
         self.written.store(at, Ordering::Relaxed);
         let mut state = self.state.lock();
         if self.receipts {
-            state.timed.get_or_insert_with(|| (at, Instant::now()));
+            state.timed.get_or_insert_with(|| (timed, Instant::now()));
         } else {
             state.moved = Instant::now();
         }
+    }
+
+    /// Ends the measurement when all data has arrived. A frame that arrives at once gets no receipt, and a later one
+    /// would look like a slow link.
+    pub(crate) fn settle(&self) {
+        self.state.lock().timed = None;
     }
 
     /// Handles a receipt: the receiver has `arrived` bytes of the stream.
@@ -179,6 +186,20 @@ impl Flow {
     }
 }
 
+/// Removes up to `most` bytes from the front of the pieces.
+fn take(pieces: &mut VecDeque<Bytes>, mut most: usize) -> Vec<Bytes> {
+    let mut taken = Vec::new();
+    while let Some(first) = pieces.front_mut().filter(|_| most > 0) {
+        let part = first.split_to(first.len().min(most));
+        if first.is_empty() {
+            pieces.pop_front();
+        }
+        most -= part.len();
+        taken.push(part);
+    }
+    taken
+}
+
 /// State of the receiver.
 #[derive(Default)]
 pub(crate) struct Arrivals {
@@ -188,7 +209,7 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Updates the number of received bytes. `long`: whether the last ones belong to a long frame.
+    /// Updates the number of received bytes. `long`: whether the last ones belong to an incomplete long frame.
     pub(super) fn note(&self, bytes: u64, long: bool) {
         self.bytes.store(bytes, Ordering::Relaxed);
         if long && bytes >= self.acknowledged.load(Ordering::Relaxed) + STEP {

@@ -171,7 +171,11 @@ impl Forwarder {
         }
         // Batches whose callers have all timed out may have been lost in transit.
         let now = Instant::now();
-        state.pending.retain(|_, pending| pending.replies.iter().any(|reply| !reply.is_expired(now)));
+        let is_over = |pending: &ForwardedBatch| pending.replies.iter().all(|reply| reply.is_expired(now));
+        for (_, over) in state.pending.extract_if(.., |_, pending| is_over(pending)) {
+            // A dropped reply would report that the node has stopped.
+            over.replies.into_iter().for_each(|reply| reply.send_one(Err(Error::Timeout)));
+        }
         state.next += 1;
         let number = state.next;
         state.pending.insert(number, ForwardedBatch { leader, batch: batch.clone(), replies });

@@ -171,7 +171,7 @@ impl KvService {
 
     /// Submits a put without waiting. Its result arrives in `inbox` under the number of the `stream`.
     ///
-    /// Returns the message where the put has to wait: another member leads, auth is enabled, or the quota is reached.
+    /// Returns the message where the put has to wait: auth is enabled, or the quota is reached.
     pub(crate) fn submit_put(&self, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
         self.submit(message, quota::put, |request, length| self.prepare_put(request, length).map(Some), inbox, stream)
     }
@@ -199,7 +199,7 @@ impl KvService {
         stream: u32,
     ) -> Submission {
         let node = &self.context.node;
-        if !node.read_is_free() || node.reader().auth_enabled() {
+        if node.reader().auth_enabled() {
             return ControlFlow::Continue(message);
         }
         let Ok(request) = R::decode(message.clone()) else { return ControlFlow::Break(Err(rpc_errors::malformed())) };

@@ -156,8 +156,18 @@ impl Node {
     /// command, so that no other thread must be woken. `None` if the node is busy, has other members, or has a slow
     /// disk.
     pub fn try_drive(&self) -> Option<Driver> {
+        self.drive_if(self.inner.handles.queue.is_idle())
+    }
+
+    /// Like [`Node::try_drive`], for a thread that serves a single connection and is about to submit all commands that
+    /// it has received. No other client waits for this thread, so the disk may be slower and busier.
+    pub fn try_drive_exclusive(&self) -> Option<Driver> {
+        self.drive_if(self.inner.handles.queue.is_calm())
+    }
+
+    fn drive_if(&self, has_few_commands: bool) -> Option<Driver> {
         let inner = &self.inner;
-        let alone = inner.handles.queue.is_idle() && inner.handles.queue.len() == 0 && self.leads_alone();
+        let alone = has_few_commands && inner.handles.queue.len() == 0 && self.leads_alone();
         let driver = if alone { inner.executor.try_drive() } else { None };
         driver.map(|driver| Driver { driver, queue: inner.handles.queue.clone() })
     }

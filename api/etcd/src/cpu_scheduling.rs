@@ -5,7 +5,8 @@
 //! waits after it used more than its share, which happens soon to a thread that writes to the disk often. Threads with
 //! much work therefore yield explicitly.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Niceness of threads with much work. It leaves them a quarter of a core beside one normal thread. With a higher value
@@ -22,6 +23,18 @@ static SMALL_REQUESTS: AtomicUsize = AtomicUsize::new(0);
 thread_local! {
     /// Value of [`SMALL_REQUESTS`] at this thread's last yield, and the number of yields that are left.
     static YIELD_STATE: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
+    /// On a connection thread: has one strong reference for the thread and one for each of its connections.
+    static CONNECTIONS: RefCell<Weak<()>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Marks the calling thread as one that serves these connections and nothing else.
+pub(crate) fn share_thread_with(connections: Weak<()>) {
+    CONNECTIONS.set(connections);
+}
+
+/// Whether the calling thread serves exactly one connection, so that blocking it delays no other client.
+pub(crate) fn is_exclusive_thread() -> bool {
+    CONNECTIONS.with_borrow(|connections| connections.strong_count() == 2)
 }
 
 /// Records a small request. More may follow, so busy threads yield for a while.

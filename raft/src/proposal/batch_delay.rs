@@ -34,6 +34,9 @@ const MAX_INTERVAL: Duration = Duration::from_millis(4);
 /// wait longer for the disk.
 const MAX_DRIVEN: Duration = Duration::from_millis(1);
 
+/// The same for a thread without other clients. The next commands of its client wait for the entry in any case.
+const MAX_DRIVEN_EXCLUSIVE: Duration = Duration::from_millis(10);
+
 /// Moving averages of the last entries.
 pub(crate) struct BatchDelay {
     began: Instant,
@@ -63,6 +66,7 @@ impl BatchDelay {
     pub(crate) async fn gather(&mut self, queue: &Queue) {
         let (idle, left) = self.record_end(self.began.elapsed());
         queue.set_idle(idle);
+        queue.set_calm(self.is_calm());
         if !left.is_zero() && queue.len() < self.expected {
             queue.gather(self.expected, self.timer.wait(left)).await;
         }
@@ -79,8 +83,7 @@ impl BatchDelay {
     /// longest delay of the next entry.
     fn record_end(&mut self, took: Duration) -> (bool, Duration) {
         self.mean_duration = moving_average(self.mean_duration, took);
-        let arriving = self.mean_commands * MAX_DELAY.as_secs_f32();
-        let many = arriving >= MANY * self.mean_interval.as_secs_f32();
+        let many = self.has_many();
         // The queue waits for a single command without a timer.
         let single = self.expected == 1 || !many && self.mean_interval >= self.mean_duration * IDLE_FACTOR;
         let delay = match (single, many) {
@@ -89,6 +92,16 @@ impl BatchDelay {
             (false, false) => remaining_delay(took),
         };
         (single && self.mean_duration < MAX_DRIVEN, delay)
+    }
+
+    /// Whether at least [`MANY`] commands arrive within [`MAX_DELAY`].
+    fn has_many(&self) -> bool {
+        self.mean_commands * MAX_DELAY.as_secs_f32() >= MANY * self.mean_interval.as_secs_f32()
+    }
+
+    /// Whether one thread is enough to receive and carry out the commands, and is not blocked for long.
+    fn is_calm(&self) -> bool {
+        (self.expected == 1 || !self.has_many()) && self.mean_duration < MAX_DRIVEN_EXCLUSIVE
     }
 
     /// Records that an entry starts `interval` after the start of the last one.
@@ -165,6 +178,17 @@ mod tests {
         let mut batch_delay = BatchDelay::new().unwrap();
         assert_eq!(after(&mut batch_delay, &[(1, 200, 1000), (1, 100_000, 1000)]), [(true, false), (false, false)]);
         assert!(after(&mut batch_delay, &[(1, 200, 1000); 60]).contains(&(true, false)), "and is fast again");
+    }
+
+    #[tokio::test]
+    async fn one_thread_is_enough_for_few_commands_unless_the_disk_is_very_slow() {
+        let is_calm = |entry| {
+            let mut batch_delay = BatchDelay::new().unwrap();
+            after(&mut batch_delay, &[entry; 60]);
+            batch_delay.is_calm()
+        };
+        assert_eq!([(1, 100, 100), (3, 2_000, 2_000), (2, 800, 1_000)].map(is_calm), [true; 3]);
+        assert_eq!([(4, 100, 500), (64, 2_000, 2_000), (1, 20_000, 30_000)].map(is_calm), [false; 3]);
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 #[cfg(not(feature = "loom"))]
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 
-use crossbeam_queue::ArrayQueue;
+use crossbeam_queue::SegQueue;
 use kelson_engine::{
     Command, MAX_TXN_DEPTH, Outcome,
     command::{Compare, CompareTarget, Op, Put, Txn},
@@ -96,7 +96,10 @@ impl QueuedCommand {
 
 /// Queue between the callers of [`Node::propose`](crate::Node::propose) and the proposer.
 pub(crate) struct Queue {
-    waiting: ArrayQueue<QueuedCommand>,
+    /// Takes memory only for the commands that wait. An array for all would have megabytes.
+    waiting: SegQueue<QueuedCommand>,
+    /// Number of further commands that may be queued.
+    free_places: AtomicUsize,
     bytes: AtomicUsize,
     max_bytes: usize,
     /// Timeout of callers in milliseconds.
@@ -106,6 +109,8 @@ pub(crate) struct Queue {
     wake_threshold: AtomicUsize,
     /// Whether the next command can run on its caller's thread: commands arrive one at a time and are done quickly.
     idle: AtomicBool,
+    /// The same for a caller's thread that has no other clients: few commands arrive.
+    calm: AtomicBool,
     filled: Notify,
     shut: Notify,
 }
@@ -113,13 +118,15 @@ pub(crate) struct Queue {
 impl Queue {
     pub(crate) fn new(max_commands: usize, max_bytes: usize) -> Self {
         Queue {
-            waiting: ArrayQueue::new(max_commands.max(1)),
+            waiting: SegQueue::new(),
+            free_places: AtomicUsize::new(max_commands.max(1)),
             bytes: AtomicUsize::new(0),
             max_bytes,
             timeout: AtomicUsize::new(usize::MAX >> 32),
             closed: AtomicBool::new(false),
             wake_threshold: AtomicUsize::new(1),
             idle: AtomicBool::new(false),
+            calm: AtomicBool::new(false),
             filled: Notify::new(),
             shut: Notify::new(),
         }
@@ -181,13 +188,22 @@ impl Queue {
         // The first command is accepted regardless of its size. Otherwise it could never be proposed.
         let fits = bytes <= MAX_COMMAND && (before == 0 || before.saturating_add(bytes) <= self.max_bytes);
         let waiting = QueuedCommand { command, bytes, reply, term };
-        let queued = if fits { self.waiting.push(waiting) } else { Err(waiting) };
-        if let Err(refused) = queued {
+        let refused = if fits { self.insert(waiting) } else { Some(waiting) };
+        if let Some(refused) = refused {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
             return Err((Error::TooManyRequests, refused.reply));
         }
         self.wake_proposer();
         Ok(())
+    }
+
+    /// Adds a command. Returns it if the queue is full.
+    fn insert(&self, waiting: QueuedCommand) -> Option<QueuedCommand> {
+        if self.free_places.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).is_err() {
+            return Some(waiting);
+        }
+        self.waiting.push(waiting);
+        None
     }
 
     /// Returns a command to the queue that has no effect so far, unless its caller has timed out.
@@ -196,7 +212,7 @@ impl Queue {
             return waiting.reply.send_one(Err(Error::Timeout));
         }
         self.bytes.fetch_add(waiting.bytes, Ordering::Relaxed);
-        if let Err(waiting) = self.waiting.push(waiting) {
+        if let Some(waiting) = self.insert(waiting) {
             self.bytes.fetch_sub(waiting.bytes, Ordering::Relaxed);
             waiting.reply.send_one(Err(Error::TooManyRequests));
         }
@@ -240,6 +256,7 @@ impl Queue {
     /// Takes the next command, if there is one.
     pub(crate) fn pop(&self) -> Option<QueuedCommand> {
         let next = self.waiting.pop()?;
+        self.free_places.fetch_add(1, Ordering::Relaxed);
         self.bytes.fetch_sub(next.bytes, Ordering::Relaxed);
         Some(next)
     }
@@ -265,6 +282,16 @@ impl Queue {
     /// Whether the next command can run on its caller's thread.
     pub(crate) fn is_idle(&self) -> bool {
         self.idle.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether the next commands can run on their caller's thread if that has no other clients.
+    pub(crate) fn set_calm(&self, calm: bool) {
+        self.calm.store(calm, Ordering::Relaxed);
+    }
+
+    /// See [`Queue::set_calm`].
+    pub(crate) fn is_calm(&self) -> bool {
+        self.calm.load(Ordering::Relaxed)
     }
 
     /// Number of queued commands.

@@ -23,6 +23,7 @@ use super::response::{self, EncodedResponse, ZERO_COPY_MIN};
 use super::stream::{PartialCall, Stage, Stream};
 use super::task::{HttpFuture, ResponseFuture, Task, TaskOutput, Work};
 use crate::auth::Caller;
+use crate::cpu_scheduling::is_exclusive_thread;
 use crate::endpoints::response::internal_error;
 use crate::grpc::body::RequestBody;
 use crate::grpc::deadline;
@@ -229,8 +230,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Err(status) => return self.respond(id, Err(status), metrics, None),
         };
         let kv = &self.shared.router.kv_service;
-        let driver =
-            if is_last && method != KvMethod::Range { self.shared.router.context().node.try_drive() } else { None };
+        let node = &self.shared.router.context().node;
+        let driver = match method {
+            KvMethod::Range | KvMethod::Compact => None,
+            _ if self.driver.is_some() => None,
+            _ if is_exclusive_thread() => node.try_drive_exclusive(),
+            _ if is_last => node.try_drive(),
+            _ => None,
+        };
         let begun = match method {
             KvMethod::Range => return self.execute_range(id, caller, message, metrics, deadline),
             KvMethod::Put => kv.submit_put(message, &self.inbox, id),
@@ -244,10 +251,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 let expires = deadline.map_or(patience, |deadline| deadline.min(patience));
                 stream.stage = Stage::Committing { begun, metrics, expires, deadline };
                 self.schedule_timer(Some(expires));
-                if let Some(driver) = driver {
-                    driver.run(&self.inbox);
-                    self.driver = Some(driver);
-                }
+                self.driver = self.driver.take().or(driver);
             }
             ControlFlow::Break(Err(status)) => self.respond(id, Err(status), metrics, None),
             ControlFlow::Continue(message) => {

@@ -74,7 +74,7 @@ pub(crate) struct Connection<S> {
     /// Results of this connection's writes, by stream number.
     pub(super) inbox: Arc<Inbox>,
     arrived: Vec<(u64, Result<Outcome, Error>)>,
-    /// Finishes the write that this thread has just executed.
+    /// Right to carry out the writes of the current round on this thread.
     pub(super) driver: Option<Driver>,
     pub(super) credit: Arc<ReceiveCredit>,
     /// Streams that wait for the connection's flow-control window.
@@ -314,6 +314,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     received = true;
                     self.read = if read >= self.read { (2 * self.read).min(MAX_READ_BUFFER) } else { self.read };
                     self.read_frames().map_err(ConnectionEnd::ProtocolError)?;
+                    // No other thread empties the node's queue meanwhile.
+                    if self.driver.is_some() {
+                        break;
+                    }
                 }
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(ConnectionEnd::Io(error))),
                 Poll::Pending => {
@@ -342,9 +346,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.update_windows();
         more |= self.start_blocked_calls();
         let received = self.read_socket(task);
-        // The driver is dropped after the response was sent: it then finishes the remaining work of the write.
+        // The driver is dropped after the response was sent: it then finishes the remaining work of the writes.
         let driver = self.driver.take();
-        more |= driver.is_some() && self.take_commit_results(task);
+        if let Some(driver) = &driver {
+            driver.run(&self.inbox);
+            // Watches of this connection have the events of the writes already. One system call sends all of it.
+            more |= self.take_commit_results(task);
+            more |= self.poll_tasks(task);
+        }
         more |= match received {
             Poll::Ready(received) => received.map(|()| true)?,
             Poll::Pending => false,

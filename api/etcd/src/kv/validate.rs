@@ -56,8 +56,13 @@ pub(crate) fn delete(request: &DeleteRangeRequest) -> Result<(), Status> {
 pub(crate) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), Status> {
     operations(request, max_ops)?;
     // The number of operations is limited before this check.
-    collect_written(&request.success)?;
-    collect_written(&request.failure)?;
+    for ops in [&request.success, &request.failure] {
+        let has_nested = ops.iter().any(|op| matches!(op.request, Some(Request::RequestTxn(_))));
+        // A single operation cannot write a key twice.
+        if ops.len() > 1 || has_nested {
+            collect_written(ops)?;
+        }
+    }
     Ok(())
 }
 

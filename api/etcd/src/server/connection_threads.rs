@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
-use crate::cpu_scheduling::shorten_time_slice;
+use crate::cpu_scheduling::{share_thread_with, shorten_time_slice};
 
 /// The threads. Dropping this value stops them and aborts their tasks.
 pub(crate) struct ConnectionThreads(Vec<ConnectionThread>);
@@ -44,13 +44,15 @@ impl ConnectionThread {
     fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
-        let ended = end.clone();
+        let users = Arc::new(());
+        let (ended, connections) = (end.clone(), Arc::downgrade(&users));
         let run = move || {
+            share_thread_with(connections);
             shorten_time_slice();
             runtime.block_on(ended.cancelled());
         };
         std::thread::Builder::new().name("kelson-wire".to_owned()).spawn(run)?;
-        Ok(ConnectionThread { runtime: handle, users: Arc::default(), end })
+        Ok(ConnectionThread { runtime: handle, users, end })
     }
 }
 

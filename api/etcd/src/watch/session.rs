@@ -402,16 +402,18 @@ impl WatchSession {
     }
 
     fn poll_clock(&mut self, task: &mut Task<'_>) {
-        let interval = self.progress_interval();
-        let Some(clock) = &mut self.progress_clock else { return };
-        if clock.as_mut().poll(task).is_ready() {
-            clock.as_mut().reset(Instant::now() + interval);
+        if self.progress_clock.as_mut().is_none_or(|clock| clock.as_mut().poll(task).is_pending()) {
+            return;
+        }
+        let next = Instant::now() + self.progress_interval();
+        if let Some(clock) = &mut self.progress_clock {
+            clock.as_mut().reset(next);
             // A timer that was not polled after its reset wakes no task.
             if clock.as_mut().poll(task).is_ready() {
                 task.waker().wake_by_ref();
             }
-            self.send_progress();
         }
+        self.send_progress();
     }
 
     /// Registers for changes of users and roles, and checks permissions.

@@ -8,7 +8,7 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, IoSlice},
     os::unix::fs::{FileExt, OpenOptionsExt},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use aligned_vec::{AVec, RuntimeAlign};
@@ -85,11 +85,17 @@ impl DirectFile {
         DirectFile { file: file.map(|(number, file)| Filled { number, file, length: 0 }), refused }
     }
 
-    /// Writes `raw` at offset `at` of file `number`, which has the path `path`.
+    /// Writes `raw` at offset `at` of file `number`, whose path is needed only to open it.
     ///
     /// # Errors
     /// The error of the write. The content of the file is unknown then.
-    pub(super) fn write(&mut self, number: u64, path: &Path, raw: &[u8], at: u64) -> io::Result<DirectWrite> {
+    pub(super) fn write(
+        &mut self,
+        number: u64,
+        path: impl FnOnce() -> PathBuf,
+        raw: &[u8],
+        at: u64,
+    ) -> io::Result<DirectWrite> {
         if self.refused {
             return Ok(DirectWrite::Refused);
         }
@@ -103,9 +109,9 @@ impl DirectFile {
         }
     }
 
-    fn open(&mut self, number: u64, path: &Path) -> io::Result<&Filled> {
+    fn open(&mut self, number: u64, path: impl FnOnce() -> PathBuf) -> io::Result<&Filled> {
         if self.file.as_ref().is_none_or(|open| open.number != number) {
-            let file = open(path)?;
+            let file = open(&path())?;
             let length = file.metadata()?.len();
             self.file = Some(Filled { number, file, length });
         }
@@ -161,22 +167,22 @@ mod tests {
         raw.resize(1024, 7);
         let mut direct = DirectFile::default();
         let before = std::fs::read(&path).unwrap();
-        let taken = direct.write(1, &path, &raw, 512).unwrap();
+        let taken = direct.write(1, || path.clone(), &raw, 512).unwrap();
         assert_ne!(taken, DirectWrite::Written, "its blocks are there");
         let is_taken = taken == DirectWrite::Synced;
         let expected = if is_taken { [vec![1; 512], vec![7; 1024], vec![1; 512]].concat() } else { before };
         assert_eq!(std::fs::read(&path).unwrap(), expected);
         if is_taken {
-            assert_eq!(direct.write(1, &path, &raw, 1536).unwrap(), DirectWrite::Written, "the file grows");
+            assert_eq!(direct.write(1, || path.clone(), &raw, 1536).unwrap(), DirectWrite::Written, "the file grows");
             assert_eq!(std::fs::read(&path).unwrap()[1536..], [7; 1024]);
         }
         // tmpfs accepts writes of any length, a disk does not. After the first refusal no further direct write is
         // tried.
-        if direct.write(1, &path, &raw[..100], 512).unwrap() == DirectWrite::Refused {
-            assert_eq!(direct.write(1, &path, &raw, 512).unwrap(), DirectWrite::Refused);
+        if direct.write(1, || path.clone(), &raw[..100], 512).unwrap() == DirectWrite::Refused {
+            assert_eq!(direct.write(1, || path.clone(), &raw, 512).unwrap(), DirectWrite::Refused);
         }
-        assert_eq!(DirectFile::of(None).write(1, &path, &raw, 512).unwrap(), DirectWrite::Refused);
-        let missing = DirectFile::default().write(2, &dir.path().join("missing"), &raw, 0);
+        assert_eq!(DirectFile::of(None).write(1, || path.clone(), &raw, 512).unwrap(), DirectWrite::Refused);
+        let missing = DirectFile::default().write(2, || dir.path().join("missing"), &raw, 0);
         assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 }

@@ -184,10 +184,11 @@ impl SegmentDisk {
             push(&mut writer.frame, change)?;
         }
         let raw = writer.frame.finish().ok_or_else(too_long)?;
-        let path = self.dir.join(spare::file_name(writer.number));
+        let number = writer.number;
+        let path = || self.dir.join(spare::file_name(number));
         let size = raw.len() as u64;
         let written = if self.fsync {
-            writer.direct.write(writer.number, &path, raw, writer.end).and_then(|taken| match taken {
+            writer.direct.write(number, path, raw, writer.end).and_then(|taken| match taken {
                 DirectWrite::Synced => Ok(()),
                 DirectWrite::Written => writer.file.sync_data(),
                 DirectWrite::Refused => {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use kelson_wire::kube::{Body, BoxError, PatchKind, Transport, full};
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
@@ -230,8 +230,15 @@ async fn decode(response: Response<Body>) -> Result<Result<Value, Response<Body>
 }
 
 /// Reads a response with one object.
-async fn collect(body: Body) -> Result<Bytes, BoxError> {
-    Ok(Limited::new(body, MAX_OBJECT).collect().await?.to_bytes())
+async fn collect(mut body: Body) -> Result<Bytes, BoxError> {
+    let mut text = Vec::new();
+    while let Some(frame) = body.frame().await {
+        text.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        if text.len() > MAX_OBJECT {
+            return Err("the response is too large for one object".into());
+        }
+    }
+    Ok(text.into())
 }
 
 fn respond(status: StatusCode, body: &Value) -> Result<Response<Body>, BoxError> {

@@ -78,6 +78,7 @@ def settled(region: Region, name: str) -> None:
 
 
 def create(region: Region, name: str, tier: str = "Free") -> None:
+    region.api.call("PUT", f"{region.subscription}/resourceGroups/default", {"location": "eastus"})
     # The cores of 3,150 VMs must fit into the default quota.
     pool = {"name": "system", "count": NODES, "vmSize": "Standard_D2s_v5"}
     region.call("PUT", name, {"sku": {"name": "Base", "tier": tier}, "properties": {"agentPoolProfiles": [pool]}})

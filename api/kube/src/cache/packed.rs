@@ -16,6 +16,9 @@ const MAX_TEXT: usize = 32 << 10;
 const MAX_DICTIONARIES: usize = 1_024;
 /// Number of texts after which a dictionary that fits badly is replaced.
 const MIN_USES: u32 = 16;
+/// After so many failures of a prefix in a row, only one text in [`SAMPLE`] is tried until one is packed.
+const MAX_FAILURES: u32 = 4 * MIN_USES;
+const SAMPLE: u32 = 16;
 
 /// A text that was compressed with a dictionary.
 #[derive(Debug)]
@@ -50,11 +53,13 @@ pub struct Dictionaries {
 struct Dictionary {
     text: Bytes,
     uses: u32,
+    /// Texts of the prefix since the last one that was packed.
+    failures: u32,
 }
 
 impl Dictionaries {
     /// Compresses the text of the object with this key. `None` if the text is long, became a dictionary, or would not
-    /// become half as long.
+    /// become half as long, as most likely if those before it did not.
     pub fn pack(&mut self, key: &[u8], text: &Bytes) -> Option<Packed> {
         if text.len() > MAX_TEXT {
             return None;
@@ -68,20 +73,24 @@ impl Dictionaries {
                 // Packed texts keep their own references.
                 self.by_prefix.clear();
             }
-            self.by_prefix.insert(prefix, Dictionary { text: text.clone(), uses: 0 });
+            self.by_prefix.insert(prefix, Dictionary { text: text.clone(), uses: 0, failures: 0 });
             return None;
         };
+        dictionary.failures = dictionary.failures.wrapping_add(1);
+        if dictionary.failures > MAX_FAILURES && !dictionary.failures.is_multiple_of(SAMPLE) {
+            return None;
+        }
         let compressed = compress_with_dict(text, &dictionary.text);
         if compressed.len() > text.len() / 4 && dictionary.uses >= MIN_USES {
-            *dictionary = Dictionary { text: text.clone(), uses: 0 };
+            (dictionary.text, dictionary.uses) = (text.clone(), 0);
             return None;
         }
         dictionary.uses += 1;
-        (compressed.len() <= text.len() / 2).then(|| Packed {
-            dictionary: dictionary.text.clone(),
-            compressed: compressed.into(),
-            length: text.len() as u32,
-        })
+        if compressed.len() > text.len() / 2 {
+            return None;
+        }
+        dictionary.failures = 0;
+        Some(Packed { dictionary: dictionary.text.clone(), compressed: compressed.into(), length: text.len() as u32 })
     }
 }
 
@@ -113,6 +122,17 @@ mod tests {
             }
         }
         assert!(total < 200_000, "{total} bytes of 2,000,000");
+    }
+
+    #[test]
+    fn similar_texts_are_packed_again_after_many_without_likeness() {
+        let (mut dictionaries, mut random) = (Dictionaries::default(), SmallRng::seed_from_u64(4));
+        let mut text = || Bytes::from(Alphanumeric.sample_string(&mut random, 200));
+        let mut pack = |text: &Bytes| dictionaries.pack(b"/registry/configmaps/a/b", text).is_some();
+        assert!((0..1_000).all(|_| !pack(&text())));
+        let same = text();
+        assert!((0..(MIN_USES + 2) * SAMPLE).any(|_| pack(&same)));
+        assert!((0..100).all(|_| pack(&same)));
     }
 
     #[test]

@@ -38,6 +38,8 @@ const BLOCK: usize = 16 << 10;
 const BLOCK_CACHE: usize = 32 << 20;
 const BACKGROUND_JOBS: i32 = 2;
 const OPEN_FILES: i32 = 512;
+/// Bytes by which the space of the manifest grows. RocksDB's 4 MiB would be most of a small store.
+const MANIFEST_RESERVE: usize = 256 << 10;
 /// Bytes that a flush or compaction writes at once. A sync of the raft log waits for such a write of every member on
 /// the same disk.
 const FILE_BUFFER_BYTES: u64 = 128 << 10;
@@ -317,6 +319,7 @@ fn database_options() -> Options {
     // The page cache is used: direct writes would wait for syncs of the log, and puts would wait for the flush.
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES);
+    options.set_manifest_preallocation_size(MANIFEST_RESERVE);
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size(4 << 20);
     options.set_log_level(LogLevel::Warn);

@@ -242,3 +242,12 @@ async fn a_checkpoint_with_a_damaged_or_missing_table_fails_its_check() {
     fs::remove_file(&table).unwrap();
     assert!(check().is_err());
 }
+
+#[tokio::test]
+async fn the_state_of_a_small_store_takes_little_disk_space() {
+    let dir = tempfile::tempdir().unwrap();
+    Node::open(in_dir(dir.path())).await.unwrap().shutdown().await.unwrap();
+    let files = fs::read_dir(dir.path().join("state")).unwrap().flatten().flat_map(|file| file.metadata());
+    let bytes: u64 = files.map(|file| std::os::unix::fs::MetadataExt::blocks(&file) * 512).sum();
+    assert!(bytes < 2 << 20, "{bytes}");
+}

@@ -95,7 +95,7 @@ pub const FLAGS: &[Flag] = &[
     flag(Controllers, "service-account-private-key-file", Text, "", Same, "Key for the tokens in Secrets of service accounts."),
     flag(Controllers, "legacy-service-account-token-clean-up-period", Duration, "8760h0m0s", Same, "Time without use after which a generated token is invalidated, and then deleted."),
 
-    flag(Controllers, "endpoint-updates-batch-period", Duration, "0s", Same, "Shortest time between two writes for one Service."),
+    flag(Controllers, "endpoint-updates-batch-period", Duration, "0s", Same, "Shortest time between two writes for one Service; at least 100 ms."),
     flag(Controllers, "endpointslice-updates-batch-period", Duration, "0s", Same, "The same; the longer of the two counts."),
     flag(Controllers, "max-endpoints-per-slice", Int32, "100", Same, "Endpoints in one EndpointSlice, at most 1000."),
     flag(Controllers, "mirroring-endpointslice-updates-batch-period", Duration, "0s", Nothing, "Shortest time between two writes of mirrored slices; it is 50 ms."),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
@@ -136,7 +136,12 @@ pub(crate) async fn patch_status(client: &Client, gvr: &Gvr, object: &ObjectMeta
 }
 
 /// Applies a merge patch to an object.
-pub(crate) async fn patch(client: &Client, gvr: &Gvr, object: &ObjectMeta, patch: &Value) -> Result<(), Error> {
+pub(crate) async fn patch(
+    client: &Client,
+    gvr: &Gvr,
+    object: &ObjectMeta,
+    patch: &impl Serialize,
+) -> Result<(), Error> {
     client.patch::<IgnoredAny>(gvr, &object.namespace, &object.name, "", PatchKind::Merge, patch).await?;
     Ok(())
 }

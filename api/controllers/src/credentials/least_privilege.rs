@@ -26,6 +26,8 @@ const MAX_OBJECT: usize = 16 << 20;
 const MAX_FORBIDDEN: usize = 1024;
 /// Attempts of an update whose patch names no resource version.
 const ATTEMPTS: usize = 5;
+/// Patch that removes about half of an object. An update without these entries keeps them.
+const WITHOUT_MANAGED_FIELDS: &str = r#"{"metadata":{"managedFields":null}}"#;
 
 /// The parts of a request path.
 #[derive(Debug, PartialEq)]
@@ -140,21 +142,17 @@ impl LeastPrivilege {
 
     /// Carries out a merge patch as an update.
     async fn update(&self, parts: &Parts, target: &Target<'_>, body: &[u8]) -> Result<Response<Body>, BoxError> {
-        let mut patch: Value = serde_json::from_slice(body)?;
-        // An update without these entries keeps them, and they are about half of an object.
-        if let Some(metadata) = patch.as_object_mut().map(|patch| patch.entry("metadata").or_insert(json!({})))
-            && let Some(metadata) = metadata.as_object_mut()
-        {
-            metadata.entry("managedFields").or_insert(Value::Null);
-        }
-        let version = patch["metadata"]["resourceVersion"].as_str();
+        let patch = std::str::from_utf8(body)?;
+        let metadata: Value = fields(patch)?.get("metadata").map_or(Ok(Value::Null), |text| text.get().parse())?;
+        let version = metadata["resourceVersion"].as_str();
+        let patched = |object: &str| merge(merge(object, WITHOUT_MANAGED_FIELDS)?.get(), patch);
         if target.is_whole_object() {
             self.recent.follow(&target.resource);
             let recent = self.recent.get(&target.resource, target.namespace, target.name);
             if let Some(recent) =
                 recent.filter(|one| version.is_none_or(|text| text.parse() == Ok(one.resource_version)))
             {
-                let response = self.put(parts, target, &merge(&recent.text, &patch)?).await?;
+                let response = self.put(parts, target, &patched(&recent.text)?).await?;
                 if response.status() != StatusCode::CONFLICT || version.is_some() {
                     return Ok(response);
                 }
@@ -169,7 +167,7 @@ impl LeastPrivilege {
                 _ => self.find(parts, target).await?,
             };
             let response = match current {
-                Ok(object) => self.put(parts, target, &merge(&object.to_string(), &patch)?).await?,
+                Ok(object) => self.put(parts, target, &patched(&object.to_string())?).await?,
                 Err(refusal) => return Ok(refusal),
             };
             attempts -= 1;
@@ -245,19 +243,26 @@ fn respond(status: StatusCode, body: &Value) -> Result<Response<Body>, BoxError>
     Ok(Response::builder().status(status).body(full(body.to_string()))?)
 }
 
-/// Applies a JSON merge patch (RFC 7386) to a JSON text. Fields that it does not name are copied as text. The parser
-/// of the patch limits the depth.
-fn merge(object: &str, patch: &Value) -> serde_json::Result<Box<RawValue>> {
-    let Some(changes) = patch.as_object() else { return to_raw_value(patch) };
+/// Returns the fields of a JSON object as text. Other values have none.
+fn fields(text: &str) -> serde_json::Result<BTreeMap<String, Cow<'_, RawValue>>> {
     let fields: BTreeMap<String, &RawValue> =
-        if object.trim_start().starts_with('{') { serde_json::from_str(object)? } else { BTreeMap::new() };
-    let mut merged: BTreeMap<&str, Cow<'_, RawValue>> =
-        fields.iter().map(|(name, text)| (name.as_str(), Cow::Borrowed(*text))).collect();
-    for (name, change) in changes {
-        let old = merged.remove(name.as_str());
-        if !change.is_null() {
-            merged.insert(name, Cow::Owned(merge(old.as_deref().map_or("", RawValue::get), change)?));
-        }
+        if text.starts_with('{') { serde_json::from_str(text)? } else { BTreeMap::new() };
+    Ok(fields.into_iter().map(|(name, value)| (name, Cow::Borrowed(value))).collect())
+}
+
+/// Applies a JSON merge patch (RFC 7386). Only the objects that it changes are parsed. Patches are those of the
+/// controllers, which bounds their depth.
+fn merge(object: &str, patch: &str) -> serde_json::Result<Box<RawValue>> {
+    let mut merged = fields(object.trim_start())?;
+    for (name, change) in fields(patch)? {
+        let old = merged.remove(&name);
+        match change.get() {
+            "null" => None,
+            nested if nested.starts_with('{') => {
+                merged.insert(name, Cow::Owned(merge(old.as_deref().map_or("", RawValue::get), nested)?))
+            }
+            _ => merged.insert(name, change),
+        };
     }
     to_raw_value(&merged)
 }
@@ -280,7 +285,8 @@ mod tests {
     fn patches_merge_objects_and_replace_everything_else() {
         let object = json!({"a": {"b": 1, "c\"": [1], "d": 2}, "e": 3, "f": null, "g": [{"h": 4}]});
         let patch = json!({"a": {"b": null, "c\"": [2], "x": {"y": null, "z": 5}}, "e": {"k": 6}, "absent": null});
-        let merged: Value = serde_json::from_str(merge(&object.to_string(), &patch).unwrap().get()).unwrap();
+        let merged: Value =
+            serde_json::from_str(merge(&object.to_string(), &patch.to_string()).unwrap().get()).unwrap();
         assert_eq!(
             merged,
             json!({"a": {"c\"": [2], "d": 2, "x": {"z": 5}}, "e": {"k": 6}, "f": null, "g": [{"h": 4}]})

@@ -13,6 +13,7 @@ use std::time::Duration;
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Client, Delta, Gvr, ObjectKey};
+use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -23,7 +24,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
-use crate::view::{Endpoint, EndpointSlice, Node, Pod, Service, subsets_digest};
+use crate::view::{Endpoint, EndpointPort, EndpointSlice, EndpointSubset, Node, Pod, Service, digest};
 pub(crate) use mirroring::EndpointMirror;
 use routes::{Group, ZONE};
 use selection::Selection;
@@ -40,6 +41,23 @@ const HEADLESS: &str = "service.kubernetes.io/headless";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// Annotation of an Endpoints object that is the lock of an elected leader.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
+/// Minimum time between two runs for one Service without a batch period. The caches show the last writes by then.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Patch of an EndpointSlice. Its lists are long, so they are serialized without a copy.
+#[derive(Serialize)]
+struct SlicePatch {
+    endpoints: Vec<Endpoint>,
+    metadata: Value,
+    ports: Vec<EndpointPort>,
+}
+
+/// Patch of an Endpoints object.
+#[derive(Serialize)]
+struct EndpointsPatch {
+    metadata: Value,
+    subsets: Vec<EndpointSubset>,
+}
 
 /// Writes the EndpointSlices and the Endpoints object of each Service with a selector.
 pub(crate) struct EndpointWriter {
@@ -66,7 +84,7 @@ impl EndpointWriter {
         let this = Arc::new(EndpointWriter {
             context: context.clone(),
             selection: Selection::new(context),
-            queue: WorkQueue::new(config.endpoint_updates_batch_period),
+            queue: WorkQueue::new(config.endpoint_updates_batch_period.max(MIN_INTERVAL)),
             events: Events::new(slices.as_ref().unwrap_or(&context.client), "endpoint-slice-controller"),
             slices,
             endpoints,
@@ -200,12 +218,8 @@ impl EndpointWriter {
             for gone in meta.labels.keys().filter(|name| !labels.contains_key(*name)) {
                 labels_patch[gone] = Value::Null;
             }
-            let patch = json!({
-                "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version, "labels": labels_patch},
-                "ports": ports,
-                "endpoints": endpoints,
-            });
-            control::patch(client, &Gvr::ENDPOINT_SLICES, meta, &patch).await?;
+            let metadata = json!({"uid": meta.uid, "resourceVersion": meta.resource_version, "labels": labels_patch});
+            control::patch(client, &Gvr::ENDPOINT_SLICES, meta, &SlicePatch { endpoints, metadata, ports }).await?;
         }
         // New slices would hold up a deletion in the foreground.
         if !service.metadata.finalizers.iter().any(|finalizer| finalizer == "foregroundDeletion") {
@@ -275,21 +289,18 @@ impl EndpointWriter {
         if let Some(found) = found {
             let meta = &found.metadata;
             let says_cut = meta.annotations.contains_key(OVER_CAPACITY);
-            if found.digest == subsets_digest(&subsets) && meta.labels == labels && says_cut == cut {
+            if found.digest == digest(&subsets) && meta.labels == labels && says_cut == cut {
                 return Ok(());
             }
             let mut labels_patch = json!(labels);
             for gone in meta.labels.keys().filter(|name| !labels.contains_key(*name)) {
                 labels_patch[gone] = Value::Null;
             }
-            let patch = json!({
-                "metadata": {
-                    "uid": meta.uid, "resourceVersion": meta.resource_version,
-                    "labels": labels_patch, "annotations": annotations,
-                },
-                "subsets": subsets,
+            let metadata = json!({
+                "uid": meta.uid, "resourceVersion": meta.resource_version,
+                "labels": labels_patch, "annotations": annotations,
             });
-            return control::patch(client, &Gvr::ENDPOINTS, meta, &patch).await;
+            return control::patch(client, &Gvr::ENDPOINTS, meta, &EndpointsPatch { metadata, subsets }).await;
         }
         let mut body = json!({
             "apiVersion": "v1", "kind": "Endpoints", "subsets": subsets,

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
-
 use super::routes::{address, families, ports, target};
-use crate::view::{EndpointPort, Pod, Service};
+use crate::view::{EndpointPort, EndpointSubset, Pod, Service, SubsetAddress, SubsetPort};
 
 /// Maximum number of addresses per object. An annotation marks objects without the remaining addresses.
 pub(super) const CAPACITY: usize = 1000;
 
 /// Returns the subsets, and whether addresses were omitted.
-pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Value, bool) {
+pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Vec<EndpointSubset>, bool) {
     struct Subset<'a> {
         ports: Vec<EndpointPort>,
         ready: Vec<&'a Pod>,
@@ -55,19 +53,14 @@ pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Value, bool) {
         if subset.ready.is_empty() && subset.not_ready.is_empty() {
             continue;
         }
-        let list = |pods: &[&Pod]| -> Vec<Value> { pods.iter().map(|pod| entry(service, pod, family)).collect() };
-        let mut object = json!({});
-        for (name, pods) in [("addresses", &subset.ready), ("notReadyAddresses", &subset.not_ready)] {
-            if !pods.is_empty() {
-                object[name] = list(pods).into();
-            }
-        }
-        if !subset.ports.is_empty() {
-            object["ports"] = subset.ports.iter().map(port).collect();
-        }
-        out.push(object);
+        let list = |pods: &[&Pod]| pods.iter().map(|pod| entry(service, pod, family)).collect();
+        out.push(EndpointSubset {
+            addresses: list(&subset.ready),
+            not_ready_addresses: list(&subset.not_ready),
+            ports: subset.ports.into_iter().map(port).collect(),
+        });
     }
-    (Value::Array(out), cut)
+    (out, cut)
 }
 
 fn take(pods: &mut Vec<&Pod>, room: &mut usize) {
@@ -75,37 +68,36 @@ fn take(pods: &mut Vec<&Pod>, room: &mut usize) {
     *room -= pods.len();
 }
 
-fn port(port: &EndpointPort) -> Value {
-    let mut value = json!({"port": port.port, "protocol": port.protocol});
-    if !port.name.is_empty() {
-        value["name"] = json!(port.name);
-    }
-    if let Some(protocol) = &port.app_protocol {
-        value["appProtocol"] = json!(protocol);
-    }
-    value
+fn port(port: EndpointPort) -> SubsetPort {
+    let EndpointPort { name, protocol, port, app_protocol } = port;
+    SubsetPort { app_protocol, name: Some(name).filter(|name| !name.is_empty()), port, protocol: Some(protocol) }
 }
 
-fn entry(service: &Service, pod: &Pod, family: &str) -> Value {
-    let mut value = json!({"ip": address(pod, family), "targetRef": target(pod)});
-    if !pod.node.is_empty() {
-        value["nodeName"] = json!(*pod.node);
+fn entry(service: &Service, pod: &Pod, family: &str) -> SubsetAddress {
+    let is_named = !pod.hostname.is_empty() && **pod.subdomain == *service.metadata.name;
+    SubsetAddress {
+        hostname: is_named.then(|| pod.hostname.as_str().into()),
+        ip: address(pod, family).map(Into::into),
+        node_name: (!pod.node.is_empty()).then(|| pod.node.as_str().into()),
+        target_ref: Some(target(pod)),
     }
-    if !pod.hostname.is_empty() && **pod.subdomain == *service.metadata.name {
-        value["hostname"] = json!(*pod.hostname);
-    }
-    value
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::routes::tests::{pod, service};
     use super::*;
+    use crate::view::{Endpoints, digest};
 
     #[test]
     fn ready_and_not_ready_are_apart() {
         let (subsets, cut) = subsets(&service(), &[pod(0, true), pod(1, false)]);
         assert!(!cut);
+        let stored: Endpoints = serde_json::from_str(&json!({"subsets": subsets}).to_string()).unwrap();
+        assert_eq!(stored.digest, digest(&subsets));
+        let subsets = json!(subsets);
         assert_eq!(subsets[0]["addresses"][0]["ip"], "10.1.0.0");
         assert_eq!(subsets[0]["notReadyAddresses"][0]["targetRef"]["name"], "web-00001");
         assert_eq!(subsets[0]["ports"][0], json!({"name": "http", "port": 8080, "protocol": "TCP"}));
@@ -116,7 +108,6 @@ mod tests {
         let pods: Vec<_> = (0..1500).map(|number| pod(number, number >= 600)).collect();
         let (subsets, cut) = subsets(&service(), &pods);
         assert!(cut);
-        let count = |name: &str| subsets[0][name].as_array().map_or(0, Vec::len);
-        assert_eq!((count("addresses"), count("notReadyAddresses")), (900, 100));
+        assert_eq!((subsets[0].addresses.len(), subsets[0].not_ready_addresses.len()), (900, 100));
     }
 }

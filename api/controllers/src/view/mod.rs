@@ -39,8 +39,8 @@ pub(crate) use pod::{JobPodFailure, NamedPort};
 pub(crate) use pod::{Owners, Phase, Pod};
 pub(crate) use replicaset::{ReplicaSet, ReplicaSetStatus};
 pub(crate) use service::{
-    Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, Endpoints, HintTarget, Service,
-    ServicePort, TargetRef, subsets_digest,
+    Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, EndpointSubset, Endpoints, HintTarget,
+    Service, ServicePort, SubsetAddress, SubsetPort, TargetRef,
 };
 pub(crate) use statefulset::{StatefulSet, StatefulSetStatus};
 pub(crate) use template::{Canonical, TEMPLATE_HASH, Template};

@@ -110,7 +110,7 @@ pub(crate) struct EndpointConditions {
 }
 
 /// Reference to the object behind an endpoint.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TargetRef {
     pub kind: Box<str>,
@@ -124,7 +124,7 @@ pub(crate) struct TargetRef {
 #[serde(from = "RawEndpoints")]
 pub(crate) struct Endpoints {
     pub metadata: ObjectMeta,
-    /// [`subsets_digest`] of `subsets`.
+    /// [`digest`] of `subsets`.
     pub digest: u64,
 }
 
@@ -132,19 +132,46 @@ pub(crate) struct Endpoints {
 #[serde(default)]
 struct RawEndpoints {
     metadata: ObjectMeta,
-    subsets: Value,
+    #[serde(deserialize_with = "null_default")]
+    subsets: Vec<EndpointSubset>,
 }
 
 impl From<RawEndpoints> for Endpoints {
     fn from(raw: RawEndpoints) -> Endpoints {
-        Endpoints { metadata: raw.metadata, digest: subsets_digest(&raw.subsets) }
+        Endpoints { metadata: raw.metadata, digest: digest(&raw.subsets) }
     }
 }
 
-/// Returns a hash of subsets in canonical form. Missing, null and empty fields are equal.
-pub(crate) fn subsets_digest(subsets: &Value) -> u64 {
-    match subsets {
-        Value::Array(items) if !items.is_empty() => digest(&subsets.to_string()),
-        _ => 0,
-    }
+/// Addresses of an Endpoints object that have the same ports.
+#[derive(Debug, Default, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct EndpointSubset {
+    #[serde(deserialize_with = "null_default", skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<SubsetAddress>,
+    #[serde(deserialize_with = "null_default", skip_serializing_if = "Vec::is_empty")]
+    pub not_ready_addresses: Vec<SubsetAddress>,
+    #[serde(deserialize_with = "null_default", skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<SubsetPort>,
+}
+
+#[derive(Debug, Default, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct SubsetAddress {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<Box<str>>,
+    pub ip: Option<Box<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_name: Option<Box<str>>,
+    pub target_ref: Option<TargetRef>,
+}
+
+#[derive(Debug, Default, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct SubsetPort {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app_protocol: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    pub port: Option<Port>,
+    pub protocol: Option<String>,
 }

@@ -272,6 +272,8 @@ def machine(region: Region, address: str) -> None:
             until("the end of its route", lambda: not output("ip", "route", "show", public))
             region.az(f"{update} owner=test")
             assert "m1" not in region.objects("c1", "nodes") and "guest" not in region.objects("c1", "pods")
+    # Connections to the region, which cannot be closed without the tunnel, keep the machine's namespace for minutes.
+    subprocess.run(["ip", "link", "delete", "m1"], check=False)
     ip("link delete machines")
 
 

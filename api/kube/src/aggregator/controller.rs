@@ -43,6 +43,7 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
     };
     let mut changes = storage.storage.cache.revisions();
     let mut slices = inner.cluster.core.endpoint_slices.storage.cache.revisions();
+    let mut services = inner.cluster.core.services.storage.cache.revisions();
     let mut definitions = inner.cluster.definitions.subscribe();
     let mut replacements = inner.cluster.credentials.changes();
     drop(inner);
@@ -57,7 +58,7 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
         let (has_remote, is_all_available) = round(inner, entries, &mut handled).await;
         let settle = if has_remote { SETTLE } else { began.elapsed().min(SETTLE) };
         let pause = if is_all_available { CHECK_INTERVAL } else { RETRY_INTERVAL };
-        // The revision of the cache also advances with writes to other resources.
+        // The round has seen the changes before its snapshot.
         let written = async {
             while revisions(&snapshot()) == seen {
                 changes.changed().await?;
@@ -69,6 +70,7 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
             changed = definitions.changed() => if changed.is_err() { return },
             changed = replacements.changed() => if changed.is_err() { return },
             changed = slices.changed(), if has_remote => if changed.is_err() { return },
+            changed = services.changed(), if has_remote => if changed.is_err() { return },
             () = tokio::time::sleep(pause) => {}
         }
         tokio::time::sleep(settle).await;

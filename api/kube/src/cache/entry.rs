@@ -22,7 +22,8 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    fn head(self) -> &'static [u8] {
+    /// What precedes the object in an event line.
+    pub fn head(self) -> &'static [u8] {
         match self {
             EventKind::Added => b"{\"type\":\"ADDED\",\"object\":",
             EventKind::Modified => b"{\"type\":\"MODIFIED\",\"object\":",

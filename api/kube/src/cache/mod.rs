@@ -1,17 +1,19 @@
 //! The watch cache: one per resource, fed by one store watch, read by every list and watch.
 //!
 //! Each object is kept as the bytes that clients get, resource version included, never as a parsed tree. Each event is
-//! encoded once, and all watchers send the same bytes. Watchers read by cursor from rings of recent events. One ring
-//! has all events; each narrower scope with a watcher (a namespace, one object, the pods of one node) has a ring of
-//! its own, so that an event costs nothing to watchers of other scopes. Rings are bounded. A watcher whose cursor left
-//! the ring gets 410 Expired and lists again; it never blocks the reflector or other watchers. Objects that have not
-//! changed since the events in the ring are compressed.
+//! encoded once, and all watchers send the same bytes. One ring has the recent events, which watchers of the whole
+//! resource read by cursor. A watcher of a narrower scope (a namespace, one object, the pods of one node) has an inbox,
+//! so that an event costs nothing to watchers of other scopes. Both are bounded. A watcher that falls behind gets 410
+//! Expired and lists again; it never blocks the reflector or other watchers. Past states, and objects that have not
+//! changed since the events in the ring, are compressed.
 //!
 //! A stored value that cannot be decoded is no deletion. The cache keeps the last state that it could decode for the
 //! API server's own use, ends all watches, and reports the key to lists and watches whose range contains it.
 
 mod entry;
+mod inbox;
 mod packed;
+mod packing;
 mod pod_models;
 mod reflector;
 mod ring;
@@ -21,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kelson_wire::panics;
@@ -31,6 +33,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::watch;
 
 pub use entry::{Entry, EventKind};
+use inbox::Inbox;
 use packed::Dictionaries;
 pub use pod_models::{PodModel, PodModels};
 pub use reflector::run;
@@ -44,9 +47,6 @@ use crate::status::{ApiResult, StatusError};
 
 /// How long a consistent read waits for the cache before it goes to the store.
 const FRESHNESS_WAIT: Duration = Duration::from_secs(3);
-
-/// Objects that are compressed between two holds of the lock.
-const PACKED_AT_ONCE: usize = 256;
 
 /// Objects whose average size stands for all.
 const SIZE_SAMPLE: usize = 16;
@@ -86,6 +86,8 @@ impl Scope {
 
 struct State {
     objects: BTreeMap<Bytes, Arc<Entry>>,
+    /// The keys of the objects by the value of the indexed field.
+    by_field: FxHashMap<Box<[u8]>, BTreeSet<Bytes>>,
     /// Keys whose present value cannot be decoded.
     undecodable: BTreeSet<Bytes>,
     /// Every change up to this revision is in `objects`.
@@ -95,7 +97,8 @@ struct State {
     /// Grows when the cache had to start anew: watchers of an earlier life are cut.
     life: u64,
     ring: Ring,
-    channels: [FxHashMap<Bytes, Ring>; 3],
+    /// The inboxes of each scope, by their addresses. See [`Scope::channel`].
+    channels: [FxHashMap<Bytes, FxHashMap<usize, Arc<Inbox>>>; 3],
 }
 
 /// The cache of one resource.
@@ -107,6 +110,8 @@ pub struct Cache {
     dictionaries: Mutex<Dictionaries>,
     /// Copy of `State::revision` to wait on; 0 until the first list is complete.
     revision: watch::Sender<i64>,
+    /// The revision of the last list or change. Progress of the store alone wakes none of its receivers.
+    last_change: watch::Sender<i64>,
     /// Grows with each change of an object.
     changes: AtomicU64,
     /// Copy of the number of objects, to read without the lock.
@@ -142,15 +147,17 @@ impl Cache {
             resource,
             state: RwLock::new(State {
                 objects: BTreeMap::new(),
+                by_field: FxHashMap::default(),
                 undecodable: BTreeSet::new(),
                 revision: 0,
                 oldest: 0,
                 life: 0,
-                ring: Ring::new(ring::MAX_EVENTS),
+                ring: Ring::new(),
                 channels: Default::default(),
             }),
             dictionaries: Mutex::default(),
             revision: watch::Sender::new(0),
+            last_change: watch::Sender::new(0),
             changes: AtomicU64::new(0),
             count: AtomicUsize::new(0),
             undecodable: AtomicUsize::new(0),
@@ -168,9 +175,9 @@ impl Cache {
         *self.revision.borrow()
     }
 
-    /// A receiver of [`Cache::revision`].
+    /// A receiver of the revisions at which objects have changed.
     pub fn revisions(&self) -> watch::Receiver<i64> {
-        self.revision.subscribe()
+        self.last_change.subscribe()
     }
 
     /// Number of objects. Takes no lock.
@@ -229,14 +236,14 @@ impl Cache {
     /// Open watches.
     pub fn watchers(&self) -> usize {
         let state = self.state.read();
-        state.ring.watchers + state.channels.iter().flat_map(FxHashMap::values).map(|ring| ring.watchers).sum::<usize>()
+        state.ring.watchers + state.channels.iter().flat_map(FxHashMap::values).map(FxHashMap::len).sum::<usize>()
     }
 
     /// The watches that look at each change of an object, apart from those that select by the indexed field.
     pub fn watchers_of(&self, namespace: &str, key: &[u8]) -> usize {
         let state = self.state.read();
-        let rings = state.channels.iter().zip([namespace.as_bytes(), key]).filter_map(|(rings, name)| rings.get(name));
-        state.ring.watchers + rings.map(|ring| ring.watchers).sum::<usize>()
+        let scopes = state.channels.iter().zip([namespace.as_bytes(), key]).filter_map(|(all, name)| all.get(name));
+        state.ring.watchers + scopes.map(FxHashMap::len).sum::<usize>()
     }
 
     /// An estimate of the average size of an object, in bytes.
@@ -254,6 +261,13 @@ impl Cache {
     /// Objects whose key starts with `prefix`, from `start` on, at most `limit` (0: all).
     pub fn snapshot(&self, prefix: &[u8], start: &[u8], limit: usize) -> Snapshot {
         self.page(prefix, start, limit, None)
+    }
+
+    /// The objects of a scope whose key starts with `prefix`. The cost does not depend on those outside.
+    pub fn snapshot_of(&self, scope: &Scope, prefix: &[u8]) -> Snapshot {
+        let state = self.state.read();
+        let undecodable = state.undecodable_from(prefix, prefix).cloned().collect();
+        Snapshot { revision: state.revision, entries: state.in_scope(scope, prefix), remaining: 0, undecodable }
     }
 
     /// [`Cache::snapshot`]. `left`: number of objects from `start` on, where it is known. Without it they are counted
@@ -333,6 +347,25 @@ impl Cache {
         self.wait_for(store, current).await
     }
 
+    /// One object as the store has it now. Unlike [`Cache::wait_current`], this asks the store for no progress,
+    /// which would wake the caches of all resources.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn read_through(&self, store: &dyn Store, key: &Bytes) -> ApiResult<Snapshot> {
+        let got = store.get(key.clone()).await?;
+        let mut snapshot =
+            Snapshot { revision: got.revision, entries: Vec::new(), remaining: 0, undecodable: Vec::new() };
+        if let Some(object) = got.object {
+            let cached = self.get(key).filter(|entry| entry.revision == object.mod_revision);
+            match cached.or_else(|| Entry::new(&self.resource, &object).map(Arc::new)) {
+                Some(entry) => snapshot.entries.push(entry),
+                None => snapshot.undecodable.push(object.key),
+            }
+        }
+        Ok(snapshot)
+    }
+
     /// Waits for the first list.
     pub async fn wait_ready(&self) {
         // The sender lives in `self`, so the wait can only end with the value.
@@ -344,6 +377,8 @@ impl Cache {
         let mut state = self.state.write();
         entries.extend(undecodable.iter().filter_map(|key| state.objects.get(key).cloned()));
         self.largest.store(entries.iter().map(|entry| entry.size()).max().unwrap_or(0), Ordering::Relaxed);
+        state.by_field.clear();
+        entries.iter().for_each(|entry| state.reindex(None, Some(entry)));
         state.objects = entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
         self.undecodable.store(undecodable.len(), Ordering::Release);
         state.undecodable = undecodable;
@@ -352,6 +387,7 @@ impl Cache {
         self.count_change(&state);
         drop(state);
         self.revision.send_replace(revision);
+        self.last_change.send_replace(revision);
     }
 
     /// The entry of a stored object. `None`, and a line in the log, if its value cannot be decoded.
@@ -394,7 +430,7 @@ impl Cache {
                 Change::Progress { revision } => reached = revision,
             }
         }
-        let mut published = false;
+        let (mut published, has_changes, arrived) = (false, !prepared.is_empty(), Instant::now());
         let mut dropped = Vec::new();
         let mut guard = self.state.write();
         let state = &mut *guard;
@@ -413,12 +449,14 @@ impl Cache {
                 }
                 NewValue::Decoded(entry) => {
                     let previous = state.objects.insert(key, entry.clone());
-                    Event { revision, deleted: false, entry, previous }
+                    state.reindex(previous.as_deref(), Some(&entry));
+                    Event { revision, deleted: false, entry, previous, arrived }
                 }
                 NewValue::Absent => {
                     let Some(previous) = state.objects.remove(&key) else { continue };
                     let entry = Arc::new(previous.deleted(revision));
-                    Event { revision, deleted: true, entry, previous: Some(previous) }
+                    state.reindex(Some(&previous), None);
+                    Event { revision, deleted: true, entry, previous: Some(previous), arrived }
                 }
             };
             state.publish(Arc::new(event), &mut dropped);
@@ -435,37 +473,13 @@ impl Cache {
         self.revision.send_if_modified(|current| {
             let grows = *current < reached;
             *current = reached.max(*current);
-            grows
+            grows && self.revision.receiver_count() > 0
         });
-        self.pack(&dropped);
-    }
-
-    /// Compresses objects that have not changed since these events, which no watcher reads any more.
-    fn pack(&self, events: &[Arc<Event>]) {
-        let mut dictionaries = self.dictionaries.lock();
-        let unchanged = |state: &State, entry: &Arc<Entry>| {
-            state.objects.get(&entry.key).is_some_and(|current| Arc::ptr_eq(current, entry))
-        };
-        for events in events.chunks(PACKED_AT_ONCE) {
-            let mut entries: Vec<_> = events.iter().map(|event| &event.entry).collect();
-            {
-                let state = self.state.read();
-                entries.retain(|entry| unchanged(&state, entry));
-            }
-            let packed: Vec<_> =
-                entries.iter().filter_map(|entry| Some((*entry, entry.packed(&mut dictionaries)?))).collect();
-            if packed.is_empty() {
-                continue;
-            }
-            let mut state = self.state.write();
-            for (entry, packed) in packed {
-                if let Some(current) = state.objects.get_mut(&entry.key)
-                    && Arc::ptr_eq(current, entry)
-                {
-                    *current = Arc::new(packed);
-                }
-            }
+        if has_changes && self.last_change.receiver_count() > 0 {
+            self.last_change.send_replace(reached);
         }
+        self.pack_unchanged(&dropped);
+        self.pack_history(arrived);
     }
 }
 
@@ -475,8 +489,43 @@ impl State {
         self.oldest = revision;
         self.life += 1;
         self.ring.clear();
-        for ring in self.channels.iter_mut().flat_map(FxHashMap::values_mut) {
-            ring.clear();
+        self.channels.iter().flat_map(FxHashMap::values).flat_map(FxHashMap::values).for_each(|inbox| inbox.lose());
+    }
+
+    /// Brings `by_field` up to date with the change of an object.
+    fn reindex(&mut self, old: Option<&Entry>, new: Option<&Entry>) {
+        let (before, now) = (old.and_then(Entry::indexed), new.and_then(Entry::indexed));
+        if before == now {
+            return;
+        }
+        if let (Some(old), Some(value)) = (old, before)
+            && let Some(keys) = self.by_field.get_mut(value)
+            && keys.remove(&old.key)
+            && keys.is_empty()
+        {
+            self.by_field.remove(value);
+        }
+        if let (Some(new), Some(value)) = (new, now) {
+            self.by_field.entry(value.into()).or_default().insert(new.key.clone());
+        }
+    }
+
+    /// The objects of a scope whose key starts with `prefix`, in the order of their keys.
+    fn in_scope(&self, scope: &Scope, prefix: &[u8]) -> Vec<Arc<Entry>> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        match scope {
+            Scope::Object(key) => self.objects.get(key).cloned().into_iter().collect(),
+            Scope::Field(value) => {
+                let keys = self.by_field.get(&value[..]).into_iter().flat_map(|keys| keys.range::<[u8], _>(from));
+                keys.take_while(|key| key.starts_with(prefix))
+                    .filter_map(|key| self.objects.get(key))
+                    .cloned()
+                    .collect()
+            }
+            Scope::All | Scope::Namespace(_) => {
+                let entries = self.objects.range::<[u8], _>(from).take_while(|(key, _)| key.starts_with(prefix));
+                entries.map(|(_, entry)| entry).filter(|entry| scope.contains(entry)).cloned().collect()
+            }
         }
     }
 
@@ -496,11 +545,8 @@ impl State {
         }
         let entry = &event.entry;
         let previous = event.previous.as_ref();
-        let mut send = |map: usize, key: &[u8]| {
-            if let Some(ring) = self.channels[map].get_mut(key) {
-                ring.push(event.clone(), &mut Vec::new());
-                ring.wake();
-            }
+        let send = |map: usize, key: &[u8]| {
+            self.channels[map].get(key).into_iter().flat_map(FxHashMap::values).for_each(|inbox| inbox.push(&event));
         };
         send(0, entry.namespace().as_bytes());
         send(1, &entry.key);

@@ -1,7 +1,9 @@
-//! Recent events of one scope.
+//! Recent events of one resource.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use tokio::sync::watch;
 
@@ -9,19 +11,18 @@ use super::entry::Entry;
 
 /// Events kept in the ring of a whole resource.
 pub const MAX_EVENTS: usize = 16_384;
-/// Events kept in the ring of a narrower scope.
-pub const MAX_SCOPED_EVENTS: usize = 1_024;
-/// Bytes of encoded events kept in one ring, whatever their number.
-const MAX_BYTES: usize = 32 << 20;
+/// Bytes of encoded events kept in a ring or an inbox, whatever their number. Compression does not count.
+pub const MAX_BYTES: usize = 32 << 20;
 
 /// One change.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Event {
     pub revision: i64,
     pub deleted: bool,
     /// The new state, or the last one (at the revision of the deletion) if deleted.
     pub entry: Arc<Entry>,
     pub previous: Option<Arc<Entry>>,
+    pub arrived: Instant,
 }
 
 /// A bounded queue of events, read by any number of cursors.
@@ -30,22 +31,30 @@ pub struct Ring {
     /// Number of the first event still here; numbers never repeat.
     first: u64,
     bytes: usize,
-    capacity: usize,
+    /// The cursor up to which past states are compressed. Only the reflector uses it.
+    packed: AtomicU64,
     /// Open watchers.
     pub watchers: usize,
     wake: watch::Sender<()>,
 }
 
 impl Ring {
-    pub fn new(capacity: usize) -> Ring {
-        Ring { events: VecDeque::new(), first: 0, bytes: 0, capacity, watchers: 0, wake: watch::Sender::new(()) }
+    pub fn new() -> Ring {
+        Ring {
+            events: VecDeque::new(),
+            first: 0,
+            bytes: 0,
+            packed: AtomicU64::new(0),
+            watchers: 0,
+            wake: watch::Sender::new(()),
+        }
     }
 
     /// Appends an event, and moves those that had to go to `dropped`.
     pub fn push(&mut self, event: Arc<Event>, dropped: &mut Vec<Arc<Event>>) {
         self.bytes += event.entry.size();
         self.events.push_back(event);
-        while self.events.len() > self.capacity || (self.bytes > MAX_BYTES && self.events.len() > 1) {
+        while self.events.len() > MAX_EVENTS || (self.bytes > MAX_BYTES && self.events.len() > 1) {
             let Some(event) = self.events.pop_front() else { break };
             self.bytes -= event.entry.size();
             self.first += 1;
@@ -79,12 +88,33 @@ impl Ring {
     /// Events from the cursor on, at most `limit`; `None` if the cursor fell out of the ring.
     pub fn read(&self, cursor: u64, limit: usize) -> Option<impl Iterator<Item = &Arc<Event>>> {
         let skip = usize::try_from(cursor.checked_sub(self.first)?).ok()?;
-        Some(self.events.iter().skip(skip).take(limit))
+        Some(self.events.range(skip.min(self.events.len())..).take(limit))
+    }
+
+    /// The events after the cursor of [`Ring::set_packed`].
+    pub fn unpacked(&self) -> impl ExactSizeIterator<Item = &Arc<Event>> {
+        let done = self.packed.load(Ordering::Relaxed).saturating_sub(self.first);
+        self.events.range(self.events.len().min(done as usize)..)
+    }
+
+    pub fn set_packed(&self, cursor: u64) {
+        self.packed.store(cursor, Ordering::Relaxed);
+    }
+
+    /// Exchanges an entry for its equal in the event at a cursor, if that has it.
+    pub fn replace(&mut self, cursor: u64, old: &Arc<Entry>, new: &Arc<Entry>) {
+        let Some(event) = cursor.checked_sub(self.first).and_then(|at| self.events.get_mut(at as usize)) else {
+            return;
+        };
+        let Event { entry, previous, .. } = Arc::make_mut(event);
+        previous.iter_mut().chain([entry]).filter(|own| Arc::ptr_eq(own, old)).for_each(|own| *own = new.clone());
     }
 
     /// Wakes the watchers.
     pub fn wake(&self) {
-        self.wake.send_replace(());
+        if self.watchers > 0 {
+            self.wake.send_replace(());
+        }
     }
 
     /// A receiver that is notified of each wake.

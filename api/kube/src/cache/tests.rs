@@ -97,6 +97,65 @@ fn objects_without_recent_events_are_packed() {
 }
 
 #[test]
+fn past_states_are_packed_and_replayed_as_they_were() {
+    let cache = cache();
+    let name = |number: i64| format!("web-{}", number % 10);
+    cache.apply(
+        (2..82).map(|revision| put(&name(revision), "a", &format!("n{}", revision / 10), revision, 2)).collect(),
+    );
+    cache.apply(vec![Change::Delete { key: "/registry/pods/a/web-3".into(), revision: 82, previous: None }]);
+    let replay = || match cache.open(Scope::All, Start::After(1), b"").unwrap().0.pull(usize::MAX) {
+        PullResult::Events(events) => events,
+        _ => panic!("no events"),
+    };
+    let before = replay();
+    cache.pack_history(Instant::now() + packing::HISTORY_AGE);
+    let after = replay();
+    let texts = |event: &Arc<Event>| (event.entry.object(), event.previous.as_ref().map(|entry| entry.object()));
+    assert!(before.iter().map(texts).eq(after.iter().map(texts)));
+    let plain = after.iter().filter(|event| !event.entry.is_packed()).count();
+    assert_eq!((after.len(), plain), (81, 10), "the nine present states, and the dictionary");
+    assert!(cache.snapshot(b"", b"", 0).entries.iter().all(|entry| !entry.is_packed()));
+}
+
+#[test]
+fn a_scoped_watcher_keeps_no_event_that_it_has_taken() {
+    let cache = cache();
+    let mut node = cache.open(Scope::Field("n1".into()), Start::After(1), b"").unwrap().0;
+    cache.apply(vec![put("x", "a", "n1", 2, 2)]);
+    let PullResult::Events(events) = node.pull(1) else { panic!("no event") };
+    assert_eq!(Arc::strong_count(&events[0]), 2, "this copy, and that of the ring");
+}
+
+#[test]
+fn the_index_follows_changes_and_lists() {
+    let cache = cache();
+    let names = |node: &'static str, prefix: &str| -> Vec<String> {
+        let entries = cache.snapshot_of(&Scope::Field(node.into()), prefix.as_bytes()).entries;
+        entries.iter().map(|entry| entry.name().to_owned()).collect()
+    };
+    cache.apply(vec![put("y", "a", "n1", 2, 2), put("x", "a", "", 3, 3), put("z", "b", "n1", 4, 4)]);
+    cache.apply(vec![put("x", "a", "n1", 5, 3)]);
+    assert_eq!(names("n1", ""), ["x", "y", "z"]);
+    assert_eq!(names("n1", "/registry/pods/a/"), ["x", "y"]);
+    let deletion = Change::Delete { key: "/registry/pods/a/x".into(), revision: 7, previous: None };
+    cache.apply(vec![put("y", "a", "n2", 6, 2), deletion]);
+    assert_eq!([names("n1", ""), names("n2", "")], [["z"], ["y"]]);
+    cache.reset(9, cache.snapshot(b"/registry/pods/b/", b"", 0).entries, BTreeSet::new());
+    assert_eq!((names("n1", "").len(), cache.state.read().by_field.len()), (1, 1));
+}
+
+#[test]
+fn progress_alone_wakes_no_follower() {
+    let cache = cache();
+    let follower = cache.revisions();
+    cache.apply(vec![Change::Progress { revision: 5 }]);
+    assert!(!follower.has_changed().unwrap() && cache.revision() == 5);
+    cache.apply(vec![put("x", "a", "", 6, 6)]);
+    assert!(follower.has_changed().unwrap());
+}
+
+#[test]
 fn a_new_life_cuts_every_watcher() {
     let cache = cache();
     let mut all = cache.open(Scope::All, Start::After(1), b"").unwrap().0;

@@ -1,11 +1,12 @@
-//! One open watch: a cursor in a ring.
+//! One open watch: a cursor in the ring, or an inbox for a narrower scope.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::ring::{Event, MAX_SCOPED_EVENTS, Ring};
+use super::inbox::Inbox;
+use super::ring::Event;
 use super::{Cache, Entry, Scope, Snapshot};
 use crate::status::{ApiResult, StatusError};
 
@@ -31,12 +32,26 @@ pub enum PullResult {
 /// An open watch. Dropping it closes it.
 pub struct Watcher {
     cache: Arc<Cache>,
-    scope: Scope,
-    life: u64,
-    cursor: u64,
-    /// Events between the requested revision and the moment the scope's own channel took over.
-    backlog: VecDeque<Arc<Event>>,
-    wake: watch::Receiver<()>,
+    source: Source,
+}
+
+enum Source {
+    Ring {
+        life: u64,
+        cursor: u64,
+        wake: watch::Receiver<()>,
+    },
+    Inbox {
+        scope: Scope,
+        /// Events between the requested revision and the moment the inbox took over.
+        backlog: VecDeque<Arc<Event>>,
+        inbox: Arc<Inbox>,
+    },
+}
+
+/// Identifies an inbox among those of its scope.
+fn address(inbox: &Arc<Inbox>) -> usize {
+    Arc::as_ptr(inbox).addr()
 }
 
 impl Cache {
@@ -44,14 +59,8 @@ impl Cache {
     pub fn watch_all(self: &Arc<Cache>) -> Watcher {
         let mut state = self.state.write();
         state.ring.watchers += 1;
-        Watcher {
-            cache: self.clone(),
-            scope: Scope::All,
-            life: state.life,
-            cursor: state.ring.end(),
-            backlog: VecDeque::new(),
-            wake: state.ring.subscribe(),
-        }
+        let source = Source::Ring { life: state.life, cursor: state.ring.end(), wake: state.ring.subscribe() };
+        Watcher { cache: self.clone(), source }
     }
 
     /// Opens a watch; with [`Start::Initial`] the snapshot holds the objects in scope.
@@ -73,20 +82,7 @@ impl Cache {
         let mut backlog = VecDeque::new();
         let mut cursor = state.ring.end();
         match start {
-            Start::Initial => {
-                let in_scope = |entry: &&Arc<Entry>| scope.contains(entry);
-                snapshot.entries = match &scope {
-                    Scope::Object(key) => state.objects.get(key).cloned().into_iter().collect(),
-                    _ => state
-                        .objects
-                        .range::<[u8], _>((std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded))
-                        .take_while(|(key, _)| key.starts_with(prefix))
-                        .map(|(_, entry)| entry)
-                        .filter(in_scope)
-                        .cloned()
-                        .collect(),
-                };
-            }
+            Start::Initial => snapshot.entries = state.in_scope(&scope, prefix),
             Start::After(revision) => {
                 if revision < state.oldest {
                     return Err(StatusError::too_old(revision, state.oldest));
@@ -102,63 +98,71 @@ impl Cache {
                 }
             }
         }
-        let ring = match scope.channel() {
-            None => &mut state.ring,
+        let source = match scope.channel() {
+            None => {
+                state.ring.watchers += 1;
+                Source::Ring { life: state.life, cursor, wake: state.ring.subscribe() }
+            }
             Some((map, key)) => {
-                let ring = state.channels[map].entry(key.clone()).or_insert_with(|| Ring::new(MAX_SCOPED_EVENTS));
-                cursor = ring.end();
-                ring
+                let inbox = Arc::new(Inbox::default());
+                state.channels[map].entry(key.clone()).or_default().insert(address(&inbox), inbox.clone());
+                Source::Inbox { scope, backlog, inbox }
             }
         };
-        ring.watchers += 1;
-        let wake = ring.subscribe();
-        let life = state.life;
         drop(guard);
-        Ok((Watcher { cache: self.clone(), scope, life, cursor, backlog, wake }, snapshot))
+        Ok((Watcher { cache: self.clone(), source }, snapshot))
     }
 }
 
 impl Watcher {
     /// Takes at most `limit` changes that are there now.
     pub fn pull(&mut self, limit: usize) -> PullResult {
-        if !self.backlog.is_empty() {
-            let count = limit.min(self.backlog.len());
-            return PullResult::Events(self.backlog.drain(..count).collect());
-        }
-        self.wake.borrow_and_update();
+        // No event arrives between the search and the reading of the revision.
         let state = self.cache.state.read();
-        if state.life != self.life {
-            return PullResult::Lost;
-        }
-        let ring = match self.scope.channel() {
-            None => Some(&state.ring),
-            Some((map, key)) => state.channels[map].get(key),
+        let events = match &mut self.source {
+            Source::Ring { life, cursor, wake } => {
+                wake.borrow_and_update();
+                let events = state.ring.read(*cursor, limit).filter(|_| state.life == *life);
+                events
+                    .map(|events| events.cloned().collect::<Vec<_>>())
+                    .inspect(|events| *cursor += events.len() as u64)
+            }
+            Source::Inbox { backlog, inbox, .. } if backlog.is_empty() => {
+                backlog.shrink_to_fit();
+                inbox.take(limit)
+            }
+            Source::Inbox { backlog, .. } => Some(backlog.drain(..limit.min(backlog.len())).collect()),
         };
-        let Some(events) = ring.and_then(|ring| ring.read(self.cursor, limit)) else { return PullResult::Lost };
-        let events: Vec<_> = events.cloned().collect();
-        self.cursor += events.len() as u64;
-        if events.is_empty() { PullResult::Idle(state.revision) } else { PullResult::Events(events) }
+        match events {
+            None => PullResult::Lost,
+            Some(events) if events.is_empty() => PullResult::Idle(state.revision),
+            Some(events) => PullResult::Events(events),
+        }
     }
 
     /// Waits until there may be something to pull.
     pub async fn changed(&mut self) {
-        // The sender lives in the ring, which lives as long as it has watchers.
-        let _ = self.wake.changed().await;
+        match &mut self.source {
+            // The sender lives in the cache.
+            Source::Ring { wake, .. } => drop(wake.changed().await),
+            Source::Inbox { inbox, .. } => inbox.changed().await,
+        }
     }
 }
 
 impl Drop for Watcher {
     fn drop(&mut self) {
         let mut state = self.cache.state.write();
-        match self.scope.channel() {
-            None => state.ring.watchers -= 1,
-            Some((map, key)) => {
-                if let Some(ring) = state.channels[map].get_mut(key) {
-                    ring.watchers -= 1;
-                    if ring.watchers == 0 {
-                        state.channels[map].remove(key);
-                    }
-                }
+        let Source::Inbox { scope, inbox, .. } = &self.source else {
+            state.ring.watchers -= 1;
+            return;
+        };
+        if let Some((map, key)) = scope.channel()
+            && let Some(inboxes) = state.channels[map].get_mut(key)
+        {
+            inboxes.remove(&address(inbox));
+            if inboxes.is_empty() {
+                state.channels[map].remove(key);
             }
         }
     }

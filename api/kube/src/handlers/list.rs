@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::continue_token::Continue;
 use super::encode::{Rows, append_metadata, encoded};
-use crate::cache::{Entry, Snapshot};
+use crate::cache::{Entry, Scope, Snapshot};
 use crate::protobuf::encode;
 use crate::registry::{ObjectType, Resource, Served};
 use crate::request::ApiRequest;
@@ -166,16 +166,26 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
         Freshness::Any if request.cluster.config.lists_any_version => {
             // As upstream: one response has everything, so that no further page needs the store.
             limit = 0;
-            request.cache().snapshot(prefix.as_bytes(), b"", 0)
+            cached(request, &prefix, b"", 0, &selector)
         }
         Freshness::Current | Freshness::Any => current(request, &prefix, b"", limit, &selector).await?,
         Freshness::AtLeast(version) => {
             request.cache().wait_for(store, version).await?;
-            request.cache().snapshot(prefix.as_bytes(), b"", fetch)
+            cached(request, &prefix, b"", fetch, &selector)
         }
         Freshness::Exact(version) => exact(request, version, &prefix, (b"", None), limit, &selector).await?,
     };
     cut(request, snapshot, &selector, &prefix, limit).await
+}
+
+/// What the cache has from a key on. Objects that the selector rules out may be missing.
+fn cached(request: &ApiRequest<'_>, prefix: &str, start: &[u8], limit: usize, selector: &Selector) -> Snapshot {
+    match selector.scope(request.resource(), &request.target.namespace) {
+        scope @ (Scope::Object(_) | Scope::Field(_)) if start.is_empty() => {
+            request.cache().snapshot_of(&scope, prefix.as_bytes())
+        }
+        _ => request.cache().snapshot(prefix.as_bytes(), start, limit),
+    }
 }
 
 /// The newest state: from the cache once it has caught up, from the store if it does not.
@@ -187,8 +197,11 @@ async fn current(
     selector: &Selector,
 ) -> ApiResult<Snapshot> {
     let fetch = if selector.is_empty() { limit } else { 0 };
+    if let (b"", Scope::Object(key)) = (start, selector.scope(request.resource(), &request.target.namespace)) {
+        return request.cache().read_through(&*request.cluster.store, &key).await;
+    }
     match request.cache().wait_current(&*request.cluster.store).await {
-        Ok(()) => Ok(request.cache().snapshot(prefix.as_bytes(), start, fetch)),
+        Ok(()) => Ok(cached(request, prefix, start, fetch, selector)),
         Err(failure) if failure.code() == StatusCode::GATEWAY_TIMEOUT => {
             from_store(request, 0, prefix, start, fetch).await
         }

@@ -1,5 +1,6 @@
 //! Watching a collection.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use kelson_schema::features::{self, Feature};
 use kelson_wire::kube::{Body, BoxError, full};
 use rand::Rng;
 use serde_json::{Value, json};
-use tokio::time::{Instant, Interval, MissedTickBehavior};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::encode::{Rows, append_metadata};
 use crate::cache::{Entry, Event, EventKind, PullResult, Scope, Start, Watcher};
 use crate::protobuf;
-use crate::registry::{ObjectType, Resource, Served};
+use crate::registry::{ObjectType, Served};
 use crate::request::negotiation::{Encoding, Form};
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
@@ -55,7 +56,19 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let version = resource_version(query.get("resourceVersion"))?;
     let store = &*request.cluster.store;
     let cache = request.cache();
+    let namespace = match request.target.namespace.as_str() {
+        "" if resource.namespaced => selector.namespace().unwrap_or(""),
+        namespace => namespace,
+    };
+    let scope = selector.scope(resource, namespace);
+    let mut stored = None;
     let start = match (initial_events, version) {
+        (None | Some(true), None) if let Scope::Object(key) = &scope => {
+            let read = stored.insert(cache.read_through(store, key).await?);
+            read.undecodable
+                .first()
+                .map_or(Ok(Start::After(read.revision)), |key| Err(StatusError::undecodable(key)))?
+        }
         (None | Some(true), None) => {
             cache.wait_current(store).await?;
             Start::Initial
@@ -72,14 +85,9 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         (Some(false), Some(0)) => Start::After(cache.revision()),
         (None | Some(false), Some(version)) => Start::After(version),
     };
-    let namespace = match request.target.namespace.as_str() {
-        "" if resource.namespaced => selector.namespace().unwrap_or(""),
-        namespace => namespace,
-    };
-    let scope = scope(resource, namespace, &selector);
     let prefix = resource.prefix(namespace);
     let (watcher, snapshot) = match cache.open(scope, start, prefix.as_bytes()) {
-        Ok(opened) => opened,
+        Ok((watcher, snapshot)) => (watcher, stored.unwrap_or(snapshot)),
         Err(failure) if failure.code() != StatusCode::GONE => return Err(failure),
         // As kube-apiserver does: once the request is understood, the watch opens, and ends with the reason.
         Err(failure) => {
@@ -97,7 +105,8 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         interval.reset();
         interval
     });
-    let open = Open {
+    let closing = request.parts.extensions.get::<CancellationToken>().cloned().unwrap_or_default();
+    let open = Box::new(Open {
         watcher,
         served: request.target.served.clone(),
         namespace: namespace.to_string(),
@@ -114,10 +123,10 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         },
         ends_with_bookmark: bookmarks.is_some() && timeout > LAST_BOOKMARK_AFTER,
         bookmarks,
-        deadline: Instant::now() + timeout.min(MAX_TIMEOUT),
-        closing: request.parts.extensions.get::<CancellationToken>().cloned().unwrap_or_default(),
+        deadline: Box::pin(tokio::time::sleep(timeout.min(MAX_TIMEOUT))),
+        closing: Box::pin(closing.cancelled_owned()),
         ended: false,
-    };
+    });
     let frames = stream::unfold(open, |mut open| async move {
         let chunk = open.next().await?;
         Some((Ok::<_, BoxError>(Frame::data(chunk)), open))
@@ -160,21 +169,6 @@ fn initial_events(request: &ApiRequest<'_>) -> Option<bool> {
     if query.has("sendInitialEvents") { Some(query.flag("sendInitialEvents")) } else { is_default.then_some(true) }
 }
 
-/// The narrowest channel that carries everything the watch may see.
-fn scope(resource: &Resource, namespace: &str, selector: &Selector) -> Scope {
-    let known = !resource.namespaced || !namespace.is_empty();
-    if let Some(name) = selector.name().filter(|_| known) {
-        return Scope::Object(resource.key(namespace, name).into());
-    }
-    if let Some((_, value)) = selector.indexed(resource) {
-        return Scope::Field(Bytes::copy_from_slice(value.as_bytes()));
-    }
-    if resource.namespaced && !namespace.is_empty() {
-        return Scope::Namespace(Bytes::copy_from_slice(namespace.as_bytes()));
-    }
-    Scope::All
-}
-
 /// A watch being served.
 struct Open {
     watcher: Watcher,
@@ -194,8 +188,9 @@ struct Open {
     after: i64,
     bookmarks: Option<Interval>,
     ends_with_bookmark: bool,
-    deadline: Instant,
-    closing: CancellationToken,
+    /// These two stay registered from one event to the next.
+    deadline: Pin<Box<Sleep>>,
+    closing: Pin<Box<WaitForCancellationFutureOwned>>,
     ended: bool,
 }
 
@@ -224,7 +219,7 @@ impl Open {
         }
         loop {
             // A watch that always has events never reaches the wait below.
-            if Instant::now() >= self.deadline || self.served.is_replaced() {
+            if Instant::now() >= self.deadline.deadline() || self.served.is_replaced() {
                 return Ok(None);
             }
             let reached = match self.watcher.pull(BATCH) {
@@ -253,10 +248,10 @@ impl Open {
             tokio::select! {
                 () = self.watcher.changed() => {}
                 _ = bookmark => return Ok(Some(self.bookmark(reached.max(self.after), false))),
-                () = tokio::time::sleep_until(self.deadline) => {
+                () = &mut self.deadline => {
                     return Ok(self.ends_with_bookmark.then(|| self.bookmark(reached.max(self.after), false)));
                 }
-                () = self.closing.cancelled() => return Ok(None),
+                () = &mut self.closing => return Ok(None),
                 () = self.served.replaced() => return Ok(None),
             }
         }
@@ -360,7 +355,8 @@ impl Open {
         let stored = entry.object_bytes();
         let (text, start) = (self.served.present(&stored)?, to.len());
         if self.encoding == Encoding::Json {
-            to.extend_from_slice(format!("{{\"type\":\"{}\",\"object\":", kind.name()).as_bytes());
+            to.reserve(text.len() + 128);
+            to.extend_from_slice(kind.head());
         }
         match (self.form, &self.rows) {
             (Form::Metadata(version) | Form::MetadataList(version), _) => append_metadata(&text, version, to),

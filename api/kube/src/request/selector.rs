@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::query::Query;
-use crate::cache::Entry;
+use crate::cache::{Entry, Scope};
 use crate::json_scan;
 use crate::registry::{ObjectType, Resource, Served};
 use crate::status::{ApiResult, StatusError};
@@ -102,6 +103,20 @@ impl Selector {
             }
             _ => None,
         })
+    }
+
+    /// The narrowest scope that has everything that matches in a namespace (empty: in all).
+    pub fn scope(&self, resource: &Resource, namespace: &str) -> Scope {
+        if let Some(name) = self.name().filter(|_| !resource.namespaced || !namespace.is_empty()) {
+            return Scope::Object(resource.key(namespace, name).into());
+        }
+        // The index has no value that is stored with an escape.
+        let is_plain = |value: &str| value.bytes().all(|byte| byte.is_ascii_graphic() && !br#""\<>&"#.contains(&byte));
+        match self.indexed(resource).filter(|(_, value)| is_plain(value)) {
+            Some((_, value)) => Scope::Field(Bytes::copy_from_slice(value.as_bytes())),
+            None if resource.namespaced && !namespace.is_empty() => Scope::Namespace(namespace.to_owned().into()),
+            None => Scope::All,
+        }
     }
 
     /// Narrows the selector to one object name (a watch of a single object).

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::references::{Reference, refers, refers_to_volume_secret};
-use crate::cache::{Cache, Entry};
+use crate::cache::{Cache, Entry, Scope};
 use crate::registry::Catalog;
 
 /// Marks pods that a kubelet has made itself. They give their node no rights.
@@ -80,9 +80,8 @@ impl Relations {
     /// Whether a pod of the node refers to an object in its namespace.
     fn pods_refer(&self, node: &str, reference: Reference, namespace: &str, name: &str) -> bool {
         let prefix = self.pods.resource().prefix(namespace);
-        let of_node = |entry: &&Arc<Entry>| entry.indexed() == Some(node.as_bytes());
-        let pods = self.pods.snapshot(prefix.as_bytes(), b"", 0).entries;
-        pods.iter().filter(of_node).any(|entry| {
+        let pods = self.pods.snapshot_of(&Scope::Field(node.to_owned().into()), prefix.as_bytes()).entries;
+        pods.iter().any(|entry| {
             let Ok(pod) = serde_json::from_slice::<Value>(&entry.object_bytes()) else { return false };
             pod["metadata"]["annotations"].get(MIRROR).is_none() && refers(&pod, reference, name)
         })

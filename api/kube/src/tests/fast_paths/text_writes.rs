@@ -194,3 +194,28 @@ async fn a_deletion_reads_the_store_only_if_the_cache_is_behind() {
     assert!(cluster.delete(&path, json!({})).await.ok()["metadata"]["deletionTimestamp"].is_string());
     assert!(cluster.stored(key).await.is_some());
 }
+
+#[tokio::test]
+async fn lists_and_watches_of_one_name_are_current_when_the_cache_is_behind() {
+    let cluster = Cluster::new().await;
+    let (key, selected) = ("/registry/configmaps/default/m", format!("{MAPS}?fieldSelector=metadata.name%3Dm"));
+    assert_eq!(cluster.get(&selected).await.ok()["items"], json!([]));
+    // This runtime has one thread, so the cache does not know of a write before the next request.
+    let write = async |value: &str, expected: i64| {
+        let text = json!({"metadata": {"name": "m"}, "data": {"a": value}}).to_string();
+        let written = cluster.store.put(key.into(), text.into(), expected, 0).await.unwrap();
+        let Written::Done { revision } = written else { panic!("{written:?}") };
+        revision
+    };
+    let first = write("1", 0).await;
+    let list = cluster.get(&selected).await.ok();
+    assert_eq!(list["items"][0]["metadata"]["resourceVersion"], first.to_string());
+    assert!(list["metadata"]["resourceVersion"].as_str().unwrap().parse::<i64>().unwrap() >= first);
+    let second = write("2", first).await;
+    let mut events = cluster.watch(&format!("{selected}&watch=1")).await;
+    write("3", second).await;
+    for (kind, value) in [("ADDED", "2"), ("MODIFIED", "3")] {
+        let event = events.next().await.unwrap();
+        assert_eq!((&event["type"], &event["object"]["data"]["a"]), (&json!(kind), &json!(value)));
+    }
+}

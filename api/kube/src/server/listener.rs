@@ -241,7 +241,7 @@ impl Connection {
     fn respond(self: Arc<Self>, client: &Client, request: Request<Body>) -> ResponseFuture {
         let identity = client.identity(&self.gateway.0.access.authenticator, &self.gateway.0.cluster.registry);
         // Allocating first lets the compiler build the future in its place, without a copy of its whole size.
-        Box::into_pin(Box::write(Box::new_uninit(), async move {
+        let answer = Box::write(Box::new_uninit(), async move {
             let answer = pin!(self.gateway.receive(&identity, self.extension.as_deref(), &self.shutdown, request));
             let answered = panics::catch_future(recovery::COMPONENT, answer).await;
             let mut response = answered.unwrap_or_else(|_| recovery::failure().response());
@@ -249,7 +249,8 @@ impl Connection {
                 response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, directives.clone());
             }
             response
-        }))
+        });
+        Box::into_pin(answer)
     }
 }
 

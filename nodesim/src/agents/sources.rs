@@ -52,6 +52,11 @@ impl Agents {
         self.runtime.sources.is_requested()
     }
 
+    /// Names the CSI driver whose inline volumes pods wait for.
+    pub fn set_inline_driver(&mut self, name: &str) {
+        self.runtime.sources.inline.driver = Some(name.into());
+    }
+
     /// Drops the inline volumes of pods that are gone, and returns up to `limit` that the driver is to be asked for.
     pub fn due_inline_volumes(&mut self, now: Millis, limit: usize) -> Vec<InlineVolume> {
         let is_used = |volume: &InlineVolume| {

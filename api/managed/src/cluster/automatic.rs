@@ -11,10 +11,11 @@ use crate::pool::{PoolOwner, PoolRecord};
 pub(super) const HOSTED_POOL: &str = "hostedpool";
 
 /// Properties that an Automatic cluster has for life, each with its keys.
-fn presets() -> [(&'static str, Value); 9] {
+fn presets() -> [(&'static str, Value); 10] {
     [
         ("aadProfile.managed", true.into()),
         ("aadProfile.enableAzureRBAC", true.into()),
+        ("apiServerAccessProfile.enableVnetIntegration", true.into()),
         ("disableLocalAccounts", true.into()),
         ("oidcIssuerProfile.enabled", true.into()),
         ("securityProfile.workloadIdentity.enabled", true.into()),

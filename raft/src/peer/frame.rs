@@ -327,8 +327,9 @@ mod tests {
                 flow.receipt(arrivals.bytes());
             }
         };
+        let both = timeout(Duration::from_secs(20), futures_util::future::join(sending, receiving));
         tokio::select! {
-            done = timeout(Duration::from_secs(20), async { tokio::join!(sending, receiving) }) => _ = done.unwrap(),
+            done = both => assert!(done.is_ok(), "the sender waits for a receipt"),
             () = receipts => {}
         }
     }

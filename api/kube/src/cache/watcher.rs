@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::inbox::Inbox;
 use super::ring::Event;
-use super::{Cache, Entry, Scope, Snapshot};
+use super::{Cache, Scope, Snapshot};
 use crate::status::{ApiResult, StatusError};
 
 /// Where a watch begins.

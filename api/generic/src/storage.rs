@@ -171,6 +171,10 @@ impl Store for RoutedStore {
         self.main.request_progress().await
     }
 
+    async fn request_progress_of(&self, prefix: Bytes) -> Result<(), StoreError> {
+        self.route(&prefix).0.request_progress_of(prefix.clone()).await
+    }
+
     async fn compact(&self, revision: i64) -> Result<(), StoreError> {
         self.main.compact(revision).await
     }

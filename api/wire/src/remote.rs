@@ -54,8 +54,8 @@ pub struct RemoteStore {
 struct Shared {
     endpoints: Endpoints,
     request_timeout: Duration,
-    /// Where open watches of this handle take requests; closed ones are swept out when a watch opens.
-    watches: Mutex<Vec<RequestSender>>,
+    /// The prefixes of open watches, and where they take requests; closed ones are swept out when a watch opens.
+    watches: Mutex<Vec<(Bytes, RequestSender)>>,
 }
 
 impl RemoteStore {
@@ -161,6 +161,17 @@ impl RemoteStore {
         Ok(listed.unwrap_or(Listed { revision: 0, objects: Vec::new(), more: false, count: 0 }))
     }
 
+    /// Asks the watches with this prefix, or all.
+    fn send_progress_requests(&self, prefix: Option<&Bytes>) {
+        let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        let request = grpc::encode(&WatchRequest { request_union: Some(progress) });
+        let watches = self.shared.watches.lock();
+        for (_, requests) in watches.iter().filter(|(watched, _)| prefix.is_none_or(|prefix| prefix == watched)) {
+            // A request that still waits will be answered with a revision at least as new.
+            requests.try_send(request.clone());
+        }
+    }
+
     async fn open_watch(&self, prefix: Bytes, start_revision: i64, prev_kv: bool) -> Result<Changes, StoreError> {
         let mut tries = self.shared.endpoints.len();
         loop {
@@ -170,8 +181,8 @@ impl RemoteStore {
             let failure = match tokio::time::timeout(self.shared.request_timeout, opening).await {
                 Ok(Ok((requests, changes))) => {
                     let mut watches = self.shared.watches.lock();
-                    watches.retain(RequestSender::is_open);
-                    watches.push(requests);
+                    watches.retain(|(_, requests)| requests.is_open());
+                    watches.push((prefix, requests));
                     let shared = self.shared.clone();
                     let follow = move |item: &Result<_, _>| {
                         // The watcher resumes after the last event, at another member.
@@ -240,10 +251,12 @@ impl Store for RemoteStore {
     }
 
     async fn request_progress(&self) -> Result<(), StoreError> {
-        let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        let request = grpc::encode(&WatchRequest { request_union: Some(progress) });
-        // A request that still waits will be answered with a revision at least as new.
-        self.shared.watches.lock().iter().for_each(|watch| watch.try_send(request.clone()));
+        self.send_progress_requests(None);
+        Ok(())
+    }
+
+    async fn request_progress_of(&self, prefix: Bytes) -> Result<(), StoreError> {
+        self.send_progress_requests(Some(&prefix));
         Ok(())
     }
 
@@ -321,6 +334,7 @@ fn store_error(status: &Status) -> StoreError {
 mod tests {
     use super::*;
     use crate::real_etcd::RealEtcd;
+    use crate::store::Change;
 
     /// On an etcd endpoint that does not answer at first: the suite goes to the next one.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -328,6 +342,28 @@ mod tests {
         let Some(etcd) = RealEtcd::start(&["--watch-progress-notify-interval", "1s"]) else { return };
         let options = RemoteOptions::new(["http://127.0.0.1:1", etcd.endpoint()]);
         crate::store_suite::run(&RemoteStore::new(options).unwrap()).await;
+    }
+
+    #[tokio::test]
+    async fn a_request_for_progress_reaches_only_the_watch_of_its_prefix() {
+        let Some(etcd) = RealEtcd::start(&[]) else { return };
+        let store = RemoteStore::new(RemoteOptions::new([etcd.endpoint()])).unwrap();
+        let mut asked = store.watch("/asked/".into(), 0).await.unwrap();
+        let mut other = store.watch("/other/".into(), 0).await.unwrap();
+        store.put("/elsewhere".into(), "v".into(), 0, 0).await.unwrap();
+        let progress = async {
+            loop {
+                // etcd skips a request while the watch catches up.
+                store.request_progress_of("/asked/".into()).await.unwrap();
+                if let Ok(batch) = tokio::time::timeout(Duration::from_millis(200), asked.next()).await {
+                    break batch.unwrap().unwrap();
+                }
+            }
+        };
+        let progress = tokio::time::timeout(Duration::from_secs(60), progress).await.unwrap();
+        assert!(matches!(progress[..], [Change::Progress { .. }]));
+        store.put("/other/a".into(), "v".into(), 0, 0).await.unwrap();
+        assert!(matches!(other.next().await.unwrap().unwrap()[..], [Change::Put { .. }]));
     }
 
     #[tokio::test]

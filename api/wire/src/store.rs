@@ -134,6 +134,11 @@ pub trait Store: Send + Sync + 'static {
     /// Asks for a [`Change::Progress`] on every open watch of this store handle.
     async fn request_progress(&self) -> Result<(), StoreError>;
 
+    /// [`Store::request_progress`] for the watches that were opened with exactly this prefix. Others may get one too.
+    async fn request_progress_of(&self, _prefix: Bytes) -> Result<(), StoreError> {
+        self.request_progress().await
+    }
+
     /// Drops history below `revision`.
     async fn compact(&self, revision: i64) -> Result<(), StoreError>;
 

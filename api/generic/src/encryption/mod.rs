@@ -199,6 +199,10 @@ impl Store for EncryptedStore {
         self.store.request_progress().await
     }
 
+    async fn request_progress_of(&self, prefix: Bytes) -> Result<(), StoreError> {
+        self.store.request_progress_of(prefix).await
+    }
+
     async fn compact(&self, revision: i64) -> Result<(), StoreError> {
         self.store.compact(revision).await
     }

@@ -47,6 +47,8 @@ use crate::status::{ApiResult, StatusError};
 
 /// How long a consistent read waits for the cache before it goes to the store.
 const FRESHNESS_WAIT: Duration = Duration::from_secs(3);
+/// Pause between requests for progress. etcd skips those of a watch that is catching up.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Objects whose average size stands for all.
 const SIZE_SAMPLE: usize = 16;
@@ -327,14 +329,17 @@ impl Cache {
         if self.revision() >= revision {
             return Ok(());
         }
-        // The events of a local store are already on their way; only silence needs an explicit request.
-        store.request_progress().await?;
         let mut current = self.revision.subscribe();
-        let reached = tokio::time::timeout(FRESHNESS_WAIT, current.wait_for(|current| *current >= revision)).await;
-        match reached {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(StatusError::too_large(revision, self.revision())),
+        let deadline = tokio::time::Instant::now() + FRESHNESS_WAIT;
+        while tokio::time::Instant::now() < deadline {
+            // The events of a local store are already on their way; only silence needs an explicit request.
+            store.request_progress_of(self.prefix.clone()).await?;
+            let reached = current.wait_for(|current| *current >= revision);
+            if tokio::time::timeout(PROGRESS_INTERVAL, reached).await.is_ok_and(|reached| reached.is_ok()) {
+                return Ok(());
+            }
         }
+        Err(StatusError::too_large(revision, self.revision()))
     }
 
     /// Waits until the cache knows everything that the store acknowledged before this request.

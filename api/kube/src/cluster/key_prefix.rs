@@ -114,6 +114,10 @@ impl Store for PrefixedStore {
         self.store.request_progress().await
     }
 
+    async fn request_progress_of(&self, prefix: Bytes) -> Result<(), StoreError> {
+        self.store.request_progress_of(self.prefix.stored(prefix)).await
+    }
+
     async fn compact(&self, revision: i64) -> Result<(), StoreError> {
         self.store.compact(revision).await
     }

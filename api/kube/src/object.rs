@@ -14,7 +14,11 @@ pub(crate) fn metadata_text<'a>(value: &'a Value, field: &str) -> &'a str {
 pub(crate) fn metadata_mut(value: &mut Value) -> ApiResult<&mut Map<String, Value>> {
     let broken = || StatusError::internal("the object has no metadata");
     let map = value.as_object_mut().ok_or_else(broken)?;
-    map.entry("metadata").or_insert_with(|| json!({})).as_object_mut().ok_or_else(broken)
+    // `Map::entry` would allocate the key each time.
+    if !map.contains_key("metadata") {
+        map.insert("metadata".into(), json!({}));
+    }
+    map.get_mut("metadata").and_then(Value::as_object_mut).ok_or_else(broken)
 }
 
 /// A uid for a new object.
@@ -24,7 +28,7 @@ pub(crate) fn new_uid() -> String {
 
 /// Whether a list in `metadata` has entries.
 pub(crate) fn has_finalizers(value: &Value) -> bool {
-    value.pointer("/metadata/finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty())
+    value["metadata"]["finalizers"].as_array().is_some_and(|list| !list.is_empty())
 }
 
 /// The finalizers of the garbage collector.

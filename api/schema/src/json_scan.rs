@@ -4,6 +4,9 @@
 //! byte ranges. Text comes from the store, so it may be anything: a malformed text yields fewer members, never a panic.
 
 use std::ops::Range;
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
 
 /// Members of one JSON object, in their order in the text.
 pub struct Members<'a> {
@@ -273,7 +276,8 @@ impl Spliced {
 pub fn splice(before: &[u8], stored: &[u8], revision: i64, after: &[u8]) -> Option<Spliced> {
     let start = value_start(stored, 0, "metadata")?;
     // An object that was written by hand may contain one: the member would then occur twice.
-    let stale = member(stored, start, "resourceVersion").unwrap_or_default();
+    static NAME: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"resourceVersion\""));
+    let stale = NAME.find(&stored[start..]).and_then(|_| member(stored, start, "resourceVersion")).unwrap_or_default();
     splice_at(before, stored, (&(start..start), &stale), revision, after)
 }
 

@@ -33,8 +33,9 @@ type Row = Vec<String>;
 pub(super) fn details(distinguisher: &str, request: &FlowRequest<'_>) -> String {
     let (FlowRequest { user, verb, path, .. }, asked) = (*request, request.resource.unwrap_or_default());
     let names = [asked.namespace, asked.name, asked.group, asked.version, asked.resource, asked.subresource];
-    let mut text = String::with_capacity(MAX_CELL);
-    for cell in [distinguisher, user, verb, path].into_iter().chain(names) {
+    let cells = || [distinguisher, user, verb, path].into_iter().chain(names);
+    let mut text = String::with_capacity(cells().map(|cell| cell.len().min(MAX_CELL) + 1).sum());
+    for cell in cells() {
         let cell = &cell[..cell.floor_char_boundary(MAX_CELL)];
         text.push_str(cell.split_once('\n').map_or(cell, |(line, _)| line));
         text.push('\n');

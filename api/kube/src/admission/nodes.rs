@@ -44,7 +44,7 @@ pub fn topology_labels(cluster: &ClusterState, node: &str) -> Vec<(&'static str,
 
 /// Gives a pod that has a node the node's zone and region.
 pub fn label_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    match pod.pointer("/spec/nodeName").and_then(Value::as_str).filter(|node| !node.is_empty()) {
+    match pod["spec"]["nodeName"].as_str().filter(|node| !node.is_empty()) {
         Some(node) => {
             let labels = topology_labels(attributes.request.cluster, node);
             add_labels(pod, labels)
@@ -122,7 +122,7 @@ pub fn check_features(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()>
 /// # Errors
 /// 403 with the reason.
 pub fn check_resize(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let name = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default();
+    let name = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     if name.is_empty() || attributes.old.and_then(|old| old.get("spec")) == pod.get("spec") {
         return Ok(());
     }
@@ -134,7 +134,7 @@ pub fn check_resize(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
     }
     // Only the new size counts, not what the containers have at the moment.
     let wanted = pod_requests(&json!({"spec": pod["spec"]}));
-    let allocatable = resource_list(node.pointer("/status/allocatable"));
+    let allocatable = resource_list(node["status"].get("allocatable"));
     let mut why = String::new();
     for (name, in_millis) in [("cpu", true), ("memory", false)] {
         let size = |list: &ResourceList| {

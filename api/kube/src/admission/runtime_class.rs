@@ -8,7 +8,7 @@ use crate::status::{ApiResult, StatusError};
 
 /// The RuntimeClass of a pod; `None` if it names none.
 async fn class(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Option<Value>> {
-    let Some(name) = pod.pointer("/spec/runtimeClassName").and_then(Value::as_str) else { return Ok(None) };
+    let Some(name) = pod["spec"]["runtimeClassName"].as_str() else { return Ok(None) };
     let cluster = attributes.request.cluster;
     match cluster.read(&cluster.core.runtime_classes, "", name).await? {
         Some(text) => serde_json::from_slice(&text).map(Some).map_err(StatusError::internal),
@@ -22,15 +22,15 @@ async fn class(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Option<Val
 /// 403 if the class does not exist or the pod contradicts it.
 pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
     let Some(class) = class(attributes, pod).await? else { return Ok(()) };
-    if let Some(overhead) = class.pointer("/overhead/podFixed") {
-        let given = pod.pointer("/spec/overhead").filter(|given| given.as_object().is_some_and(|map| !map.is_empty()));
+    if let Some(overhead) = class["overhead"].get("podFixed") {
+        let given = pod["spec"].get("overhead").filter(|given| given.as_object().is_some_and(|map| !map.is_empty()));
         if given.is_some() && resource_list(given) != resource_list(Some(overhead)) {
             let why = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
             return Err(attributes.forbidden(pod, why));
         }
         pod["spec"]["overhead"] = overhead.clone();
     }
-    for (key, value) in class.pointer("/scheduling/nodeSelector").and_then(Value::as_object).into_iter().flatten() {
+    for (key, value) in class["scheduling"]["nodeSelector"].as_object().into_iter().flatten() {
         let given = &pod["spec"]["nodeSelector"][key];
         if !given.is_null() && given != value {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
@@ -46,7 +46,7 @@ pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()
         }
         pod["spec"]["nodeSelector"][key] = value.clone();
     }
-    if let Some(added) = class.pointer("/scheduling/tolerations").and_then(Value::as_array) {
+    if let Some(added) = class["scheduling"]["tolerations"].as_array() {
         pod["spec"]["tolerations"] = tolerations::merge(tolerations::of(pod), added).into();
     }
     Ok(())
@@ -57,12 +57,12 @@ pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()
 /// # Errors
 /// 403 if it is not that of the class.
 pub async fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let given = pod.pointer("/spec/overhead");
-    if given.is_none() && pod.pointer("/spec/runtimeClassName").is_none() {
+    let given = pod["spec"].get("overhead");
+    if given.is_none() && pod["spec"].get("runtimeClassName").is_none() {
         return Ok(());
     }
     let class = class(attributes, pod).await?;
-    let why = match class.as_ref().and_then(|class| class.pointer("/overhead/podFixed")) {
+    let why = match class.as_ref().and_then(|class| class["overhead"].get("podFixed")) {
         Some(overhead) if resource_list(given) != resource_list(Some(overhead)) => {
             "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
         }

@@ -52,7 +52,7 @@ impl Account {
 }
 
 fn is_mirror(pod: &Value) -> bool {
-    pod.pointer("/metadata/annotations").is_some_and(|annotations| annotations.get(MIRROR).is_some())
+    pod["metadata"].get("annotations").is_some_and(|annotations| annotations.get(MIRROR).is_some())
 }
 
 /// Completes a new pod with what its account has.
@@ -93,7 +93,7 @@ pub async fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
         (Operation::Create, None) if attributes.is_hooked => &LISTS[..2],
         _ => return Ok(()),
     };
-    let name = pod.pointer("/spec/serviceAccountName").and_then(Value::as_str).unwrap_or_default();
+    let name = pod["spec"]["serviceAccountName"].as_str().unwrap_or_default();
     if name.is_empty() {
         let why = format!("no service account specified for pod {}/{}", attributes.namespace, attributes.name);
         return Err(attributes.forbidden(pod, why));

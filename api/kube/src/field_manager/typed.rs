@@ -168,6 +168,13 @@ impl<'a> TypeRef<'a> {
 
     /// The path element of an element in a list that is merged by its elements.
     pub fn path_element(self, value: &Value) -> String {
+        let is_plain = |text: &&str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-./_".contains(&byte));
+        if let TypeRef::Field(Field { list: ListKind::Map(keys), .. }) = self
+            && let [key] = keys[..]
+            && let Some(text) = value[key].as_str().filter(is_plain)
+        {
+            return ["k:{\"", key, "\":\"", text, "\"}"].concat();
+        }
         let keys = self.keys();
         if keys.is_empty() {
             return format!("v:{}", go_json(value));

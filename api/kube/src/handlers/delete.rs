@@ -297,7 +297,7 @@ fn set_finalizers(options: &DeleteOptions, resource: &Resource, value: &mut Valu
         (None, Some(true)) => "Orphan",
         (None, Some(false)) => "Background",
         (None, None) => {
-            let finalizers = value.pointer("/metadata/finalizers").and_then(Value::as_array);
+            let finalizers = value["metadata"]["finalizers"].as_array();
             match finalizers.into_iter().flatten().find(|one| *one == ORPHAN || *one == FOREGROUND) {
                 Some(first) if first == FOREGROUND => "Foreground",
                 None if !resource.strategy.orphans => "Background",

@@ -106,3 +106,27 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         _ => Err(StatusError::method_not_allowed()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size<'a, F>(_handler: impl FnOnce(&'a ApiRequest<'a>) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    /// A future is copied when it is boxed, and the allocator is slow for large blocks.
+    #[test]
+    fn the_futures_of_frequent_requests_are_small() {
+        let sizes = [
+            size(run),
+            size(create::create),
+            size(|request| create::insert(request, serde_json::Value::Null)),
+            size(binding::create),
+            size(patch::patch),
+            size(update::replace),
+            size(delete::delete),
+        ];
+        assert!(sizes.iter().all(|size| *size <= 40), "{sizes:?}");
+    }
+}

@@ -146,7 +146,7 @@ pub(super) fn prepare_update(
     // Bindings and annotations that controllers write with the status are no change of what the user asked for.
     let counts = !matches!(subresource, Some(Subresource::Binding | Subresource::Status));
     if counts && resource.generation.counts(new, old) {
-        let generation = old.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
+        let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
         metadata_mut(new)?.insert("generation".into(), json!(generation.saturating_add(1)));
     }
     Ok(warnings)
@@ -175,7 +175,7 @@ fn keep_rest(resource: &Resource, subresource: Subresource, old: &Value, new: &m
 
 /// Whether an update takes away the last thing that kept a deleted object.
 pub(super) fn completes_deletion(resource: &Resource, old: &Value, new: &Value) -> bool {
-    if old.pointer("/metadata/deletionTimestamp").is_none() || has_finalizers(new) {
+    if old["metadata"].get("deletionTimestamp").is_none() || has_finalizers(new) {
         return false;
     }
     (kinds::hooks(resource).can_go)(new, old)

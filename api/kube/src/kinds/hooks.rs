@@ -47,7 +47,7 @@ impl KindHooks {
         delete: None,
         orphan_warning: None,
         grace_period: |_, _| 0,
-        can_go: |_, old| old.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0) == 0,
+        can_go: |_, old| old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0,
         wait_applied: None,
     };
 }

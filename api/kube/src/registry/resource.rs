@@ -171,7 +171,7 @@ impl Resource {
 
     /// `v1` or `apps/v1`.
     pub fn api_version(&self) -> String {
-        if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
+        if self.group.is_empty() { self.version.clone() } else { [&self.group, "/", &self.version].concat() }
     }
 
     /// `pods`, or `deployments.apps`: the name in messages.
@@ -186,18 +186,13 @@ impl Resource {
 
     /// `/registry/<storage>/`, or the part of it below one namespace.
     pub fn prefix(&self, namespace: &str) -> String {
-        if self.namespaced && !namespace.is_empty() {
-            format!("/registry/{}/{namespace}/", self.storage)
-        } else {
-            format!("/registry/{}/", self.storage)
-        }
+        self.key(namespace, "")
     }
 
     /// The store key of one object.
     pub fn key(&self, namespace: &str, name: &str) -> String {
-        let mut key = self.prefix(namespace);
-        key.push_str(name);
-        key
+        let (namespace, slash) = if self.namespaced && !namespace.is_empty() { (namespace, "/") } else { ("", "") };
+        ["/registry/", &self.storage, "/", namespace, slash, name].concat()
     }
 
     /// The subresource with this path segment.

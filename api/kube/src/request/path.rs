@@ -47,7 +47,9 @@ impl<'a> ResourcePath<'a> {
     /// `None` for a path that is no resource. `is_served` says whether group, version and plural name are a resource,
     /// which takes precedence over a verb of that name.
     pub fn parse(path: &'a str, is_served: impl Fn(&str, &str, &str) -> bool) -> Option<ResourcePath<'a>> {
-        let segments: Vec<&str> = path.strip_prefix('/')?.trim_end_matches('/').split('/').collect();
+        // The path of a subresource has 8 segments.
+        let mut segments = Vec::with_capacity(8);
+        segments.extend(path.strip_prefix('/')?.trim_end_matches('/').split('/'));
         let (group, version, parts) = match segments.as_slice() {
             ["api", version, parts @ ..] if !parts.is_empty() => ("", *version, parts),
             ["apis", group, version, parts @ ..] if !parts.is_empty() => (*group, *version, parts),

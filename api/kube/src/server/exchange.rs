@@ -97,13 +97,13 @@ pub async fn answer(
     }
     let is_failure = failure.is_some();
     if let Some(trail) = exchange.trail {
-        response = trail.finish(response, failure, &exchange.notes, &gateway.offload).await;
+        response = Box::pin(trail.finish(response, failure, &exchange.notes, &gateway.offload)).await;
     }
     if is_terminated && status == StatusCode::GATEWAY_TIMEOUT {
         // As in kube-apiserver. Go clients then report the timeout in their own words.
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     } else if is_failure {
-        response = presentation::encoded(&exchange.parts.headers, response).await;
+        response = Box::pin(presentation::encoded(&exchange.parts.headers, response)).await;
     }
     wishes.apply(response, is_failure)
 }
@@ -130,7 +130,7 @@ impl Exchange<'_> {
     async fn run(&mut self, info: RequestInfo<'_>, body: RequestBody) -> ApiResult<Response<Body>> {
         let (gateway, sender) = (self.gateway, self.sender);
         if let Some(trail) = &mut self.trail {
-            trail.confirm_start().await?;
+            Box::pin(trail.confirm_start()).await?;
         }
         let impersonated = self.impersonate(&info).await?;
         let user = impersonated.as_ref().map_or(sender, |impersonated| &impersonated.user);
@@ -219,9 +219,9 @@ impl Exchange<'_> {
         });
         let is_long = offload::is_long(&request);
         let work = if request.target.served.needs_webhook() {
-            Either::Left(offload::run_with_webhook(is_long, work))
+            Either::Left(Box::pin(offload::run_with_webhook(is_long, work)))
         } else if is_long && !internal {
-            Either::Right(Either::Left(gateway.offload.respond(&user.name, verb == "list", work)))
+            Either::Right(Either::Left(Box::pin(gateway.offload.respond(&user.name, verb == "list", work))))
         } else {
             Either::Right(Either::Right(gateway.offload.run(is_long, work)))
         };

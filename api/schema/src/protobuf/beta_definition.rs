@@ -1,7 +1,10 @@
 //! kube-apiserver stores CustomResourceDefinitions as JSON of the version `v1beta1`, which it no longer serves. That
 //! form has what all versions share only once.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
+use memchr::memmem::Finder;
 use serde_json::{Map, Value, json};
 
 use crate::{defaults, schema, validate};
@@ -19,7 +22,9 @@ const SHARED: [(&str, &str); 4] = [
 
 /// The text of such a definition in the version `v1`. `None` for all other objects.
 pub(super) fn to_v1(stored: &[u8]) -> Option<Bytes> {
-    memchr::memmem::find(&stored[..stored.len().min(HEAD)], BETA.as_bytes())?;
+    // Every stored object passes here, and building a searcher costs more than the search.
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(BETA));
+    FINDER.find(&stored[..stored.len().min(HEAD)])?;
     let mut definition: Value = serde_json::from_slice(stored).ok()?;
     if definition["apiVersion"] != BETA || definition["kind"] != "CustomResourceDefinition" {
         return None;

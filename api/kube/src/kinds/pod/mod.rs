@@ -14,12 +14,12 @@ const DEFAULT_GRACE: i64 = 30;
 
 /// Seconds that a pod gets to end; 0 where there is nothing to wait for.
 fn grace_period(options: &DeleteOptions, pod: &Value) -> i64 {
-    let unassigned = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("").is_empty();
-    let phase = pod.pointer("/status/phase").and_then(Value::as_str).unwrap_or("");
+    let unassigned = pod["spec"]["nodeName"].as_str().unwrap_or("").is_empty();
+    let phase = pod["status"]["phase"].as_str().unwrap_or("");
     if unassigned || matches!(phase, "Succeeded" | "Failed") {
         return 0;
     }
-    let own = || pod.pointer("/spec/terminationGracePeriodSeconds").and_then(Value::as_i64);
+    let own = || pod["spec"]["terminationGracePeriodSeconds"].as_i64();
     match options.grace_period_seconds.or_else(own).unwrap_or(DEFAULT_GRACE) {
         // Negative means "at once, but let the agent know".
         grace if grace < 0 => 1,

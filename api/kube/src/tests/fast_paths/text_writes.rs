@@ -155,7 +155,8 @@ async fn run(cluster: &Cluster, namespace: &str) -> Vec<(String, u16, String)> {
 
 #[tokio::test]
 async fn writes_in_text_end_like_writes_of_trees() {
-    let cluster = Cluster::new().await;
+    let config = Config { enabled_admission_plugins: vec!["NodeRestriction".into()], ..Config::without_controllers() };
+    let cluster = Cluster::with(config).await;
     let ours = run(&cluster, "first-run").await;
     let rule = json!({"apiGroups": ["none"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]});
     let spec = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "true"}]});

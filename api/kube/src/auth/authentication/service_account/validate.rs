@@ -118,15 +118,21 @@ async fn find(cluster: &ClusterState, served: &Served, namespace: &str, wanted: 
 }
 
 fn compare(object: &[u8], wanted: &BoundObject, now: i64) -> Found {
-    let metadata = |field: &str| {
-        let range = json_scan::path(object, &["metadata", field])?;
-        json_scan::scalar(&object[range]).filter(|text| *text != "null")
-    };
-    let uid = metadata("uid").unwrap_or("");
+    let (mut uid, mut deleted) = (None, None);
+    let metadata = json_scan::value_start(object, 0, "metadata").unwrap_or(object.len());
+    for (key, range) in json_scan::members(object, metadata) {
+        let text = || json_scan::scalar(&object[range.clone()]).filter(|text| *text != "null");
+        match key {
+            b"uid" => uid = uid.or_else(text),
+            b"deletionTimestamp" => deleted = deleted.or_else(text),
+            _ => {}
+        }
+    }
+    let uid = uid.unwrap_or("");
     if uid != wanted.uid {
         return Found::Other(uid.into());
     }
-    let deleted = metadata("deletionTimestamp").and_then(timestamp::parse);
+    let deleted = deleted.and_then(timestamp::parse);
     let seconds = |at: SystemTime| at.duration_since(UNIX_EPOCH).map_or(0, |at| at.as_secs() as i64);
     if deleted.is_some_and(|at| seconds(at) < now - LEEWAY) { Found::Deleted } else { Found::Alive }
 }

@@ -174,7 +174,11 @@ impl RocksBackend {
         let families = self.families()?;
         // Each change has a type, a column family and two lengths.
         let mut writes = WriteBatch::with_capacity_bytes(buffered.bytes + 12 * (buffered.changes.len() + 1));
-        for change in &buffered.changes {
+        // Each batch ends with the position, which replaces that of the batch before.
+        let (last, earlier) = buffered.changes.split_last().unzip();
+        let is_replaced =
+            |change: &Change| last.is_some_and(|last| last.space == change.space && last.key == change.key);
+        for change in earlier.into_iter().flatten().filter(|change| !is_replaced(change)).chain(last) {
             let family = families[change.space as usize];
             match &change.value {
                 Some(value) => writes.put_cf(family, &change.key, value),

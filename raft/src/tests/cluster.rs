@@ -6,6 +6,7 @@ use std::{
 };
 
 use kelson_engine::{Command, Engine, Outcome};
+use openraft::async_runtime::WatchReceiver;
 
 use super::{
     HandClock, dump, eventually,
@@ -99,6 +100,22 @@ async fn a_campaign_elects_a_leader_before_the_election_timeout() {
     for id in followers(longest.status().member_id) {
         cluster.stop(id).await.unwrap();
     }
+}
+
+/// The timers of a member without others are stopped. No write follows the addition, so only heartbeats are answered.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_alone_sends_heartbeats_to_a_new_one() {
+    let mut cluster = Cluster::found(&[1], |config| config).await;
+    let first = cluster.node(1);
+    write(&first, "key", "value").await;
+    first.change_members(Change::Add { id: 2, peer_urls: vec![url(2)], learner: true }).await.unwrap();
+    cluster.start(2).await.unwrap();
+    let answered = || first.inner.metrics.borrow_watched().heartbeat.as_ref()?.get(&2).copied().flatten();
+    for _ in 0..20 {
+        let before = answered();
+        eventually("another heartbeat is answered", || answered() != before).await;
+    }
+    cluster.end().await;
 }
 
 /// A member that refuses connections is dialled a few times per heartbeat, not continuously.

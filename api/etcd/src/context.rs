@@ -1,9 +1,6 @@
 //! State that all services share.
 
-use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use kelson_engine::command::{Command, Outcome};
 use kelson_raft::{Error, Node};
@@ -19,15 +16,10 @@ use crate::grpc::send_budget::SendBudget;
 use crate::kv::quota::Quota;
 use crate::kv::read_executor::ReadExecutor;
 use crate::kv::streamed_range;
+use crate::leader_monitor::{LeaderLost, LeaderMonitor};
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::rpc_errors;
-
-/// Time between two checks for a leader on streams that require one.
-const LEADER_CHECK: Duration = Duration::from_millis(500);
-
-/// Completes when the cluster has lost its leader.
-pub(crate) type LeaderLost = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 pub(crate) struct Context {
     pub(crate) node: Node,
@@ -41,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) send_budget: SendBudget,
     /// Bounds the requests that wait for a lock or an election.
     pub(crate) waiters: Semaphore,
+    pub(crate) leader_monitor: LeaderMonitor,
     /// Cancelled when the server stops.
     pub(crate) shutdown: CancellationToken,
     cluster_id: u64,
@@ -64,6 +57,7 @@ impl Context {
             node,
             authenticator: Authenticator::new(&options.auth),
             options,
+            leader_monitor: LeaderMonitor::default(),
             shutdown,
             cluster_id: status.cluster_id,
             member_id: status.member_id,
@@ -101,17 +95,12 @@ impl Context {
     }
 
     /// [`Context::require_leader`] for a stream. The future completes when the leader is lost.
-    pub(crate) fn leader_lost(self: &Arc<Self>, metadata: &MetadataMap) -> Result<LeaderLost, Status> {
+    pub(crate) fn leader_lost(&self, metadata: &MetadataMap) -> Result<LeaderLost, Status> {
         self.require_leader(metadata)?;
         if metadata.get("hasleader").is_none_or(|value| value != "true") {
             return Ok(Box::pin(std::future::pending()));
         }
-        let context = self.clone();
-        Ok(Box::pin(async move {
-            while context.node.has_leader() {
-                tokio::time::sleep(LEADER_CHECK).await;
-            }
-        }))
+        Ok(self.leader_monitor.subscribe())
     }
 
     /// Fails on a learner, which serves only its status, serializable reads and snapshots.

@@ -21,6 +21,7 @@ mod grpc;
 mod http1;
 mod http2;
 mod kv;
+mod leader_monitor;
 mod lease;
 mod listener;
 mod local;

@@ -27,6 +27,11 @@ pub(crate) async fn compact(context: Arc<Context>) {
     }
 }
 
+/// Ends the streams that require a leader whenever there is none, until the server stops.
+pub(crate) async fn monitor_leader(context: Arc<Context>) {
+    context.shutdown.run_until_cancelled(context.leader_monitor.run(|| context.node.has_leader())).await;
+}
+
 /// Compacts if the schedule says so. `now`: time since the start.
 async fn check(node: &Node, schedule: &mut CompactionSchedule, now: Duration) {
     let due = if node.is_leader() { schedule.due(now, node.reader().revision()) } else { None };

@@ -28,6 +28,7 @@ use super::response_headers::ResponseHeaders;
 use super::stream::{StallDetectors, Stream};
 use super::task::Task;
 use crate::connection_context::ConnectionContext;
+use crate::cpu_scheduling::is_exclusive_thread;
 use crate::grpc::http2_body::ReceiveCredit;
 
 /// Maximum number of rounds before other tasks of the runtime run.
@@ -322,8 +323,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(ConnectionEnd::Io(error))),
                 Poll::Pending => {
                     if self.input.is_empty() {
-                        // Idle connections keep no buffer, because there may be many.
-                        self.input = BytesMut::new();
+                        // Idle connections keep no buffer if there may be many.
+                        if !is_exclusive_thread() {
+                            self.input = BytesMut::new();
+                        }
                         self.read = (self.read / 2).max(MIN_READ_BUFFER);
                     }
                     break;

@@ -15,8 +15,8 @@ use tonic::{Status, Streaming};
 
 use super::LeaseService;
 use crate::auth::Caller;
-use crate::context::LeaderLost;
 use crate::grpc::body::PREFIX_LEN;
+use crate::leader_monitor::LeaderLost;
 use crate::rpc_errors;
 
 /// Maximum number of requests that are processed together. Further ones wait until the client has read the responses.

@@ -143,6 +143,8 @@ async fn run(
     let (compacting, comparing) = (server.context.clone(), server.context.clone());
     tasks.spawn(panics::supervise(move || background::compact(compacting.clone())));
     tasks.spawn(panics::supervise(move || corruption::run(comparing.clone())));
+    let monitoring = server.context.clone();
+    tasks.spawn(panics::supervise(move || background::monitor_leader(monitoring.clone())));
     let threads = Arc::new(ConnectionThreads::start().map_err(Error::Accept)?);
     let mut accepting = JoinSet::new();
     for listener in listeners {

@@ -26,6 +26,37 @@ impl ReadyQueue {
     }
 }
 
+/// Waker of everything but events: requests, the progress timer and the end of the stream. These are rare, so they are
+/// polled only after a wake-up.
+pub(super) struct ControlWaker {
+    woken: AtomicBool,
+    ready: Arc<ReadyQueue>,
+}
+
+impl ControlWaker {
+    /// A new waker counts as woken.
+    pub(super) fn new(ready: Arc<ReadyQueue>) -> Arc<Self> {
+        Arc::new(Self { woken: AtomicBool::new(true), ready })
+    }
+
+    /// Returns the waker for the next poll, if there was a wake-up since the last call. Call it after
+    /// [`ReadyQueue::register`].
+    pub(super) fn take(self: &Arc<Self>) -> Option<Waker> {
+        self.woken.swap(false, Ordering::SeqCst).then(|| self.clone().into())
+    }
+}
+
+impl Wake for ControlWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.woken.store(true, Ordering::SeqCst);
+        self.ready.stream.wake();
+    }
+}
+
 /// Waker of one source. The source is in the queue at most once.
 pub(super) struct SourceWaker {
     source: u64,

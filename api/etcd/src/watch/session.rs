@@ -25,10 +25,11 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, Streaming};
 
 use super::answers::{self, ResponseBuffer, TooLarge};
-use super::ready::ReadyQueue;
+use super::ready::{ControlWaker, ReadyQueue};
 use super::sources::{Source, Sources, Watch};
 use crate::auth::{Caller, WatchIdentity};
-use crate::context::{Context, LeaderLost};
+use crate::context::Context;
+use crate::leader_monitor::LeaderLost;
 use crate::rpc_errors;
 
 /// Watch id of responses that concern the whole stream.
@@ -56,6 +57,7 @@ pub(super) struct WatchSession {
     compacted: HashSet<i64>,
     next_id: i64,
     ready: Arc<ReadyQueue>,
+    control: Arc<ControlWaker>,
     /// Responses to send. New requests are handled only when it is empty, which bounds it.
     out: ResponseBuffer,
     /// A message that exceeds the size limit and ends the stream.
@@ -85,6 +87,7 @@ impl WatchSession {
         let stopping = Box::pin(context.shutdown.clone().cancelled_owned());
         let reader = context.node.reader();
         let (listener, auth) = (reader.auth_listener(), reader.auth_stamp());
+        let ready = Arc::<ReadyQueue>::default();
         Self {
             context,
             caller,
@@ -95,7 +98,8 @@ impl WatchSession {
             sources: Sources::default(),
             compacted: HashSet::new(),
             next_id: 0,
-            ready: Arc::default(),
+            control: ControlWaker::new(ready.clone()),
+            ready,
             out: ResponseBuffer::default(),
             too_large: None,
             progress_wanted: None,
@@ -425,11 +429,11 @@ impl WatchSession {
         self.check_auth();
     }
 
-    /// Works until there is enough to send or nothing left to do.
+    /// Handles everything but events.
     ///
     /// # Errors
     /// The status of the stream.
-    fn poll_work(&mut self, task: &mut Task<'_>) -> Result<(), Status> {
+    fn poll_control(&mut self, task: &mut Task<'_>) -> Result<(), Status> {
         if self.stopping.as_mut().poll(task).is_ready() {
             return Err(Status::unavailable(rpc_errors::STOPPED));
         }
@@ -438,6 +442,17 @@ impl WatchSession {
         }
         self.poll_requests(task)?;
         self.poll_clock(task);
+        Ok(())
+    }
+
+    /// Works until there is enough to send or nothing left to do.
+    ///
+    /// # Errors
+    /// The status of the stream.
+    fn poll_work(&mut self, task: &mut Task<'_>) -> Result<(), Status> {
+        if let Some(waker) = self.control.take() {
+            self.poll_control(&mut Task::from_waker(&waker))?;
+        }
         for _ in 0..POLLS {
             if let Some(TooLarge(length)) = self.too_large.take() {
                 let text = format!("trying to send message larger than max ({length} vs. {})", i32::MAX);

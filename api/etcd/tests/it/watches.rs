@@ -28,8 +28,12 @@ struct Watches {
 impl Watches {
     /// Opens a stream on its own connection.
     async fn open(server: &Server) -> Self {
+        Self::open_on(connect(server)).await
+    }
+
+    async fn open_on(connection: Channel) -> Self {
         let (requests, receiver) = mpsc::channel(64);
-        let mut client = WatchClient::new(connect(server)).max_decoding_message_size(usize::MAX);
+        let mut client = WatchClient::new(connection).max_decoding_message_size(usize::MAX);
         let answers = within("a stream", client.watch(ReceiverStream::new(receiver))).await.unwrap().into_inner();
         Self { requests, answers }
     }
@@ -83,6 +87,34 @@ async fn many_watches_of_one_stream_receive_only_their_own_keys() {
     watches.send(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
     let progress = watches.next().await;
     assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, MANY + 1));
+    server.stop().await;
+}
+
+/// The connection's thread runs the node while the writes are few, and passes them on while they are many.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_connection_gets_responses_and_events_of_single_and_grouped_writes() {
+    let server = Server::start(ServerOptions::default()).await;
+    let connection = connect(&server);
+    let mut watches = Watches::open_on(connection.clone()).await;
+    assert!(watches.create(everything()).await.created);
+    let mut revision = 1;
+    for group in [1, 3, 1, 2, 5, 1, 100, 1, 4, 1] {
+        let write = async |number: i64| {
+            let written = KvClient::new(connection.clone()).put(put(format!("k{number}"), "v")).await;
+            written.unwrap().into_inner().header.unwrap().revision
+        };
+        let mut written = within("the puts", futures_util::future::join_all((0..group).map(write))).await;
+        written.sort_unstable();
+        assert_eq!(written, Vec::from_iter(revision + 1..=revision + group));
+        let mut seen = Vec::new();
+        while seen.len() < written.len() {
+            seen.extend(watches.next().await.events.into_iter().map(|event| event.kv.unwrap().mod_revision));
+        }
+        assert_eq!(seen, written);
+        revision += group;
+        watches.send(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
+        assert_eq!(watches.next().await.header.unwrap().revision, revision);
+    }
     server.stop().await;
 }
 

@@ -170,7 +170,8 @@ fn require<'a>(user: Option<&'a User>, group: &str) -> Result<&'a User, Refusal>
 
 async fn read_body<T: DeserializeOwned>(request: Request<Body>) -> Result<T, Refusal> {
     let malformed = |why: &dyn std::fmt::Display| Refusal::new(StatusCode::BAD_REQUEST, format!("bad request: {why}"));
-    let body = Limited::new(request.into_body(), MAX_BODY_BYTES).collect().await.map_err(|error| malformed(&error))?;
+    let body: Body = Limited::new(request.into_body(), MAX_BODY_BYTES).boxed_unsync();
+    let body = body.collect().await.map_err(|error| malformed(&error))?;
     serde_json::from_slice(&body.to_bytes()).map_err(|error| malformed(&error))
 }
 

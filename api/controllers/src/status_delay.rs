@@ -3,6 +3,7 @@
 //! A workload passes several states within a fraction of a second after a change. Each write of one is stored, and
 //! reaches all watchers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_wire::kube::work_queue::Key;
@@ -13,9 +14,14 @@ use tokio::time::Instant;
 /// Longest delay of an intermediate status.
 const MAX_DELAY: Duration = Duration::from_millis(250);
 
-/// The objects with a delayed status, each with the time at which it is due.
+/// The status writes of one controller, with at most two entries for each existing object.
 #[derive(Default)]
-pub(crate) struct StatusDelay(Mutex<FxHashMap<Key, Instant>>);
+pub(crate) struct StatusDelay {
+    /// Times at which delayed statuses are due.
+    delayed: Mutex<FxHashMap<Key, Instant>>,
+    /// The resource version that the last write has replaced, and the end of the wait for its event.
+    replaced: Mutex<FxHashMap<Key, (Arc<str>, Instant)>>,
+}
 
 impl StatusDelay {
     /// Returns the time after which the key must run again, or `None` if a changed status is written now.
@@ -25,7 +31,7 @@ impl StatusDelay {
     }
 
     fn remaining_at(&self, key: &Key, is_intermediate: bool, now: Instant) -> Option<Duration> {
-        let mut delayed = self.0.lock();
+        let mut delayed = self.delayed.lock();
         let due = delayed.remove(key).unwrap_or(now + MAX_DELAY);
         (is_intermediate && due > now).then(|| {
             delayed.insert(key.clone(), due);
@@ -33,15 +39,47 @@ impl StatusDelay {
         })
     }
 
+    /// Records that the status of this version of an object was written.
+    pub(crate) fn written(&self, key: &Key, version: &Arc<str>) {
+        self.replaced.lock().insert(key.clone(), (version.clone(), Instant::now() + MAX_DELAY));
+    }
+
+    /// Returns the time to wait if the cached version precedes the last write, which a run would only repeat. The event
+    /// of that write normally starts the next run earlier; a write that changed nothing has none.
+    pub(crate) fn until_observed(&self, key: &Key, cached: &str) -> Option<Duration> {
+        self.until_observed_at(key, cached, Instant::now())
+    }
+
+    fn until_observed_at(&self, key: &Key, cached: &str, now: Instant) -> Option<Duration> {
+        let mut replaced = self.replaced.lock();
+        let (version, until) = replaced.remove(key)?;
+        (*version == *cached && until > now).then(|| {
+            replaced.insert(key.clone(), (version, until));
+            until - now
+        })
+    }
+
     /// Removes a deleted object.
     pub(crate) fn forget(&self, key: &str) {
-        self.0.lock().remove(key);
+        self.delayed.lock().remove(key);
+        self.replaced.lock().remove(key);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_waits_for_the_last_write_but_not_for_ever() {
+        let (delay, key, before) = (StatusDelay::default(), Key::from("n/a"), Instant::now());
+        let waits = |cached, now| delay.until_observed_at(&key, cached, now).is_some();
+        delay.written(&key, &"1".into());
+        assert!(waits("1", before) && waits("1", before) && !waits("2", before));
+        delay.written(&key, &"2".into());
+        assert!(!waits("2", Instant::now() + MAX_DELAY));
+        assert!(delay.replaced.lock().is_empty());
+    }
 
     #[test]
     fn further_changes_do_not_extend_a_delay() {

@@ -236,7 +236,10 @@ impl Deployments {
         if let Some(revision) = revision {
             patch["metadata"]["annotations"] = json!({revision::REVISION: revision});
         }
-        control::patch_status(&self.context.client, &Gvr::DEPLOYMENTS, &deployment.metadata, &patch).await
+        let meta = &deployment.metadata;
+        control::patch_status(&self.context.client, &Gvr::DEPLOYMENTS, meta, &patch).await?;
+        self.status_delay.written(&meta.key().into(), &meta.resource_version);
+        Ok(())
     }
 }
 
@@ -252,6 +255,9 @@ impl Controller for Deployments {
             self.status_delay.forget(key);
             return Ok(None);
         };
+        if let Some(delay) = self.status_delay.until_observed(key, &deployment.metadata.resource_version) {
+            return Ok(Some(delay));
+        }
         if deployment.spec.selector.is_empty() {
             let message = "This deployment is selecting all pods. A non-empty selector is required.";
             self.events.warning(&Gvr::DEPLOYMENTS, &deployment.metadata, "SelectingAll", message);

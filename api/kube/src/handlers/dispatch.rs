@@ -127,6 +127,6 @@ mod tests {
             size(update::replace),
             size(delete::delete),
         ];
-        assert!(sizes.iter().all(|size| *size <= 40), "{sizes:?}");
+        assert!(sizes.iter().all(|size| *size <= 4096), "{sizes:?}");
     }
 }

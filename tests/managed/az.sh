@@ -15,7 +15,8 @@ source "$REGION/az.sh"
 az group create -n rg1 -l westus2 -o none
 az aks get-versions -l westus2 -o table | has 1.35.0
 az vm list-skus -l westus2 --size Standard_D -o table | has Standard_D4ds_v5
-az aks create -g rg1 -n c1 -k 1.34 --node-count 2 --node-vm-size Standard_D4ds_v5 --no-ssh-key -o none
+# The default workspace comes from the extension of the region.
+az aks create -g rg1 -n c1 -k 1.34 --node-count 2 --node-vm-size Standard_D4ds_v5 --no-ssh-key -a monitoring | has DefaultWorkspace-
 refused "already exists" az aks create -g rg1 -n c1 --node-count 2 --no-ssh-key
 az aks nodepool add -g rg1 --cluster-name c1 -n spot1 --priority Spot --enable-cluster-autoscaler --min-count 0 --max-count 5 --node-count 0 -o none
 az aks nodepool add -g rg1 --cluster-name c1 -n win1 --os-type Windows --node-count 1 -o none

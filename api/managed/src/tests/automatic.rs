@@ -33,6 +33,7 @@ async fn an_automatic_cluster_keeps_its_presets_and_hides_its_system_pool() {
     ] {
         assert_eq!(api.code(method, path, body).await, expected, "{method} {path}");
     }
+    api.host.0.lock().objects.insert("/metrics".into(), json!({}));
     api.change("PUT", "", json!({"properties": {"kubernetesVersion": "1.36"}})).await;
     assert!(api.host.0.lock().nodes.iter().all(|node| node.version.starts_with("1.36")));
 }

@@ -1,4 +1,4 @@
-//! The transport over TLS: one HTTP/2 connection to one API server, or a pool of HTTP/1.1 connections.
+//! The transport over TLS: one pool of HTTP/2 (or 1.1) connections to one API server.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -38,6 +38,8 @@ const SETTINGS: Settings = Settings {
     ping_timeout: Duration::from_secs(15),
     idle_timeout: Some(Duration::from_secs(90)),
 };
+/// Further connections are made when all have as many streams as the server allows: 100 with kube-apiserver.
+const MAX_CONNECTIONS: usize = 64;
 /// Maximum duration until a TCP connection is established.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -103,7 +105,7 @@ impl Pools {
         };
         let (any_version, lacks_http2) = (connector(&["h2", "http/1.1"]), Arc::new(AtomicBool::new(false)));
         let (dialler, refusal, server) = (any_version.clone(), lacks_http2.clone(), config.server.parse::<Uri>()?);
-        let http2 = ClientPool::new(SETTINGS, move || {
+        let http2 = ClientPool::new(SETTINGS, MAX_CONNECTIONS, move || {
             let (dialler, refusal, server) = (dialler.clone(), refusal.clone(), server.clone());
             Box::pin(async move {
                 let stream =

@@ -140,7 +140,8 @@ fn grpc_channel(url: &str, options: &RemoteOptions) -> Result<GrpcChannel, Store
         Address::Tls(uri, _) => (Scheme::HTTPS, uri.authority().cloned()),
         Address::Unix(_) => (Scheme::HTTP, None),
     };
-    let pool = ClientPool::new(SETTINGS, move || {
+    // One connection, as with gRPC: the store sends a response and its watch event together.
+    let pool = ClientPool::new(SETTINGS, 1, move || {
         let address = address.clone();
         Box::pin(async move { address.connect(timeout).await.map_err(|error| ConnectionError::connect(&*error)) })
     });

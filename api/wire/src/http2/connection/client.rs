@@ -1,4 +1,4 @@
-//! The client's end: requests on one connection at a time, which is made when it is needed.
+//! The client's end: connections are made when they are needed.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Weak};
@@ -23,7 +23,7 @@ const ATTEMPTS: usize = 3;
 
 type Dial = Box<dyn Fn() -> BoxFuture<'static, Result<Socket, ConnectionError>> + Send + Sync>;
 /// The result of an attempt to connect; `None` while it runs.
-type Attempt = watch::Receiver<Option<Result<Connection, ConnectionError>>>;
+type Attempt = watch::Receiver<Option<Result<Arc<Connection>, ConnectionError>>>;
 
 /// A request, which can be sent repeatedly.
 pub(crate) struct Outgoing {
@@ -40,26 +40,47 @@ pub(crate) struct Outgoing {
 pub(crate) struct ClientPool {
     dial: Dial,
     settings: Settings,
-    latest: Mutex<Option<Attempt>>,
+    max_connections: usize,
+    connections: Mutex<Connections>,
+}
+
+#[derive(Default)]
+struct Connections {
+    /// Oldest first. Requests take the first with room, so that the others become idle.
+    open: Vec<Arc<Connection>>,
+    attempt: Option<Attempt>,
+}
+
+/// Why a connection takes no request.
+pub(super) enum Refusal {
+    /// It has as many streams as the server allows.
+    Full,
+    Closing,
 }
 
 impl ClientPool {
+    /// When `max_connections` are full, requests wait for a stream of the newest one. Watches can fill one for hours.
     pub fn new(
         settings: Settings,
+        max_connections: usize,
         dial: impl Fn() -> BoxFuture<'static, Result<Socket, ConnectionError>> + Send + Sync + 'static,
     ) -> ClientPool {
-        ClientPool { dial: Box::new(dial), settings, latest: Mutex::new(None) }
+        ClientPool { dial: Box::new(dial), settings, max_connections, connections: Mutex::default() }
     }
 
     /// Sends a request and waits for the head of its response. Dropping the future cancels the request.
     pub async fn send(&self, request: &Outgoing) -> Result<Response<Incoming>, ConnectionError> {
         let mut attempts = 0;
         loop {
-            attempts += 1;
             let opened = match self.open_or_connect(request) {
                 Ok(body) => Ok(body),
-                Err(attempt) => Box::pin(open_when_connected(attempt, request)).await,
+                Err(attempt) => match Box::pin(connected(attempt)).await?.open(request, false) {
+                    Ok(body) => Ok(body),
+                    Err(Refusal::Full) => continue,
+                    Err(Refusal::Closing) => Err(ConnectionError::Closed.not_processed()),
+                },
             };
+            attempts += 1;
             let error = match opened {
                 Ok(mut body) => match poll_fn(|context| body.poll_head(context.waker())).await {
                     Ok((status, headers)) => {
@@ -81,35 +102,40 @@ impl ClientPool {
 
     /// Opens a stream, or returns the attempt to connect, which all waiting requests share.
     fn open_or_connect(&self, request: &Outgoing) -> Result<Incoming, Attempt> {
-        let mut latest = self.latest.lock();
-        if let Some(attempt) = &*latest {
-            let opened = match &*attempt.borrow() {
-                Some(Ok(connection)) => connection.open(request).ok(),
+        let Connections { open, attempt: latest } = &mut *self.connections.lock();
+        if let Some(attempt) = latest.take() {
+            match &*attempt.borrow() {
+                Some(Ok(connection)) => open.push(connection.clone()),
                 // The sender is gone if its runtime has ended.
-                None if attempt.has_changed().is_ok() => return Err(attempt.clone()),
-                Some(Err(_)) | None => None,
-            };
-            if let Some(body) = opened {
-                return Ok(body);
+                None if attempt.has_changed().is_ok() => *latest = Some(attempt.clone()),
+                Some(Err(_)) | None => {}
             }
+        }
+        let mut position = 0;
+        while let Some(connection) = open.get(position) {
+            match connection.open(request, position + 1 >= self.max_connections) {
+                Ok(body) => return Ok(body),
+                Err(Refusal::Full) => position += 1,
+                Err(Refusal::Closing) => drop(open.remove(position)),
+            }
+        }
+        if let Some(attempt) = latest {
+            return Err(attempt.clone());
         }
         let (result, attempt) = watch::channel(None);
         let (dialling, settings) = ((self.dial)(), self.settings);
         tokio::spawn(async move {
             // Without receivers the connection is dropped.
-            let _ = result.send(Some(dialling.await.map(|socket| Connection::spawn(socket, settings))));
+            let _ = result.send(Some(dialling.await.map(|socket| Arc::new(Connection::spawn(socket, settings)))));
         });
         *latest = Some(attempt.clone());
         Err(attempt)
     }
 }
 
-async fn open_when_connected(mut attempt: Attempt, request: &Outgoing) -> Result<Incoming, ConnectionError> {
-    match attempt.wait_for(Option::is_some).await.as_deref() {
-        Ok(Some(Ok(connection))) => connection.open(request),
-        Ok(Some(Err(error))) => Err(error.clone()),
-        Ok(None) | Err(_) => Err(ConnectionError::Closed.not_processed()),
-    }
+async fn connected(mut attempt: Attempt) -> Result<Arc<Connection>, ConnectionError> {
+    let result = attempt.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+    result.unwrap_or_else(|| Err(ConnectionError::Closed.not_processed()))
 }
 
 /// A connection. When this is dropped, it ends after its streams.
@@ -127,17 +153,19 @@ impl Connection {
         Connection(shared)
     }
 
-    fn open(&self, request: &Outgoing) -> Result<Incoming, ConnectionError> {
-        let id = open_stream(&self.0, request).ok_or_else(|| ConnectionError::Closed.not_processed())?;
-        Ok(Incoming::new(self.0.clone(), id, None))
+    fn open(&self, request: &Outgoing, may_wait: bool) -> Result<Incoming, Refusal> {
+        Ok(Incoming::new(self.0.clone(), open_stream(&self.0, request, may_wait)?, None))
     }
 }
 
-/// Returns the number of the new stream; `None` if the connection is closing.
-pub(super) fn open_stream(shared: &Shared, request: &Outgoing) -> Option<u32> {
+/// Returns the number of the new stream. With `may_wait`, a full connection opens it later.
+pub(super) fn open_stream(shared: &Shared, request: &Outgoing, may_wait: bool) -> Result<u32, Refusal> {
     shared.with(|state| {
         if state.is_closing {
-            return None;
+            return Err(Refusal::Closing);
+        }
+        if state.open >= state.peer_max_streams && !may_wait {
+            return Err(Refusal::Full);
         }
         let id = state.next_stream;
         state.next_stream += 2;
@@ -148,7 +176,7 @@ pub(super) fn open_stream(shared: &Shared, request: &Outgoing) -> Option<u32> {
         (stream.receive.has_reader, stream.receive.ignores_length) = (true, request.is_head);
         state.streams.insert(id, stream);
         state.waiting.insert(id, request.head.clone());
-        Some(id)
+        Ok(id)
     })
 }
 

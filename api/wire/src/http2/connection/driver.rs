@@ -21,7 +21,7 @@ const MAX_ROUNDS: usize = 4;
 const MAX_CALLS: usize = 3;
 /// Bytes of output from which nothing is read, since input causes more output. A client's limit is higher, so that the
 /// two ends do not wait for each other.
-const MAX_UNSENT_OF_SERVER: usize = 1 << 20;
+const MAX_UNSENT_OF_SERVER: usize = 256 << 10;
 const MAX_UNSENT_OF_CLIENT: usize = 16 << 20;
 /// Longest wait for the peer to close its direction. Closing with unread input could destroy the last frames.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,11 +44,14 @@ pub(super) struct Driver {
     receiver: Receiver,
     /// Time of the next check of the peer, or the end of [`CLOSE_TIMEOUT`].
     timer: Pin<Box<Sleep>>,
+    ping_interval: Duration,
     last_read: Instant,
     /// Whether nothing has arrived since a ping.
     is_pinging: bool,
     /// The last check that found streams or new ones, and the newest stream then.
     last_use: (Instant, u32),
+    /// Whether the last check of a client found no use, and skipped its ping.
+    is_unused: bool,
     is_backlogged: bool,
     /// The result, while the connection closes.
     outcome: Option<Result<(), ConnectionError>>,
@@ -64,9 +67,11 @@ impl Driver {
             socket,
             receiver: Receiver::new(role),
             timer: Box::pin(tokio::time::sleep_until(now + settings.ping_interval)),
+            ping_interval: settings.ping_interval,
             last_read: now,
             is_pinging: false,
             last_use: (now, 0),
+            is_unused: false,
             is_backlogged: false,
             outcome: None,
             is_shut_down: false,
@@ -82,14 +87,15 @@ impl Driver {
         if self.outcome.is_none() {
             let outcome = ready!(self.poll_open(context, accept));
             let (frames, was_idle) = self.shared.with(|state| {
-                let last = if state.role == Role::Server { state.newest } else { 0 };
+                let last = if state.role == Role::Server { state.newest.min(state.last_processed) } else { 0 };
                 let was_idle = state.is_idle();
                 let mut frames = Vec::new();
                 if let Err(ConnectionError::Protocol(reason)) = &outcome {
                     state.write_goaway(last, *reason);
                     frames = state.take_output();
                 }
-                state.fail(outcome.as_ref().err().unwrap_or(&ConnectionError::Closed));
+                let error = state.goaway.take().or_else(|| outcome.clone().err());
+                state.fail(&error.unwrap_or(ConnectionError::Closed));
                 (frames, was_idle)
             });
             match outcome {
@@ -158,7 +164,7 @@ impl Driver {
             let (frames, is_finished) = self.shared.with(|state| {
                 let (frames, is_finished) = (state.take_output(), state.is_finished());
                 if waits && frames.is_empty() && !is_finished {
-                    state.driver = Some(context.waker().clone());
+                    (state.driver, state.is_driver_deferred) = (Some(context.waker().clone()), false);
                 }
                 (frames, is_finished)
             });
@@ -166,6 +172,10 @@ impl Driver {
                 return Ok(if is_finished { Output::Finished } else { Output::Sent });
             }
             self.socket.push(frames)?;
+            if std::mem::take(&mut self.is_unused) {
+                // The peer may have vanished meanwhile.
+                self.timer.as_mut().reset(self.last_read + self.ping_interval);
+            }
         }
         Ok(Output::Remaining)
     }
@@ -186,6 +196,7 @@ impl Driver {
                     state.is_closing = true;
                     state.write_goaway(0, Reason::NoError);
                 }
+                self.is_unused = true;
                 return now + ping_interval;
             }
             if now < self.last_read + ping_interval {
@@ -204,7 +215,7 @@ impl Driver {
         }
         self.is_shut_down = self.is_shut_down || self.socket.poll_shutdown(context).is_ready();
         for _ in 0..MAX_CALLS {
-            if ready!(self.socket.poll_receive(context, &mut |_| Ok(()))).is_err() {
+            if !ready!(self.socket.poll_discard(context)) {
                 return Poll::Ready(());
             }
         }

@@ -18,6 +18,9 @@ pub enum ConnectionError {
     /// The peer has ended the stream with this code (RFC 9113, section 7).
     #[error("the stream was reset by the peer with error code {0}")]
     Reset(u32),
+    /// The server has ended the connection with this code and explanation.
+    #[error("the server closed the connection with error code {code}: {text:?}")]
+    GoAway { code: u32, text: Arc<str> },
     /// The peer has violated the protocol.
     #[error("HTTP/2 protocol error: {0:?}")]
     Protocol(Reason),

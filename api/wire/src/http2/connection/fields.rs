@@ -77,7 +77,7 @@ impl Fields {
         !self.is_malformed && !self.is_too_large
     }
 
-    fn has_request_fields(&self) -> bool {
+    pub fn has_request_fields(&self) -> bool {
         self.method.is_some() || self.scheme.is_some() || self.authority.is_some() || self.path.is_some()
     }
 

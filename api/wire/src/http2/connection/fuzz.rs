@@ -38,7 +38,7 @@ pub fn connection(data: &[u8]) {
         input.extend_from_slice(PREFACE);
     } else {
         let request = Outgoing { head: Bytes::new(), body: vec![0; 30_000].into(), stays_open: false, is_head: false };
-        let ids = (0..5).filter_map(|_| open_stream(&shared, &request));
+        let ids = (0..5).filter_map(|_| open_stream(&shared, &request, true).ok());
         bodies.extend(ids.map(|id| Incoming::new(shared.clone(), id, None)));
     }
     frame::settings(&[], &mut input);

@@ -14,6 +14,11 @@ use crate::http2::{DEFAULT_FRAME, Decoder, Head, MAX_WINDOW, PREFACE, Reason};
 pub(super) const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 /// A header block that is so many times larger than the limit ends the connection, and not only its stream.
 const MAX_BLOCK_FACTOR: usize = 8;
+/// Most [`State::strikes`] of a client. Each frame that causes a walk over all streams counts several times.
+pub(super) const MAX_STRIKES: u32 = 2_048;
+const STRIKES_OF_SETTINGS: u32 = 16;
+/// Bytes that are kept of the explanation in a GOAWAY frame.
+const MAX_EXPLANATION: usize = 256;
 /// Bytes of the priority in HEADERS and PRIORITY frames.
 const PRIORITY_SIZE: usize = 5;
 
@@ -82,6 +87,9 @@ impl Receiver {
             }
             let Some((frame, rest)) = bytes.split_at_checked(HEAD + head.length) else { break };
             self.frame(state, head, &frame[HEAD..])?;
+            if state.strikes > MAX_STRIKES && state.role == Role::Server {
+                return Err(Reason::EnhanceYourCalm);
+            }
             bytes = rest;
         }
         Ok(bytes)
@@ -110,7 +118,7 @@ impl Receiver {
             kind::DATA | kind::HEADERS | kind::RST_STREAM | kind::WINDOW_UPDATE if is_unopened => Err(Reason::Protocol),
             kind::DATA => data(state, head, payload),
             kind::HEADERS => self.headers(state, head, payload),
-            kind::RST_STREAM => reset(state, head.stream, payload),
+            kind::RST_STREAM => self.reset(state, head.stream, payload),
             kind::WINDOW_UPDATE => window_update(state, head.stream, payload),
             kind::PRIORITY if head.stream == 0 => Err(Reason::Protocol),
             kind::PRIORITY if head.length != PRIORITY_SIZE => Err(Reason::FrameSize),
@@ -161,7 +169,28 @@ impl Receiver {
         } else if let Some(stream) = state.open_stream(id) {
             let applied = apply_fields(&mut stream.receive, fields, ends);
             conclude(state, id, applied, ends);
+        } else if fields.has_request_fields() {
+            // Only trailers and responses can cross the reset of their stream.
+            return Err(Reason::Protocol);
         }
+        Ok(())
+    }
+
+    fn reset(&mut self, state: &mut State, id: u32, payload: &[u8]) -> Result<(), Reason> {
+        let code = u32::from_be_bytes(payload.try_into().map_err(|_| Reason::FrameSize)?);
+        // A request that is cancelled in the same read gets no task.
+        if let Ok(position) = self.accepted.binary_search_by_key(&id, |accepted| accepted.id)
+            && let Some(stream) = state.open_stream(id)
+        {
+            self.accepted.remove(position);
+            (stream.send.has_writer, stream.receive.has_reader) = (false, false);
+            let unread = std::mem::take(&mut stream.receive.data).len();
+            state.release(unread);
+            state.strike(1);
+        }
+        let error = ConnectionError::Reset(code);
+        let is_refused = state.role == Role::Client && code == Reason::Refused as u32;
+        state.fail_stream(id, if is_refused { error.not_processed() } else { error });
         Ok(())
     }
 }
@@ -176,6 +205,7 @@ fn accept(state: &mut State, id: u32, fields: Fields, ends: bool) -> Option<Acce
         return None;
     }
     if fields.is_too_large {
+        state.strike(1);
         let mut block = Block::new();
         block.add(":status", StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.as_str());
         state.write_headers(id, &block.0, true);
@@ -235,6 +265,9 @@ fn conclude(state: &mut State, id: u32, applied: Result<(), Reason>, ends: bool)
 fn data(state: &mut State, head: Head, payload: &[u8]) -> Result<(), Reason> {
     let content = unpadded(head, payload)?;
     state.receive_window = state.receive_window.checked_sub(head.length as u32).ok_or(Reason::FlowControl)?;
+    if content.is_empty() && !head.has(flag::END_STREAM) {
+        state.strike(1);
+    }
     let mut kept = 0;
     if let Some(Stream { receive, .. }) = state.open_stream(head.stream) {
         let applied = count_data(receive, head.length, content.len());
@@ -269,14 +302,6 @@ fn unpadded(head: Head, payload: &[u8]) -> Result<&[u8], Reason> {
     }
     let padding = frame::padding(payload)?;
     Ok(&payload[1..payload.len() - padding])
-}
-
-fn reset(state: &mut State, id: u32, payload: &[u8]) -> Result<(), Reason> {
-    let code = u32::from_be_bytes(payload.try_into().map_err(|_| Reason::FrameSize)?);
-    let error = ConnectionError::Reset(code);
-    let is_refused = state.role == Role::Client && code == Reason::Refused as u32;
-    state.fail_stream(id, if is_refused { error.not_processed() } else { error });
-    Ok(())
 }
 
 fn window_update(state: &mut State, id: u32, payload: &[u8]) -> Result<(), Reason> {
@@ -325,6 +350,7 @@ fn settings(state: &mut State, head: Head, payload: &[u8]) -> Result<(), Reason>
     frame::short(kind::SETTINGS, flag::ACK, 0, [], &mut state.output);
     let change = i64::from(state.peer_stream_window) - i64::from(before);
     if change != 0 {
+        state.strike(STRIKES_OF_SETTINGS);
         let mut open = Vec::new();
         for (id, stream) in state.streams.iter_mut().filter(|(_, stream)| stream.phase == Phase::Open) {
             stream.send.window += change;
@@ -350,9 +376,14 @@ fn ping(state: &mut State, head: Head, payload: &[u8]) -> Result<(), Reason> {
 }
 
 fn goaway(state: &mut State, payload: &[u8]) -> Result<(), Reason> {
-    let [a, b, c, d, ..] = *payload.first_chunk::<8>().ok_or(Reason::FrameSize)?;
+    let (&[a, b, c, d, code @ ..], text) = payload.split_first_chunk::<8>().ok_or(Reason::FrameSize)?;
     if state.role == Role::Client {
-        state.refuse_after(u32::from_be_bytes([a, b, c, d]) & MAX_WINDOW, &ConnectionError::Closed);
+        if let code @ 1.. = u32::from_be_bytes(code) {
+            let text = String::from_utf8_lossy(&text[..text.len().min(MAX_EXPLANATION)]).into();
+            state.goaway = Some(ConnectionError::GoAway { code, text });
+        }
+        let cause = state.goaway.clone().unwrap_or(ConnectionError::Closed);
+        state.refuse_after(u32::from_be_bytes([a, b, c, d]) & MAX_WINDOW, &cause);
     }
     Ok(())
 }

@@ -74,6 +74,15 @@ impl Socket {
         })
     }
 
+    /// Reads once without decrypting. Ready with whether more can follow.
+    pub(super) fn poll_discard(&mut self, context: &mut Context<'_>) -> Poll<bool> {
+        READ_BUFFER.with_borrow_mut(|buffer| {
+            let mut buffer = ReadBuf::uninit(buffer.spare_capacity_mut());
+            let read = ready!(Pin::new(&mut self.io).poll_read(context, &mut buffer));
+            Poll::Ready(read.is_ok() && !buffer.filled().is_empty())
+        })
+    }
+
     /// Adds output for [`Socket::poll_send`].
     pub(super) fn push(&mut self, frames: Vec<u8>) -> io::Result<()> {
         match &mut self.tls {

@@ -13,7 +13,7 @@ use super::error::ConnectionError;
 use super::settings::{Role, Settings};
 use super::stream::{Phase, Stream};
 use crate::http2::frame::{self, HEAD, flag, kind, setting};
-use crate::http2::{DEFAULT_FRAME, DEFAULT_WINDOW, Head, PREFACE, Reason, hpack};
+use crate::http2::{DEFAULT_FRAME, DEFAULT_WINDOW, Head, MAX_WINDOW, PREFACE, Reason, hpack};
 
 /// Bytes of output from which data waits in its stream.
 const MAX_DATA_OUTPUT: usize = 128 << 10;
@@ -39,8 +39,13 @@ impl Shared {
         state.open_waiting();
         state.write_data();
         let has_work = !state.output.is_empty() || state.is_finished();
-        let driver = state.driver.take_if(|_| has_work);
-        let is_deferred = driver.is_some() && state.is_in_burst();
+        let is_deferred = has_work && state.driver.is_some() && state.is_in_burst();
+        let driver = match is_deferred {
+            // The waker stays, so that a thread with a long task cannot hold up the output of others after the burst.
+            true if std::mem::replace(&mut state.is_driver_deferred, true) => None,
+            true => state.driver.clone(),
+            false => state.driver.take_if(|_| has_work),
+        };
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
@@ -88,8 +93,15 @@ pub(super) struct State {
     pub confirms_table_size: bool,
     /// Whether no further streams are opened.
     pub is_closing: bool,
+    /// Highest stream that a server has named in a GOAWAY frame.
+    pub last_processed: u32,
+    /// The error in the server's GOAWAY frame.
+    pub goaway: Option<ConnectionError>,
+    /// Frames of the peer that cost work without leading to a response. Each response takes one back.
+    pub strikes: u32,
     /// The driver, while it waits for output.
     pub driver: Option<Waker>,
+    pub is_driver_deferred: bool,
     /// Tasks to wake when the lock is released.
     pub wakers: Vec<Waker>,
     /// Start of the current [`BURST_PERIOD`], and the writes in it.
@@ -126,7 +138,11 @@ impl State {
             peer_max_streams: settings.max_streams,
             confirms_table_size: false,
             is_closing: false,
+            last_processed: MAX_WINDOW,
+            goaway: None,
+            strikes: 0,
             driver: None,
+            is_driver_deferred: false,
             wakers: Vec::new(),
             burst: (Instant::now(), 0),
         }
@@ -142,7 +158,7 @@ impl State {
     }
 
     fn is_in_burst(&self) -> bool {
-        self.burst.1 >= BURST_WRITES && self.burst.0.elapsed() < BURST_PERIOD
+        self.burst.1 >= BURST_WRITES && self.output.len() < MAX_DATA_OUTPUT && self.burst.0.elapsed() < BURST_PERIOD
     }
 
     /// Takes the frames for one write.
@@ -258,6 +274,7 @@ impl State {
     }
 
     fn end_sending(&mut self, id: u32) {
+        self.strikes = self.strikes.saturating_sub(1);
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.send.has_ended = true;
         }
@@ -345,12 +362,20 @@ impl State {
         }
     }
 
+    pub fn strike(&mut self, count: u32) {
+        self.strikes = self.strikes.saturating_add(count);
+    }
+
     pub fn write_reset(&mut self, id: u32, reason: Reason) {
+        if !matches!(reason, Reason::NoError | Reason::Cancel | Reason::Internal) {
+            self.strike(1);
+        }
         frame::short(kind::RST_STREAM, 0, id, (reason as u32).to_be_bytes(), &mut self.output);
     }
 
     /// `last`: highest stream of the peer that is processed.
     pub fn write_goaway(&mut self, last: u32, reason: Reason) {
+        self.last_processed = last;
         let payload = (u64::from(last) << 32 | reason as u64).to_be_bytes();
         frame::short(kind::GOAWAY, 0, 0, payload, &mut self.output);
     }

@@ -133,7 +133,7 @@ impl Server {
 }
 
 fn client(settings: Settings, connect: impl Fn() -> DuplexStream + Send + Sync + 'static) -> ClientPool {
-    ClientPool::new(settings, move || Box::pin(future::ready(Ok(Socket::plain(connect())))))
+    ClientPool::new(settings, 1, move || Box::pin(future::ready(Ok(Socket::plain(connect())))))
 }
 
 fn client_of(server: &Arc<Server>) -> ClientPool {
@@ -248,6 +248,22 @@ async fn a_shutdown_completes_open_requests_and_moves_new_ones_to_another_connec
         assert_eq!(open.into_body().collect().await.unwrap().to_bytes(), content(3));
     })
     .await;
+}
+
+#[tokio::test]
+async fn long_responses_that_fill_a_connection_lead_to_another() {
+    let server = Server::new();
+    let dialled = server.clone();
+    let client = ClientPool::new(SETTINGS, 3, move || Box::pin(future::ready(Ok(Socket::plain(dialled.connect())))));
+    within_deadline(async {
+        let request = post("/wait", Bytes::new());
+        let open = join_all((0..2 * SETTINGS.max_streams).map(|_| client.send(&request))).await;
+        assert!(open.iter().all(Result::is_ok));
+        let echoes = join_all((0..20).map(|_| fetch(&client, "/echo", content(2)))).await;
+        assert!(echoes.iter().all(Result::is_ok));
+    })
+    .await;
+    assert_eq!(server.connections.load(Ordering::Relaxed), 3);
 }
 
 #[tokio::test]

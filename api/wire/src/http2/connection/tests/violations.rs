@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::SETTINGS;
 use crate::http2::connection::client::{Outgoing, open_stream};
 use crate::http2::connection::fields::Block;
-use crate::http2::connection::receive::Receiver;
+use crate::http2::connection::receive::{MAX_STRIKES, Receiver};
 use crate::http2::connection::settings::Role;
 use crate::http2::connection::state::{Shared, State};
 use crate::http2::connection::{ConnectionError, Incoming, fuzz};
@@ -30,6 +30,10 @@ fn headers(stream: u32, flags: u8, fields: &[(&str, &str)]) -> Vec<u8> {
 
 fn get_with(stream: u32, more: &[(&str, &str)]) -> Vec<u8> {
     headers(stream, 0, &[&GET[..], more].concat())
+}
+
+fn cancel(stream: u32) -> Vec<u8> {
+    frame(kind::RST_STREAM, 0, stream, &(Reason::Cancel as u32).to_be_bytes())
 }
 
 /// One end after the exchange of settings.
@@ -64,7 +68,7 @@ impl End {
 
     fn request(&self) -> Incoming {
         let request = Outgoing { head: Bytes::new(), body: Bytes::new(), stays_open: false, is_head: false };
-        Incoming::new(self.shared.clone(), open_stream(&self.shared, &request).unwrap(), None)
+        Incoming::new(self.shared.clone(), open_stream(&self.shared, &request, true).ok().unwrap(), None)
     }
 }
 
@@ -78,6 +82,7 @@ fn violations_end_the_connection() {
         (frame(kind::DATA, 0, 1, b"a"), Reason::Protocol),
         (frame(kind::RST_STREAM, 0, 1, &[0; 4]), Reason::Protocol),
         (get_with(2, &[]), Reason::Protocol),
+        ([get_with(3, &[]), get_with(1, &[])].concat(), Reason::Protocol),
         (frame(kind::PUSH_PROMISE, 0, 1, &[]), Reason::Protocol),
         (frame(kind::CONTINUATION, 0, 1, &[]), Reason::Protocol),
         ([unfinished.clone(), frame(kind::PING, 0, 0, &[0; 8])].concat(), Reason::Protocol),
@@ -128,11 +133,44 @@ fn a_malformed_request_ends_only_its_stream() {
 #[test]
 fn resets_do_not_lift_the_limit_of_requests() {
     let mut server = End::new(Role::Server);
+    let mut tasks = 0;
     for id in (1..100).step_by(2) {
-        server.receive(&[get_with(id, &[]), frame(kind::RST_STREAM, 0, id, &[0, 0, 0, 8])].concat()).unwrap();
+        server.receive(&get_with(id, &[])).unwrap();
+        tasks += server.receiver.accepted.drain(..).count();
+        server.receive(&cancel(id)).unwrap();
     }
-    assert_eq!(server.receiver.accepted.len(), 2 * SETTINGS.max_streams as usize);
-    assert_eq!(server.resets(), vec![Reason::Refused as u8; 50 - server.receiver.accepted.len()]);
+    assert_eq!(tasks, 2 * SETTINGS.max_streams as usize);
+    assert_eq!(server.resets(), vec![Reason::Refused as u8; 50 - tasks]);
+}
+
+#[test]
+fn floods_of_useless_frames_end_the_connection() {
+    let floods: [fn(u32) -> Vec<u8>; 4] = [
+        |id| [get_with(id, &[]), cancel(id)].concat(),
+        |id| [get_with(id, &[]), frame(kind::WINDOW_UPDATE, 0, id, &[0; 4])].concat(),
+        |_| frame(kind::DATA, 0, 1, &[]),
+        |id| frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 0, 0, id as u8]),
+    ];
+    for (number, flood) in floods.into_iter().enumerate() {
+        let mut server = End::new(Role::Server);
+        server.receive(&get_with(1, &[])).unwrap();
+        let error = (1..=MAX_STRIKES + 1).find_map(|round| server.receive(&flood(2 * round + 1)).err());
+        assert_eq!(error, Some(Reason::EnhanceYourCalm), "case {number}");
+        assert!(number == 1 || server.receiver.accepted.len() == 1, "case {number}");
+    }
+}
+
+#[test]
+fn a_client_with_responses_between_its_cancellations_keeps_its_connection() {
+    let mut server = End::new(Role::Server);
+    for id in (0..=MAX_STRIKES).map(|round| 4 * round + 1) {
+        server.receive(&[get_with(id, &[]), cancel(id), headers(id + 2, flag::END_STREAM, &GET)].concat()).unwrap();
+        assert_eq!(server.receiver.accepted.drain(..).count(), 1);
+        server.shared.with(|state| {
+            state.open_stream(id + 2).unwrap().send.has_writer = false;
+            state.send_headers(id + 2, &[], true);
+        });
+    }
 }
 
 #[test]
@@ -188,7 +226,7 @@ proptest! {
         choice in any::<u8>(),
         frames in proptest::collection::vec(any_frame(), 0..20),
     ) {
-        let first = get_with(if choice & 1 == 0 { 1 } else { 3 }, &[]);
+        let first = if choice & 1 == 0 { get_with(1, &[]) } else { Vec::new() };
         fuzz::connection(&[vec![choice], first, frames.concat()].concat());
     }
 }

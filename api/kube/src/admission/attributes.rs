@@ -53,8 +53,8 @@ pub struct Attributes<'a> {
     pub dry_run: bool,
     /// Whether webhooks or policies had the chance to change the object after the built-in plugins.
     pub is_hooked: bool,
-    /// Whether the objects lack members that only webhooks and policies read. The handler has found none of these, and
-    /// one that appears meanwhile does not run.
+    /// Whether the objects lack members that only webhooks and policies read. The handler has found none for the
+    /// request, and one that appears meanwhile does not run.
     pub is_partial: bool,
     /// JSON text of the namespace object, looked up at first use. Empty if there is none.
     namespace_text: OnceLock<Bytes>,

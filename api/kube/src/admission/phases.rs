@@ -36,23 +36,22 @@ pub async fn wait_applied(request: &ApiRequest<'_>, revision: i64) {
     }
 }
 
-/// Whether a webhook or a policy exists.
-pub fn has_hooks(request: &ApiRequest<'_>) -> bool {
-    !dynamic::is_idle(request)
+/// Whether a webhook or a policy may want to see this operation on the resource of a request.
+pub fn has_hooks(request: &ApiRequest<'_>, operation: Operation) -> bool {
+    dynamic::is_concerned(&Attributes::new(request, operation, false))
 }
 
 fn runs_hooks(attributes: &Attributes<'_>) -> bool {
-    !attributes.is_partial && has_hooks(attributes.request)
+    !attributes.is_partial && !dynamic::is_idle(attributes.request)
 }
 
-/// Whether all plugins accept a change of nothing but the status of a pod or a workload, as it is. The objects need
+/// Whether the built-in plugins accept a change of nothing but the status of a pod or a workload. The objects need
 /// only their statuses, and the old one its `spec.nodeName`.
 pub fn admits_status(request: &ApiRequest<'_>, object: &Value, old: &Value) -> bool {
     let plugins = request.admission.plugins;
     let mut attributes = Attributes::new(request, Operation::Update, false);
     attributes.old = Some(old);
-    dynamic::is_idle(request)
-        && !plugins.has(Plugin::AlwaysDeny)
+    !plugins.has(Plugin::AlwaysDeny)
         && (!plugins.has(Plugin::NamespaceExists) || namespace::is_active(request))
         && (!plugins.has(Plugin::NodeRestriction) || node_restriction::check(&attributes, object).is_ok())
 }
@@ -63,7 +62,7 @@ pub fn is_idle(request: &ApiRequest<'_>) -> bool {
     let plugins = request.admission.plugins;
     let needs_namespace =
         request.target.subresource == Some(Subresource::Binding) || plugins.has(Plugin::NamespaceExists);
-    dynamic::is_idle(request)
+    !has_hooks(request, Operation::Create)
         && !plugins.has(Plugin::AlwaysDeny)
         && node_of(request.user).is_none()
         && (!needs_namespace || namespace::is_active(request))
@@ -82,7 +81,7 @@ pub fn pod_inputs(request: &ApiRequest<'_>) -> Option<u64> {
     }
     let read =
         [&core.namespaces, &core.limit_ranges, &core.service_accounts, &core.priority_classes, &core.runtime_classes];
-    Some(read.into_iter().map(|served| served.storage.cache.changes()).sum())
+    Some(read.into_iter().chain(&core.admission).map(|served| served.storage.cache.changes()).sum())
 }
 
 /// Runs the mutating phase on an object, or on what is exchanged with a subresource. A new object has its defaults

@@ -9,7 +9,7 @@ use super::generated_name::{MAX_NAMES, generate};
 use super::prepare_update::check_entries;
 use super::write_options::check_options;
 use super::{decode, effects, encode, metadata_repair};
-use crate::admission::{self, Attributes};
+use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
 use crate::auth::{self, ResourceAttributes};
 use crate::cluster::{WriteResult, system_fields};
@@ -55,7 +55,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
         && resource.codec.is_none()
         && field_manager::entries(&value).is_none()
         && !field_manager::is_apply(request)
-        && !admission::has_hooks(request);
+        && !admission::has_hooks(request, Operation::Create);
     let mut entries = None;
     if !field_manager::is_apply(request) {
         metadata_repair::deduplicate_owners(request, &mut value);

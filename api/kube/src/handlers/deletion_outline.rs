@@ -6,10 +6,11 @@ use bytes::Bytes;
 use kelson_wire::store::Object;
 use serde_json::{Map, Value};
 
+use crate::admission::{self, Operation};
 use crate::cluster::CurrentObject;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
-use crate::{admission, json_scan, kinds};
+use crate::{json_scan, kinds};
 
 /// The members of `metadata` that a deletion may change, in the order of their names.
 const CHANGED: [&str; 4] = ["deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generation"];
@@ -35,7 +36,10 @@ const MAX_SIZE: usize = 256 << 10;
 /// `None` if the deletion needs more, as webhooks and some kinds do.
 pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> Option<CurrentObject> {
     let resource = request.resource();
-    if resource.codec.is_some() || kinds::is_read_when_deleted(resource) || admission::has_hooks(request) {
+    if resource.codec.is_some()
+        || kinds::is_read_when_deleted(resource)
+        || admission::has_hooks(request, Operation::Delete)
+    {
         return None;
     }
     let entry = request.cache().get(resource.key(namespace, name).as_bytes())?;

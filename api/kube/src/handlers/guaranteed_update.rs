@@ -58,7 +58,8 @@ pub(super) async fn recorded_update(
     change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
 ) -> ApiResult<WriteResult> {
     let is_plain = request.resource().codec.is_none() && request.target.served.is_stored();
-    let stays_text = |entries: &str| is_plain && !admission::has_hooks(request) && keeps_entries(entries);
+    let stays_text =
+        |entries: &str| is_plain && !admission::has_hooks(request, Operation::Update) && keeps_entries(entries);
     update(request, request.target.subresource, version, &stays_text, change).await
 }
 

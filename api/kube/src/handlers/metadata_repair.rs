@@ -17,7 +17,8 @@ use crate::status::{ApiResult, StatusError};
 /// Those of admission.
 pub(super) async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiResult<()> {
     let request = attributes.request;
-    let before = field_manager::entries(object).filter(|_| admission::has_hooks(request)).cloned();
+    let before =
+        field_manager::entries(object).filter(|_| admission::has_hooks(request, attributes.operation)).cloned();
     admission::mutate(attributes, object).await?;
     if attributes.is_hooked
         && field_manager::entries(object) != before.as_ref()

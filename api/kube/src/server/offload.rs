@@ -15,6 +15,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::PollSemaphore;
 
+use crate::cache::Scope;
 use crate::request::selector::Selector;
 use crate::request::{ApiRequest, negotiation};
 use crate::status::ApiResult;
@@ -128,8 +129,16 @@ pub async fn run_with_webhook<F: Future>(is_long: bool, mut work: Pin<&mut F>) -
 /// Most objects that a list or the start of a watch reads.
 fn most_objects(request: &ApiRequest<'_>) -> usize {
     let (query, all) = (&request.query, request.cache().len());
-    if Selector::of(&request.target.served, query).is_ok_and(|selector| selector.name().is_some()) {
+    let selector = Selector::of(&request.target.served, query).unwrap_or_default();
+    if selector.name().is_some() {
         return 1;
+    }
+    // Pages and past states are filtered from all objects.
+    let is_present = !query.has("continue") && matches!(query.get("resourceVersion"), "" | "0");
+    if let scope @ Scope::Field(_) = selector.scope(request.resource(), &request.target.namespace)
+        && (is_present || request.verb == "watch")
+    {
+        return request.cache().snapshot_of(&scope, b"").entries.len();
     }
     let is_page = request.verb == "list" && !query.has("labelSelector") && !query.has("fieldSelector");
     // A list at the resource version 0 ignores its limit.

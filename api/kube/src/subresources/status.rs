@@ -69,6 +69,7 @@ pub(crate) async fn patch(request: &ApiRequest<'_>, how: PatchKind) -> ApiResult
         || !target.served.is_stored()
         || request.query.has("dryRun")
         || request.query.has("fieldValidation")
+        || admission::has_hooks(request, admission::Operation::Update)
     {
         return Ok(None);
     }

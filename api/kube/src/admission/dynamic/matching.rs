@@ -10,20 +10,27 @@ use super::policy::{Binding, Policy};
 use crate::registry::{Served, Subresource};
 use crate::validate::selector_matches;
 
+fn has(items: &[String], wanted: &str) -> bool {
+    items.iter().any(|item| item == "*" || item == wanted)
+}
+
 impl Rule {
-    fn matches(&self, attributes: &Attributes<'_>, served: &Served) -> bool {
-        let has = |items: &[String], wanted: &str| items.iter().any(|item| item == "*" || item == wanted);
-        let resource = &served.resource;
-        let is_cluster_scoped = !resource.namespaced;
+    /// Whether the rule has the operation and the resource of a request, in any group and version.
+    fn concerns(&self, attributes: &Attributes<'_>) -> bool {
         let (requested, subresource) = attributes.resource_names();
         let of_resource = |item: &String| {
             let (plural, below) = item.split_once('/').unwrap_or((item, ""));
             (plural == "*" || plural == requested) && (below == "*" || below == subresource)
         };
-        has(&self.operations, attributes.operation.name())
+        has(&self.operations, attributes.operation.name()) && self.resources.iter().any(of_resource)
+    }
+
+    fn matches(&self, attributes: &Attributes<'_>, served: &Served) -> bool {
+        let resource = &served.resource;
+        let is_cluster_scoped = !resource.namespaced;
+        self.concerns(attributes)
             && has(&self.groups, &resource.group)
             && has(&self.versions, &resource.version)
-            && self.resources.iter().any(of_resource)
             && match self.scope.as_str() {
                 "Cluster" => is_cluster_scoped,
                 "Namespaced" => !is_cluster_scoped,
@@ -48,6 +55,11 @@ fn is_empty(selector: &Value) -> bool {
 }
 
 impl MatchConstraints {
+    /// Whether [`MatchConstraints::find`] may find anything for some object.
+    pub fn concerns(&self, attributes: &Attributes<'_>) -> bool {
+        self.rules.as_ref().is_none_or(|rules| rules.iter().any(|rule| rule.concerns(attributes)))
+    }
+
     /// The resource in the version that the hook is to see. `None`: the request is not for it.
     pub fn find(&self, attributes: &Attributes<'_>, object: Option<&Value>) -> Option<Arc<Served>> {
         if self.find_rule(&self.excluded, attributes).is_some() {

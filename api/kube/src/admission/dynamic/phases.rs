@@ -23,6 +23,17 @@ pub fn is_idle(request: &ApiRequest<'_>) -> bool {
     request.cluster.core.admission.iter().all(|served| served.storage.cache.len() == 0)
 }
 
+/// Whether the rules of a hook have the operation and the resource of a request.
+pub fn is_concerned(attributes: &Attributes<'_>) -> bool {
+    if is_idle(attributes.request) {
+        return false;
+    }
+    let hooks = &current_hooks(attributes.request).value;
+    let webhooks = hooks.mutating_webhooks.iter().chain(&hooks.validating_webhooks).map(|webhook| &webhook.matcher);
+    let policies = hooks.mutating_policies.iter().chain(&hooks.validating_policies).map(|policy| &policy.matcher);
+    webhooks.chain(policies).any(|matcher| matcher.concerns(attributes))
+}
+
 /// Whether a plugin of webhooks or policies runs for a request. Exemptions keep a cluster repairable: webhooks see no
 /// configuration of hooks, and policies see neither policies nor the reviews that authentication depends on.
 fn runs(plugin: Plugin, attributes: &Attributes<'_>) -> bool {

@@ -1,4 +1,4 @@
-//! Writes that copy parts of an object as text end like those on whole trees, which a cluster with a policy uses.
+//! Writes that copy parts of an object as text end like those on whole trees, which a policy gets to see.
 
 use super::*;
 
@@ -153,15 +153,53 @@ async fn run(cluster: &Cluster, namespace: &str) -> Vec<(String, u16, String)> {
     script.results
 }
 
+/// Binds a policy for an operation on a resource.
+async fn add_policy(cluster: &Cluster, name: &str, [operation, resource]: [&str; 2], expression: &str) {
+    const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic";
+    let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": [operation], "resources": [resource]});
+    let spec = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]});
+    cluster.post(&format!("{POLICIES}ies"), json!({"metadata": {"name": name}, "spec": spec})).await.ok();
+    let spec = json!({"policyName": name, "validationActions": ["Deny"]});
+    cluster.post(&format!("{POLICIES}ybindings"), json!({"metadata": {"name": name}, "spec": spec})).await.ok();
+}
+
+#[tokio::test]
+async fn a_policy_sees_the_whole_object_of_each_write_that_it_names() {
+    let cluster = Cluster::new().await;
+    let mut owned = generated();
+    owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "K", "name": "o", "uid": "1"}]);
+    for body in [pod("p"), owned.clone()] {
+        cluster.post(PODS, body).await.ok();
+    }
+    cluster.get(PODS).await.ok();
+    let (new, old) = ("!has(object.metadata.managedFields)", "!has(oldObject.metadata.managedFields)");
+    for (name, rule, expression, method, path, body) in [
+        ("a", ["CREATE", "pods"], new, Method::POST, "", owned),
+        (
+            "b",
+            ["CREATE", "pods/binding"],
+            "false",
+            Method::POST,
+            "/p/binding",
+            json!({"metadata": {}, "target": {"name": "n"}}),
+        ),
+        ("c", ["UPDATE", "pods"], new, Method::PATCH, "/p", json!({"metadata": {"labels": {"a": "1"}}})),
+        ("d", ["UPDATE", "*/status"], new, Method::PATCH, "/p/status", json!({"status": {"phase": "Running"}})),
+        ("e", ["DELETE", "*"], old, Method::DELETE, "/p", json!({})),
+    ] {
+        add_policy(&cluster, name, rule, expression).await;
+        let media = if method == Method::PATCH { MERGE } else { "application/json" };
+        let refusal = format!("with binding '{name}' denied request: failed expression");
+        cluster.send(method, &format!("{PODS}{path}"), media, body.to_string()).await.fails_with(422, &refusal);
+    }
+}
+
 #[tokio::test]
 async fn writes_in_text_end_like_writes_of_trees() {
     let config = Config { enabled_admission_plugins: vec!["NodeRestriction".into()], ..Config::without_controllers() };
     let cluster = Cluster::with(config).await;
     let ours = run(&cluster, "first-run").await;
-    let rule = json!({"apiGroups": ["none"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]});
-    let spec = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "true"}]});
-    let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
-    cluster.post(policies, json!({"metadata": {"name": "unused"}, "spec": spec})).await.ok();
+    add_policy(&cluster, "all", ["*", "*/*"], "true").await;
     let theirs = run(&cluster, "other-run").await;
     for (ours, theirs) in ours.iter().zip(&theirs) {
         assert_eq!((ours.1, &ours.2), (theirs.1, &theirs.2), "{}", ours.0);

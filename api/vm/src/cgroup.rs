@@ -174,16 +174,21 @@ fn limit_files(hierarchy: &Hierarchy, limits: Limits, processors: &str) -> Vec<(
         files.extend([("memory.limit_in_bytes", bytes.clone()), ("memory.memsw.limit_in_bytes", bytes)]);
     }
     if hierarchy.has("cpuset") {
-        let span = |part: &str| {
-            let (first, last) = part.split_once('-').unwrap_or((part, part));
-            Some(first.parse::<u32>().ok()?..=last.parse().ok()?)
-        };
-        let all: Vec<u32> = processors.trim().split(',').filter_map(span).flatten().collect();
+        let all = parse_processors(processors);
         let count = all.len().min(limits.vcpus as usize);
         let own = all.iter().cycle().skip(usize::from(limits.slot) * count % all.len().max(1)).take(count);
         files.push(("cpuset.cpus", own.map(u32::to_string).collect::<Vec<_>>().join(",")));
     }
     files
+}
+
+/// The numbers in a list of the kernel, such as `0-3,8`.
+pub(crate) fn parse_processors(list: &str) -> Vec<u32> {
+    let span = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.parse::<u32>().ok()?..=last.parse().ok()?)
+    };
+    list.trim().split(',').filter_map(span).flatten().collect()
 }
 
 /// Kills the processes of groups, and removes the groups with those below them.

@@ -11,6 +11,7 @@ use kelson_managed::pool::RealVm;
 
 use super::disks::DISK_FOLDER;
 use crate::cgroup::UNIFIED;
+use crate::cgroup::parse_processors;
 use crate::settings::{BootSettings, VmImage};
 use crate::syscall::{bind, mount, switch_root};
 
@@ -190,12 +191,42 @@ fn show_size(root: &Root<'_>, vm: &RealVm) -> Result<()> {
     {
         mount("tmpfs", folder, "mode=755")?;
     }
-    for file in ["online", "possible", "present"] {
-        root.write(&format!("{system}/cpu/{file}"), &format!("0-{}\n", vm.vcpus.saturating_sub(1)))?;
+    let status = std::fs::read_to_string("/proc/self/status").context("cannot read the allowed processors")?;
+    let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).unwrap_or("0");
+    show_processors(root, &parse_processors(allowed), vm.vcpus)
+}
+
+/// The kubelet counts the folders of processors, and writes the numbers of those with a topology into the processor
+/// set of its pods. The kernel accepts only `allowed` ones there, so the other folders have no topology.
+fn show_processors(root: &Root<'_>, allowed: &[u32], vcpus: u32) -> Result<()> {
+    let folder = "/sys/devices/system/cpu";
+    let shown: Vec<u32> =
+        allowed.iter().copied().chain((0..).filter(|cpu| !allowed.contains(cpu))).take(vcpus as usize).collect();
+    for cpu in &shown {
+        std::fs::create_dir_all(root.at(format!("{folder}/cpu{cpu}")))?;
+        if allowed.contains(cpu) {
+            root.write(&format!("{folder}/cpu{cpu}/topology/core_id"), &format!("{cpu}\n"))?;
+            root.write(&format!("{folder}/cpu{cpu}/topology/physical_package_id"), "0\n")?;
+        }
     }
-    for cpu in 0..vm.vcpus {
-        root.write(&format!("{system}/cpu/cpu{cpu}/topology/core_id"), &format!("{cpu}\n"))?;
-        root.write(&format!("{system}/cpu/cpu{cpu}/topology/physical_package_id"), "0\n")?;
+    let range = format!("0-{}\n", shown.iter().max().unwrap_or(&0));
+    ["online", "possible", "present"].iter().try_for_each(|file| root.write(&format!("{folder}/{file}"), &range))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vm_shows_as_many_processors_as_its_size_has_and_names_only_allowed_ones() {
+        for (allowed, vcpus, named) in [("0-1", 4, vec![0, 1]), ("2-3", 2, vec![2, 3]), ("0-7", 2, vec![0, 1])] {
+            let folder = tempfile::tempdir().unwrap();
+            let root = Root(folder.path());
+            show_processors(&root, &parse_processors(allowed), vcpus).unwrap();
+            let with = |rest: &str| -> Vec<u32> {
+                (0..8).filter(|cpu| root.at(format!("/sys/devices/system/cpu/cpu{cpu}{rest}")).exists()).collect()
+            };
+            assert_eq!((with("").len(), with("/topology")), (vcpus as usize, named));
+        }
     }
-    Ok(())
 }

@@ -23,6 +23,8 @@ from real_vms_region import IMAGE, URL, Region, continuous_requests, fetch, outp
 
 SUITES = Path(__file__).resolve().parent
 SIZE = "Standard_D2s_v3"
+# A size may have more processors than the machine.
+SPOT_SIZE = "Standard_D8s_v3"
 # The network between the region's machine and another one.
 REGION_ADDRESS, MACHINE_ADDRESS = "198.51.100.1", "198.51.100.11"
 STEPS = ["upgrade", "mixed", "policies", "private", "machine", "restart"]
@@ -162,7 +164,7 @@ def mixed(region: Region, address: str) -> None:
     region.az(f"aks create -g rg -n c2 --node-count 1 --no-ssh-key {options}")
     region.az("aks get-credentials -g rg -n c2")
     options = "--priority Spot --enable-cluster-autoscaler --min-count 0 --max-count 1 --node-count 0"
-    region.az(f"aks nodepool add -g rg --cluster-name c2 -n spot --node-vm-size {SIZE} {options}")
+    region.az(f"aks nodepool add -g rg --cluster-name c2 -n spot --node-vm-size {SPOT_SIZE} {options}")
     on_spot = {"nodeSelector": {"kelson.dev/containers": "real"}, "tolerations": [{"operator": "Exists"}]}
     own = region.run_pod("c2", "client", **on_spot)
     simulated = next(iter(region.objects("c2", "pods -n kube-system -l k8s-app=metrics-server")))
@@ -177,11 +179,12 @@ def mixed(region: Region, address: str) -> None:
         assert fetch(private) == "private" and not region.fetch_from("c2", "client", private)
 
     say("an evicted spot VM ends, and is billed")
-    (name,) = region.objects("c2", "nodes -l agentpool=spot")
+    ((name, node),) = region.objects("c2", "nodes -l agentpool=spot").items()
+    assert node["status"]["capacity"]["cpu"] == "8", node["status"]["capacity"]
     region.az(f"vm simulate-eviction -g MC_rg_c2_eastus -n {name}")
     until("the end of the VM", lambda: not any((group / name).exists() for group in groups(region)))
     until("the end of its Node", lambda: name not in region.objects("c2", "nodes"))
-    assert f"{SIZE} Spot" in output(region.kelson, "cluster", f"--data-dir={region.data}", "cost")
+    assert f"{SPOT_SIZE} Spot" in output(region.kelson, "cluster", f"--data-dir={region.data}", "cost")
     until("the end of the eviction", lambda: region.state("c2") == "Succeeded")
     region.az("aks delete -g rg -n c2 --yes")
 
@@ -231,8 +234,11 @@ def private(region: Region, address: str) -> None:
     subnet = region.az(f"network vnet subnet create -g rg --vnet-name net -n api {options}")["id"]
     options = f"--enable-private-cluster --enable-apiserver-vnet-integration --apiserver-subnet-id {subnet}"
     assert region.az(f"aks update -g rg -n c1 {options}")["privateFqdn"]
-    with contextlib.suppress(RuntimeError):
-        raise AssertionError(region.kubectl("c1", "get --raw /version"))
+    try:
+        answer = region.kubectl("c1", "get --raw /version")
+    except RuntimeError as error:
+        answer = str(error)
+    assert "EOF" in answer or "connection reset" in answer, answer
     # The API server answers a request without TLS, and the pod has no client for TLS.
     command = "kubectl exec shop-0 -- sh -c 'echo GET / HTTP/1.0 | nc kubernetes.default 443 | wc -c'"
     result = region.az("aks command invoke -g rg -n c1 -o json --command", command)

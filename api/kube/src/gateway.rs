@@ -148,6 +148,8 @@ fn maintenance(cluster: &ClusterState, access: &AccessControl) -> Vec<AbortOnDro
         let (store, compacted) = (store.clone(), compacted.clone());
         tasks.push(recovery::spawn(move || compaction::run(store.clone(), interval, compacted.clone())));
     }
+    let store = cluster.store.clone();
+    tasks.push(recovery::spawn(move || compaction::advance_caches(store.clone(), interval)));
     let follow = |file: &Option<ConfigFile>, target: Arc<dyn Reload>| {
         let (file, registry) = (file.clone().filter(|file| file.is_followed)?, cluster.registry.clone());
         Some(recovery::spawn(move || config_file::follow(file.clone(), target.clone(), registry.clone())))

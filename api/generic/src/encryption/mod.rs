@@ -81,6 +81,12 @@ impl EncryptedStore {
         }
     }
 
+    /// Whether the configuration names the resource of a key. A read of such a key can fail after a change of the
+    /// providers, while a cache still has its value.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.decryption.keys.resource(key).is_some_and(|resource| self.decryption.providers.load().covers(resource))
+    }
+
     /// Whether the value of a key would be stored with another key or provider now.
     ///
     /// # Errors

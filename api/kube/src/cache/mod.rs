@@ -353,7 +353,8 @@ impl Cache {
     }
 
     /// One object as the store has it now. Unlike [`Cache::wait_current`], this asks the store for no progress,
-    /// which would wake the caches of all resources.
+    /// which costs a further round trip. It is not for encrypted objects: the cache serves those also while their
+    /// provider fails.
     ///
     /// # Errors
     /// Those of the store.

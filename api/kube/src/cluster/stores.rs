@@ -78,6 +78,11 @@ impl Stores {
         self.overrides.iter().find(|(directory, _)| *directory == resource.storage).map_or(&self.main, |(_, own)| own)
     }
 
+    /// Whether the value of a key passes through a provider of encryption.
+    pub fn is_encrypted(&self, key: &Bytes) -> bool {
+        self.encryption.as_ref().is_some_and(|encryption| encryption.covers(&self.prefix.stored(key.clone())))
+    }
+
     /// Whether an object would be encrypted with another key now, so that even an update without a change is written.
     ///
     /// # Errors

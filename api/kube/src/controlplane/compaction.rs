@@ -24,6 +24,20 @@ struct Compactor {
     compacted: i64,
 }
 
+/// Longest time for which the cache of an idle resource keeps its revision.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Keeps the revisions of idle caches ahead of compactions at `interval` (zero: only others compact), so that their
+/// watches can resume after a lost connection. Their bookmarks advance with them.
+pub async fn advance_caches(store: Arc<dyn Store>, interval: Duration) {
+    let pause = if interval.is_zero() { PROGRESS_INTERVAL } else { PROGRESS_INTERVAL.min(interval / 2) };
+    loop {
+        tokio::time::sleep(pause).await;
+        // The reflectors report a store that fails.
+        let _ = store.request_progress().await;
+    }
+}
+
 /// Compacts every `interval` for as long as it runs, and keeps in `compacted` the revision up to which history is gone.
 /// Failures are logged, and made up for after the next interval.
 pub async fn run(store: Arc<dyn Store>, interval: Duration, compacted: Arc<AtomicI64>) {

@@ -43,6 +43,10 @@ pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> O
         return None;
     }
     let entry = request.cache().get(resource.key(namespace, name).as_bytes())?;
+    // An object that can no longer be decrypted is not deleted.
+    if request.cluster.stores.is_encrypted(&entry.key) {
+        return None;
+    }
     let text = (entry.size() <= MAX_SIZE.min(request.cluster.config.max_body)).then(|| entry.object())?;
     let mut found = [const { 0..0 }; READ.len()];
     json_scan::find_all(&text, 0, &|path, depth| READ[path].get(depth).copied(), &mut found);

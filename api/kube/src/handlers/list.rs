@@ -197,7 +197,9 @@ async fn current(
     selector: &Selector,
 ) -> ApiResult<Snapshot> {
     let fetch = if selector.is_empty() { limit } else { 0 };
-    if let (b"", Scope::Object(key)) = (start, selector.scope(request.resource(), &request.target.namespace)) {
+    if let (b"", Scope::Object(key)) = (start, selector.scope(request.resource(), &request.target.namespace))
+        && !request.cluster.stores.is_encrypted(&key)
+    {
         return request.cache().read_through(&*request.cluster.store, &key).await;
     }
     match request.cache().wait_current(&*request.cluster.store).await {

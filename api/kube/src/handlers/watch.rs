@@ -63,7 +63,10 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let scope = selector.scope(resource, namespace);
     let mut stored = None;
     let start = match (initial_events, version) {
-        (None | Some(true), None) if let Scope::Object(key) = &scope => {
+        (None | Some(true), None)
+            if let Scope::Object(key) = &scope
+                && !request.cluster.stores.is_encrypted(key) =>
+        {
             let read = stored.insert(cache.read_through(store, key).await?);
             read.undecodable
                 .first()

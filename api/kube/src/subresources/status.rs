@@ -77,7 +77,7 @@ pub(crate) async fn patch(request: &ApiRequest<'_>, how: PatchKind) -> ApiResult
     let Some(entry) = request.cache().get(&key) else { return Ok(None) };
     let written = match patched(request, &entry, how) {
         // With encryption, an update without a change may have to be written with a newer key.
-        Some(Patched::Unchanged) if cluster.stores.encryption.is_none() => {
+        Some(Patched::Unchanged) if !cluster.stores.is_encrypted(&key) => {
             // No write guards the revision, and the cache may be behind.
             let stored = cluster.store.get(key).await?.object;
             let is_current = stored.is_some_and(|stored| stored.mod_revision == entry.revision);

@@ -37,6 +37,32 @@ async fn an_update_without_a_change_moves_a_secret_to_the_key_of_the_changed_fil
 }
 
 #[tokio::test]
+async fn a_secret_whose_key_was_dropped_is_served_from_the_cache_and_not_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("encryption.yaml");
+    std::fs::write(&file, encryption(&["a"])).unwrap();
+    let config = Config { encryption: ConfigFile::read(&file, true).ok(), ..Config::without_controllers() };
+    let cluster = Cluster::with(config).await;
+    let (path, selected) = (format!("{SECRETS}/s"), format!("{SECRETS}?fieldSelector=metadata.name%3Ds"));
+    cluster.post(SECRETS, json!({"metadata": {"name": "s"}})).await.ok();
+    cluster.get(SECRETS).await.ok();
+    std::fs::write(&file, encryption(&["b"])).unwrap();
+    poll::until(async || cluster.get(&path).await.code == 500).await;
+    assert_eq!(cluster.delete(&path, json!({})).await.code, 500);
+    assert_eq!(cluster.get(&selected).await.ok()["items"][0]["metadata"]["name"], "s");
+    assert_eq!(cluster.watch(&format!("{selected}&watch=1")).await.brief().await, ("ADDED".into(), "s".into()));
+}
+
+#[tokio::test]
+async fn the_cache_of_an_idle_resource_advances_between_compactions() {
+    let config = Config { compaction_interval: Duration::from_secs(1), ..Config::without_controllers() };
+    let cluster = Cluster::with(config).await;
+    let version = |object: Value| object["metadata"]["resourceVersion"].as_str().unwrap().parse::<i64>().unwrap();
+    let written = version(cluster.post(MAPS, config_map("m")).await.ok());
+    poll::until(async || version(cluster.get(&format!("{PODS}?resourceVersion=0")).await.ok()) >= written).await;
+}
+
+#[tokio::test]
 async fn events_live_in_their_own_store_with_its_revisions_and_leases() {
     let events = ModelStore::new();
     let own = StoreOverride { group: String::new(), resource: "events".into(), store: Arc::new(events.clone()) };

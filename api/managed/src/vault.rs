@@ -86,7 +86,12 @@ impl Vault {
 
     /// When a deleted secret is gone for good, in seconds since 1970.
     pub fn purge_time(&self, secret: &Secret) -> Option<u64> {
-        secret.deleted.map(|deleted| deleted + self.retention() * DAY)
+        secret.deleted.map(|deleted| self.end_of_retention(deleted))
+    }
+
+    /// The same for anything that was deleted at this time.
+    pub fn end_of_retention(&self, deleted: u64) -> u64 {
+        deleted + self.retention() * DAY
     }
 
     /// The id of a secret in `collection`, which is `secrets` or `deletedsecrets`.

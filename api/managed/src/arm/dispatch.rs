@@ -9,7 +9,9 @@ use http::Method;
 
 use super::extensions;
 use super::request::{Reply, Request, no_such_path};
-use super::{clusters, compute, generic, groups, locations, locks, reservations, roles, scale_sets, subscriptions};
+use super::{
+    clusters, compute, generic, groups, locations, locks, reservations, roles, scale_sets, subscriptions, vaults,
+};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
 use crate::resource::ResourceId;
@@ -111,6 +113,10 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
         }
         ["resourcegroups", group, "providers", "microsoft.compute", "virtualmachinescalesets", rest @ ..] => {
             scale_sets::route(region, request, group, rest).await
+        }
+        ["providers", "microsoft.keyvault", "deletedvaults"] if is_get => Ok(Reply::list(region.deleted_vaults())),
+        ["providers", "microsoft.keyvault", "locations", _, "deletedvaults", name, rest @ ..] => {
+            vaults::deleted(region, request, name, rest).await
         }
         ["providers", "microsoft.compute", rest @ ..] if is_get => compute::get(region, request, rest),
         ["providers", "microsoft.containerservice", "managedclusters"] if is_get => clusters::list(region, None),

@@ -115,7 +115,9 @@ pub fn get(region: &Region, request: &Request) -> ArmResult<Reply> {
 
 async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
     let mut body = request.json()?;
-    if id.is("Microsoft.KeyVault/vaults/secrets") {
+    if id.is(VAULTS) {
+        region.prepare_vault(id, &mut body).await?;
+    } else if id.is("Microsoft.KeyVault/vaults/secrets") {
         vaults::take_secret(region, id, &mut body).await?;
     }
     let stored = region.put_resource(id, |before| {

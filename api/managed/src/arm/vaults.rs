@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::request::{Reply, Request};
+use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
@@ -110,6 +110,18 @@ async fn set_deleted(region: &Region, vault: &Vault, name: &str, time: Option<u6
     region.change_secret(vault, name, time.is_none(), mark).await
 }
 
+/// `.../locations/<location>/deletedVaults/<name>/<path>`.
+pub async fn deleted(region: &Region, request: &Request, name: &str, path: &[&str]) -> ArmResult<Reply> {
+    let is_named = |vault: &Value| vault["name"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(name));
+    let missing = || ArmError::new(404, "DeletedVaultNotFound", format!("There is no deleted vault '{name}'."));
+    let vault = region.deleted_vaults().into_iter().find(is_named).ok_or_else(missing)?;
+    match (&request.method, path) {
+        (&Method::GET, []) => Ok(Reply::ok(vault)),
+        (&Method::POST, ["purge"]) => region.purge_vault(name).await.map(|()| Reply::empty(200)),
+        _ => Err(no_such_path(request)),
+    }
+}
+
 fn parent(region: &Region, id: &ResourceId) -> ArmResult<Vault> {
     let key = id.parent().to_lowercase();
     let missing = || ArmError::new(404, "ParentResourceNotFound", format!("The key vault '{key}' could not be found."));
@@ -123,6 +135,8 @@ pub async fn take_secret(region: &Region, id: &ResourceId, body: &mut Value) -> 
     if body["properties"]["value"].is_null() {
         return Ok(());
     }
+    // A request that is refused must not replace the value.
+    region.completed(id, body.clone(), region.resource(&id.text).as_ref())?;
     let mut request = body["properties"].clone();
     request["tags"] = body["tags"].clone();
     let secret = region.set_secret(&vault, id.name(), &request).await?;

@@ -4,6 +4,7 @@ mod authorization;
 mod begin;
 pub(crate) mod clock;
 mod control_plane;
+mod deleted_vaults;
 mod driver;
 mod extension_hosts;
 mod group;

@@ -128,9 +128,8 @@ impl Region {
         let key = id.text.to_lowercase();
         self.delete_resources(&format!("{key}/")).await?;
         let Some(child) = InlineChild::of(id) else {
-            self.resources.delete(&key).await?;
-            // A secret that was set meanwhile must not appear in a later vault of this name.
-            return self.delete_secrets(&format!("{key}/")).await;
+            self.retain_vault(&key).await?;
+            return self.resources.delete(&key).await;
         };
         let removed = self.resources.change(&child.parent, |parent| {
             parent.iter_mut().for_each(|parent| child.set(parent, None));
@@ -141,10 +140,10 @@ impl Region {
 
     /// Deletes the resources whose keys begin with `prefix`.
     pub(crate) async fn delete_resources(&self, prefix: &str) -> ArmResult<()> {
-        self.delete_secrets(prefix).await?;
         for (key, _) in self.resources.list(prefix) {
+            self.retain_vault(&key).await?;
             self.resources.delete(&key).await?;
         }
-        self.delete_secrets(prefix).await
+        Ok(())
     }
 }

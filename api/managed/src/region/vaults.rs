@@ -40,7 +40,11 @@ impl Region {
     ) -> ArmResult<()> {
         let forbidden = |message: String| Err(ArmError::new(403, "Forbidden", message));
         if vault.is_closed() {
-            return forbidden("The network rules of the vault allow no client of this region.".into());
+            return forbidden(
+                "The network rules of the vault allow no client, and their exceptions have no effect in this region. \
+                 Use --default-action Allow and --public-network-access Enabled."
+                    .into(),
+            );
         }
         let mut principals = self.groups_of(object);
         principals.push(object.to_lowercase());

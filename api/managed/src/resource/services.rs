@@ -103,7 +103,7 @@ pub fn complete(id: &ResourceId, resource: &mut Value, before: &Value, facts: &S
                 "publicNetworkAccessForIngestion": "Enabled", "publicNetworkAccessForQuery": "Enabled",
             }));
         }
-        "microsoft.keyvault/vaults" => properties.fix("vaultUri", format!("https://{name}.vault.{DOMAIN}/")),
+        "microsoft.keyvault/vaults" => complete_vault(properties, &name)?,
         "microsoft.network/virtualnetworks" => properties.fix("resourceGuid", random_guid()),
         "microsoft.network/privatelinkservices" => {
             properties.fix("alias", format!("{name}.{}.{location}.azure.privatelinkservice", random_guid()));
@@ -123,6 +123,40 @@ pub fn complete(id: &ResourceId, resource: &mut Value, before: &Value, facts: &S
         _ => {}
     }
     complete_children(id, resource, before)
+}
+
+/// Values that an earlier release stored may stay.
+fn complete_vault(mut properties: Properties<'_>, name: &str) -> ArmResult<()> {
+    let is_plain =
+        name.split('-').all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+    let is_valid =
+        is_plain && (3..=24).contains(&name.len()) && name.starts_with(|first: char| first.is_ascii_alphabetic());
+    if !is_valid && properties.old.is_null() {
+        let message = "The name of a vault has 3 to 24 letters, digits and single dashes, and begins with a letter.";
+        return Err(ArmError::bad("VaultNameNotValid", message));
+    }
+    let (protection, retention) = ("enablePurgeProtection", "softDeleteRetentionInDays");
+    let changed = |key: &str| Some(&properties.new[key]).filter(|new| !new.is_null() && **new != properties.old[key]);
+    for key in ["enableRbacAuthorization", "enableSoftDelete", protection] {
+        if changed(key).is_some_and(|new| !new.is_boolean()) {
+            return Err(ArmError::parameter(key, format!("The parameter {key} must be true or false.")));
+        }
+    }
+    if changed(retention).is_some_and(|days| !days.as_u64().is_some_and(|days| (7..=90).contains(&days))) {
+        return Err(ArmError::parameter(retention, format!("The parameter {retention} must be from 7 to 90.")));
+    }
+    if properties.old[protection] == true {
+        if let Some(key) = [protection, retention].into_iter().find(|key| changed(key).is_some()) {
+            return Err(ArmError::parameter(key, format!("{key} cannot change once purge protection is on.")));
+        }
+        properties.fix(protection, true);
+        properties.fix(retention, 90);
+    }
+    if properties.new[protection] == true {
+        properties.defaults(json!({retention: 90}));
+    }
+    properties.fix("vaultUri", format!("https://{name}.vault.{DOMAIN}/"));
+    Ok(())
 }
 
 fn complete_address(mut properties: Properties<'_>, location: &str, facts: &ServiceFacts<'_>) -> ArmResult<()> {

@@ -3,6 +3,7 @@ use crate::region::clock::FIXED;
 use crate::region::now;
 
 const VAULT: &str = "/resourceGroups/g/providers/Microsoft.KeyVault/vaults/Safe";
+const PURGE: &str = "/providers/Microsoft.KeyVault/locations/eastus/deletedVaults/safe/purge";
 
 impl Api {
     /// Creates [`VAULT`] with Azure RBAC, and its secret `a`.
@@ -50,7 +51,7 @@ async fn a_secret_is_read_only_with_a_role_or_a_policy_of_its_vault() {
 }
 
 #[tokio::test]
-async fn secrets_have_versions_and_can_be_recovered_until_their_vault_is_gone() {
+async fn secrets_have_versions_and_can_be_recovered_until_their_vault_is_purged() {
     let api = Api::start().await;
     let own = api.region.identity().principal_object();
     api.create_vault().await;
@@ -78,9 +79,33 @@ async fn secrets_have_versions_and_can_be_recovered_until_their_vault_is_gone() 
     FIXED.set(Some(now() + 91 * 24 * 3_600_000));
     assert_eq!(api.in_vault("PUT", "secrets/a", set).await, "200 second");
     FIXED.set(None);
+    let refused = json!({"location": "nowhere", "properties": {"value": "third"}});
+    assert!(api.code("PUT", &format!("{VAULT}/secrets/a"), refused).await.starts_with("400"));
     api.ok("DELETE", VAULT, Value::Null).await;
+    assert_eq!([api.secret("a").await, api.code("PUT", VAULT, json!({})).await], ["404", "409 ConflictError"]);
+    api.ok("PUT", VAULT, json!({"properties": {"createMode": "recover"}})).await;
+    assert_eq!(api.secret("a").await, "200 second");
+    api.ok("DELETE", VAULT, Value::Null).await;
+    api.ok("POST", PURGE, Value::Null).await;
     api.ok("PUT", VAULT, json!({"properties": {"enableRbacAuthorization": true}})).await;
     assert_eq!(api.secret("a").await, "404");
+}
+
+#[tokio::test]
+async fn purge_protection_cannot_be_taken_back() {
+    let api = Api::start().await;
+    assert_eq!(api.code("PUT", &format!("{VAULT}_"), json!({})).await, "400 VaultNameNotValid");
+    api.ok("PUT", VAULT, json!({"properties": {"enablePurgeProtection": true}})).await;
+    for properties in [
+        json!({"enablePurgeProtection": false}),
+        json!({"softDeleteRetentionInDays": 7}),
+        json!({"enableRbacAuthorization": "true"}),
+    ] {
+        assert_eq!(api.code("PUT", VAULT, json!({"properties": properties})).await, "400 InvalidParameter");
+    }
+    api.ok("PUT", VAULT, json!({})).await;
+    api.ok("DELETE", VAULT, Value::Null).await;
+    assert_eq!(api.code("POST", PURGE, Value::Null).await, "405 MethodNotAllowed");
 }
 
 #[tokio::test]

@@ -141,11 +141,19 @@ impl Clusters<'_> {
         Ok(())
     }
 
-    /// Adds the cluster's context to a kubeconfig, and makes it the current one.
+    /// Adds the cluster's context to a kubeconfig, and makes it the current one. A private cluster gives a warning.
     pub async fn add_context(&self, name: &str, file: &Path) -> Result<()> {
         let answer = self.act(name, "listClusterUserCredential", None).await?;
         let config = answer["kubeconfigs"][0]["value"].as_str().context("the region returned no kubeconfig")?;
-        let (folder, absolute) = (self.folder(&self.get(name).await?)?, std::path::absolute(file)?);
+        let cluster = self.get(name).await?;
+        let properties = &cluster["properties"];
+        if properties["privateFQDN"].is_string() || properties["publicNetworkAccess"] == "Disabled" {
+            tracing::warn!(
+                "{name} is private: kubectl reaches it only if `kelson cloud --connected-network CIDR` covers its \
+                 address. `az aks command invoke` works without that"
+            );
+        }
+        let (folder, absolute) = (self.folder(&cluster)?, std::path::absolute(file)?);
         if !context_files(&folder).contains(&absolute) {
             let mut list = std::fs::OpenOptions::new().create(true).append(true).open(folder.join(CONTEXT_FILES))?;
             list.write_all(&[absolute.as_os_str().as_bytes(), b"\0"].concat())?;

@@ -13,6 +13,7 @@ use crate::backup::{Seed, UploadPart, remove_secret_values};
 use crate::cluster::{Cluster, ClusterRequest, adoption};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
+use crate::pool::PoolOwner;
 use crate::region::{Group, OperationKind, Region, now};
 
 const CLUSTERS: &str = "microsoft.containerservice/managedclusters";
@@ -127,8 +128,8 @@ pub async fn fork(region: &Arc<Region>, request: &Request, source: &Cluster) -> 
     new.create(region, copy(source, blank), Seed::Fork { key: source.key(), uid: source.uid.clone(), point }).await
 }
 
-/// Gives a new cluster the settings and pools of `source`. It keeps its own names, the free tier and its channels, and
-/// sends no logs to the source's workspace.
+/// Gives a new cluster the settings and pools of `source`. It keeps its own names, the SKU Base with the free tier and
+/// its channels, and sends no logs to the source's workspace.
 fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     let is_copied = |(name, _): &(String, Value)| {
         !["nodeResourceGroup", "dnsPrefix", "autoUpgradeProfile", "supportPlan", "azureMonitorProfile", "sku"]
@@ -137,6 +138,11 @@ fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     fork.properties.extend(source.properties.clone().into_iter().filter(is_copied));
     fork.envelope.extend(source.envelope.clone().into_iter().filter(is_copied));
     fork.properties.remove("fqdnSubdomain");
+    // Pods read secrets with the identity of the kubelets, and the caller may lack the right to assign that one.
+    fork.properties.remove("identityProfile");
+    if let Some(Value::Object(hosted)) = fork.properties.get_mut("hostedSystemProfile") {
+        hosted.insert("enabled".into(), false.into());
+    }
     if let Some(Value::Object(issuer)) = fork.properties.get_mut("oidcIssuerProfile") {
         issuer.remove("issuerURL");
     }
@@ -148,6 +154,9 @@ fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     for record in &mut fork.pools {
         (record.operation, record.lost_machines) = (None, Vec::new());
         record.pool.provisioning_state = OperationKind::Create.state().into();
+        if record.owner == PoolOwner::Hosted {
+            record.owner = PoolOwner::User;
+        }
     }
     fork.extensions.restores = source.extensions.restores;
     fork.extensions.is_imported = source.extensions.is_imported;

@@ -6,7 +6,8 @@
 //! | requests | `arm` (routes in `arm/router.rs`); `apimodel` turns a file into a request |
 //! | background work | `run` starts it: `region/driver.rs` for operations, `upgrade`, `autoscaler`, `load_balancer` |
 //! | records | `region` |
-//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing`, `login`, `logs`, `vault` |
+//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing` |
+//! | services around clusters | `login`, `logs`, `vault` |
 //! | sizes and prices | `catalogue`, with the files of `data/` |
 
 pub mod apimodel;

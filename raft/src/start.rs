@@ -56,6 +56,19 @@ pub(crate) async fn on_own_thread(
     open: impl FnOnce(&Config) -> Result<NodeStorage, Error> + Send + 'static,
 ) -> Result<Inner, Error> {
     let (started, outcome) = oneshot::channel();
+    spawn_thread(config, Box::new(open), started)?;
+    outcome.await.unwrap_or(Err(Error::Stopped)).map_err(Error::with_remedy)
+}
+
+type OpenStorage = Box<dyn FnOnce(&Config) -> Result<NodeStorage, Error> + Send>;
+
+/// Neither generic nor async, so that only this crate compiles openraft's core.
+#[inline(never)]
+fn spawn_thread(
+    config: Config,
+    open: OpenStorage,
+    started: oneshot::Sender<Result<Inner, Error>>,
+) -> Result<(), Error> {
     let run = move || {
         let parts = match open(&config) {
             Ok(parts) => parts,
@@ -85,8 +98,7 @@ pub(crate) async fn on_own_thread(
             exit.publish();
         }
     };
-    std::thread::Builder::new().name("kelson-raft".to_owned()).spawn(run).map_err(Error::storage)?;
-    outcome.await.unwrap_or(Err(Error::Stopped)).map_err(Error::with_remedy)
+    std::thread::Builder::new().name("kelson-raft".to_owned()).spawn(run).map(drop).map_err(Error::storage)
 }
 
 /// Signals between the state machine and the tasks that flush, purge and compact.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kelson_wire::kube::election::LeaderElector;
 
 use kelson_wire::kube::{Client, write_undecodable_objects};
@@ -223,7 +224,13 @@ pub async fn run_as(credentials: Credentials, config: Config, shutdown: Cancella
     supervise(controllers, shutdown).await
 }
 
-async fn supervise(controllers: Controllers, shutdown: CancellationToken) -> Result<(), Error> {
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn supervise(controllers: Controllers, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(start_and_join(controllers, shutdown))
+}
+
+async fn start_and_join(controllers: Controllers, shutdown: CancellationToken) -> Result<(), Error> {
     let Controllers { context, waiting, collector, collector_workers } = controllers;
     let mut tasks = JoinSet::new();
     context.start(&mut tasks, &shutdown);

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use kelson_generic::config_file::{self, ConfigFile, Reload};
 use kelson_generic::flow::FlowControl;
@@ -44,7 +45,12 @@ impl Gateway {
     ///
     /// # Errors
     /// If the store fails, or the configuration has a mistake.
-    pub async fn start(store: Arc<dyn Store>, config: Config) -> Result<Gateway, Error> {
+    #[inline(never)]
+    pub fn start(store: Arc<dyn Store>, config: Config) -> BoxFuture<'static, Result<Gateway, Error>> {
+        Box::pin(Gateway::open(store, config))
+    }
+
+    async fn open(store: Arc<dyn Store>, config: Config) -> Result<Gateway, Error> {
         let plugins = PluginSet::new(&config.enabled_admission_plugins, &config.disabled_admission_plugins);
         let plugins = plugins.map_err(|message| Error::Bootstrap { what: "admission".into(), message })?;
         let plugins = plugins.gated(&config.features);
@@ -135,8 +141,9 @@ impl Gateway {
     }
 
     /// Answers one request. Never fails: refusals are `Status` objects.
-    pub async fn handle(&self, user: &User, request: Request<Bytes>) -> Response<Body> {
-        local::answer(&self.0, user, request, false).await
+    #[inline(never)]
+    pub fn handle<'a>(&'a self, user: &'a User, request: Request<Bytes>) -> BoxFuture<'a, Response<Body>> {
+        Box::pin(local::answer(&self.0, user, request, false))
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::FutureExt;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
@@ -166,7 +167,13 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-async fn connection(stream: Box<dyn Stream>, shared: Arc<PortalState>, origin: Origin) {
+/// Boxed, so that only this crate compiles the pages.
+#[inline(never)]
+fn connection(stream: Box<dyn Stream>, shared: Arc<PortalState>, origin: Origin) -> BoxFuture<'static, ()> {
+    Box::pin(serve_connection(stream, shared, origin))
+}
+
+async fn serve_connection(stream: Box<dyn Stream>, shared: Arc<PortalState>, origin: Origin) {
     let service = service_fn(move |request: http::Request<Incoming>| {
         let shared = shared.clone();
         async move { Ok::<_, Infallible>(respond(shared, origin, request).await) }

@@ -34,6 +34,7 @@ mod volumes;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kelson_sched::QueueConfig;
 use kelson_wire::kube::{Client, Gvr};
 use kelson_wire::panics;
@@ -96,7 +97,17 @@ impl Default for Config {
 
 /// Runs the scheduler until `shutdown`, then waits up to 5 seconds for answers to bindings. After a panic it starts
 /// again without the object that caused it.
-pub async fn run(client: Client, config: Config, metrics: Arc<Metrics>, shutdown: CancellationToken) {
+#[inline(never)]
+pub fn run(
+    client: Client,
+    config: Config,
+    metrics: Arc<Metrics>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(supervise(client, config, metrics, shutdown))
+}
+
+async fn supervise(client: Client, config: Config, metrics: Arc<Metrics>, shutdown: CancellationToken) {
     let quarantine = Arc::new(Quarantine::default());
     let mut starts = 0;
     panics::supervise(COMPONENT, || {

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kelson_common::tls::{LogLimiter, explain};
 use kelson_raft::Node;
 use socket2::SockRef;
@@ -114,7 +115,19 @@ enum Audience {
     Owner(BrowserFilter),
 }
 
-async fn run(
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn run(
+    node: Node,
+    listeners: Vec<Listener>,
+    options: ServerOptions,
+    audience: Audience,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(check_and_serve(node, listeners, options, audience, shutdown))
+}
+
+async fn check_and_serve(
     node: Node,
     listeners: Vec<Listener>,
     options: ServerOptions,

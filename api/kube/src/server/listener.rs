@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::{Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -68,7 +69,18 @@ impl Gateway {
     ///
     /// # Errors
     /// As there.
-    pub async fn serve_with(
+    #[inline(never)]
+    pub fn serve_with(
+        self,
+        listener: TcpListener,
+        tls: ServerTls,
+        extension: Option<Arc<dyn Extension>>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(self.accept_and_leave(listener, tls, extension, shutdown))
+    }
+
+    async fn accept_and_leave(
         self,
         listener: TcpListener,
         tls: ServerTls,

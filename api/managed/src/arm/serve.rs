@@ -1,6 +1,7 @@
 //! The API on a socket: TLS, HTTP/1.1 and HTTP/2.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,7 +91,17 @@ fn acceptor(certificate: &str, key: &str) -> Result<TlsAcceptor, Box<dyn std::er
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-async fn connection(region: Arc<Region>, acceptor: TlsAcceptor, stream: TcpStream) {
+/// Boxed, so that only this crate compiles the handlers.
+#[inline(never)]
+fn connection(
+    region: Arc<Region>,
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(serve_connection(region, acceptor, stream))
+}
+
+async fn serve_connection(region: Arc<Region>, acceptor: TlsAcceptor, stream: TcpStream) {
     // Small answers must not wait for more.
     let _ = stream.set_nodelay(true);
     let Ok(Ok(stream)) = tokio::time::timeout(PATIENCE, acceptor.accept(stream)).await else {

@@ -46,8 +46,8 @@ impl Axis {
     }
 }
 
-/// The picture of a report with two sides, as an SVG document. Bars to the right of the line at 1 are ours to boast of,
-/// bars to the left of it are not.
+/// The picture of a report with two sides, as an SVG document. A bar to the right of the line at 1 means that the first
+/// side is better.
 pub fn svg(report: &Report) -> String {
     let groups: Vec<(&str, Vec<(f64, &str)>)> = report
         .comparisons

@@ -70,6 +70,9 @@ pub struct StoreBench {
     /// Where data directories are made: on the disk to be measured [default: the directory for temporary files].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// Also write a picture of the ratios to this file, as SVG.
+    #[arg(long, value_name = "FILE", requires = "peer")]
+    plot: Option<PathBuf>,
     /// How to print the result.
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     output: Format,
@@ -186,7 +189,9 @@ fn compare(options: &StoreBench, lower_priority: fn(), stop: CancellationToken) 
         Format::Svg => print!("{}", plot::svg(&report)),
         Format::Table => println!("{}", report.table()),
     }
-    Ok(())
+    let write =
+        |file: &PathBuf| std::fs::write(file, plot::svg(&report)).with_context(|| format!("--plot {}", file.display()));
+    options.plot.as_ref().map_or(Ok(()), write)
 }
 
 /// Thousandths of a run on the bar.

@@ -207,6 +207,11 @@ impl Sources {
         keys.into_iter().filter_map(|key| self.waiting.remove(&key)).flatten().collect()
     }
 
+    /// Whether the first list of a requested resource is still missing.
+    pub fn is_listing(&self) -> bool {
+        self.table.0.read().states[..WATCHED.len()].contains(&WatchState::Requested)
+    }
+
     /// Whether a watch has to be started.
     pub fn is_requested(&self) -> bool {
         !self.requested.is_empty()

@@ -15,6 +15,7 @@ use kelson_generic::authentication::TokenWebhookConfig;
 use kelson_generic::authorization::AuthorizationWebhookConfig;
 use kelson_generic::webhook::{Credentials, Endpoint};
 use kelson_host::member_list::Member;
+use kelson_host::node_start::NodeStart;
 use kelson_kube::{AuditConfig, AuditFormat, AuthorizationMode, ConfigFile, Gateway, User};
 use kelson_managed::cluster::network::Range;
 use kelson_managed::cluster::version::Version;
@@ -202,6 +203,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         service_prefix,
         version: (version.0, version.1, version.2),
         audit: Some(audit(settings)),
+        kubelets_started: Some(NodeStart::ended(&settings.folder)),
         ..components::gateway_config(&certificates, address)?
     };
     let advertised = advertised(settings.real_pod_cidr.is_some());

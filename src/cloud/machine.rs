@@ -15,6 +15,7 @@ use kelson_common::cidr::Ipv4Net;
 use kelson_host::clients::Clients;
 use kelson_host::kubectl;
 use kelson_host::member_list::MemberList;
+use kelson_host::node_start::NodeStart;
 use kelson_host::ports::Ports;
 use kelson_managed::cluster::AuthorizedRanges;
 use kelson_managed::pool::{NodeSpec, RealVmPlan};
@@ -67,6 +68,8 @@ struct Processes {
     /// What the members run as; `None` while they are changed.
     control_plane: Option<ControlPlane>,
     nodes: Option<Service>,
+    /// From the start of the members until the nodes work.
+    node_start: Option<NodeStart>,
 }
 
 fn failed(error: anyhow::Error) -> HostError {
@@ -144,16 +147,18 @@ async fn start(
         processes.stop().await;
     }
     rotation::catch_up(folder, wanted.rotations)?;
-    let mut members = match processes.members.take() {
+    let processes = &mut *processes;
+    let members = match &mut processes.members {
         Some(members) => members,
-        None => Members::open(folder, wanted.port, ranges).await?,
+        none => none.insert(Members::open(folder, wanted.port, ranges).await?),
     };
+    if processes.nodes.is_none() && processes.node_start.is_none() {
+        processes.node_start = Some(NodeStart::begin(folder)?);
+    }
     *running.clients.lock() = Arc::downgrade(members.balancer().clients());
     processes.control_plane = None;
-    let started = members.run(wanted, || ports.take()).await;
     // Those that run go on after a failure.
-    processes.members = Some(members);
-    let credentials = started?;
+    let credentials = members.run(wanted, || ports.take()).await?;
     processes.control_plane = Some(wanted.clone());
     *running.credentials.lock() = Some(credentials.clone());
     running.has_slept.store(false, std::sync::atomic::Ordering::Relaxed);
@@ -167,6 +172,7 @@ async fn stop(running: &Running) {
 
 impl Processes {
     async fn stop(&mut self) {
+        self.node_start = None;
         if let Some(nodes) = self.nodes.take() {
             nodes.stop().await;
         }
@@ -281,6 +287,7 @@ impl Host for Machine {
             return Err(HostError("the control plane was stopped meanwhile".into()));
         };
         let (region, pods) = (control_plane.location.clone(), control_plane.pod_cidr.clone());
+        let _starting = processes.node_start.take();
         if nodes.is_empty() && processes.nodes.is_none() {
             return Ok(());
         }

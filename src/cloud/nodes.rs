@@ -26,6 +26,9 @@ use crate::{client, components, logs, shutdown};
 
 /// Time between two looks at what the containers print.
 const COLLECT: Duration = Duration::from_secs(2);
+/// Longest wait for the first reports of the nodes, and the pause between two looks.
+const START: Duration = Duration::from_secs(30);
+const START_POLL: Duration = Duration::from_millis(10);
 
 /// VMs by name, with their time of creation, and the sizes that they have.
 #[derive(Default)]
@@ -77,9 +80,19 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
         "container logs",
         async move { token.run_until_cancelled(write_logs(nodes, path)).await.unwrap_or(Ok(())) },
     );
-    println!("ready");
+    let started = tokio::time::timeout(START, async {
+        while !handle.has_started() {
+            tokio::time::sleep(START_POLL).await;
+        }
+    });
+    let (mut started, mut is_ready) = (std::pin::pin!(started), false);
     let ended = loop {
         tokio::select! {
+            // The region sends no further line before this one.
+            _ = &mut started, if !is_ready => {
+                is_ready = true;
+                println!("ready");
+            }
             line = input.recv() => match line {
                 Some(line) => {
                     vms.apply(serde_json::from_str(&line).context("list of VMs")?, &handle).await?;

@@ -1,6 +1,6 @@
 //! A fork, a restore and sleep with real processes. `make forks` has the longer scenarios.
 
-use kelson_wire::kube::{Gvr, ListParams};
+use kelson_wire::kube::{ApiError, Gvr, ListParams};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -34,6 +34,8 @@ fn a_cluster_is_forked_restored_to_a_time_and_woken_by_a_client() {
     add("copy", "own");
     assert_eq!(names("c"), ["early"]);
     region.run(&["delete", "c"]);
+    let nodes = runtime.block_on(region.client("copy").list::<Value>(&Gvr::NODES, "", &ListParams::default()));
+    let node = nodes.expect("the nodes").items[0]["metadata"]["name"].as_str().expect("a name").to_owned();
 
     // The connections of earlier clients may still be open, and wake it.
     poll::until("the fork has no process", CHANGE, || {
@@ -41,5 +43,17 @@ fn a_cluster_is_forked_restored_to_a_time_and_woken_by_a_client() {
         let processes = [region.children("cloud-control-plane"), region.children("cloud-nodes")].concat();
         if processes.is_empty() { Ok(()) } else { Err(processes) }
     });
+    // These requests need the kubelet, which starts after the API server.
+    let client = region.client("copy");
+    let first_response = async |path: &str| match client.get_path::<Value>(path, &[]).await {
+        Err(error) if !matches!(error, ApiError::Status { .. }) => Err(error),
+        response => Ok(response.expect(path)),
+    };
+    let pods = format!("/api/v1/nodes/{node}/proxy/pods");
+    let usage = "/apis/metrics.k8s.io/v1beta1/nodes";
+    let (pods, usage) = poll::until("a connection", CHANGE, || {
+        runtime.block_on(async { tokio::try_join!(first_response(&pods), first_response(usage)) })
+    });
+    assert_eq!((&pods["kind"], &usage["items"][0]["metadata"]["name"]), (&json!("PodList"), &json!(node)));
     assert_eq!(names("copy"), ["early", "late", "own"]);
 }

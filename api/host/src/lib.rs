@@ -7,6 +7,7 @@
 //! | [`clients`] | the connections to that port, which keep a cluster awake |
 //! | [`kubectl`] | kubectl in an empty environment, for `runCommand` |
 //! | [`member_list`] | names, ports and folders of the members of a control plane |
+//! | [`node_start`] | the time until the simulated nodes of a control plane work |
 //! | [`ports`] | the choice of ports, also between several regions |
 
 pub mod backup;
@@ -14,4 +15,5 @@ pub mod balancer;
 pub mod clients;
 pub mod kubectl;
 pub mod member_list;
+pub mod node_start;
 pub mod ports;

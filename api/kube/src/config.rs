@@ -13,6 +13,7 @@ use kelson_generic::election::LeadershipTimers;
 use kelson_generic::metric_filter::MetricFilter;
 use kelson_generic::storage::StoreOverride;
 use kelson_schema::features::FeatureGates;
+use tokio_util::sync::CancellationToken;
 
 use crate::KubeletClient;
 use crate::audit::AuditConfig;
@@ -100,6 +101,8 @@ pub struct Config {
     pub kubelet_client: Option<KubeletClient>,
     /// The types of a node's addresses at which its kubelet is called, in order of preference.
     pub kubelet_address_types: Vec<String>,
+    /// For kubelets that start after the API server, at new addresses: calls to kubelets wait until this is cancelled.
+    pub kubelets_started: Option<CancellationToken>,
     /// How users are authenticated.
     pub authentication: AuthenticationConfig,
     /// Authorizers, in the order in which they are asked.
@@ -181,6 +184,7 @@ impl Default for Config {
             kubelet_address_types: ["InternalIP", "Hostname", "InternalDNS", "ExternalDNS", "ExternalIP"]
                 .map(String::from)
                 .into(),
+            kubelets_started: None,
             authentication: AuthenticationConfig::default(),
             authorization_modes: vec![AuthorizationMode::Node, AuthorizationMode::Rbac],
             authorization_webhook: None,

@@ -10,7 +10,17 @@ use crate::node::health::{CHAOS, Chaos};
 use crate::node::lease::Lease;
 use crate::view;
 
+/// Failed reports in a row after which a node no longer counts as starting.
+const START_ATTEMPTS: u8 = 3;
+
 impl Agents {
+    /// See [`Handle::has_started`](crate::Handle::has_started).
+    pub fn has_started(&self) -> bool {
+        self.started
+            && !self.runtime.sources.is_listing()
+            && self.nodes().all(|node| node.has_reported || node.mode != Mode::Up || node.attempts >= START_ATTEMPTS)
+    }
+
     /// Applies an update of a Node.
     pub fn node_updated(&mut self, now: Millis, node: view::Node) {
         let Some(&slot) = self.names.get(&node.metadata.name) else { return };

@@ -37,7 +37,7 @@ impl Agents {
         let creating = matches!(request, Request::CreateNode(_));
         match response {
             Ok(written) => {
-                node.attempts = 0;
+                (node.attempts, node.has_reported) = (0, true);
                 node.uid = written.metadata.uid;
                 if creating {
                     node.exists = true;

@@ -47,6 +47,12 @@ impl Handle {
         }
     }
 
+    /// Whether clients of the API reach the pods of an earlier process: these are adopted, with the objects that they
+    /// refer to, and each node has reported its kubelet's address. Nodes that are down or cannot report do not count.
+    pub fn has_started(&self) -> bool {
+        self.shared.core.lock().agents.has_started()
+    }
+
     /// Crashes a node: it sends no heartbeats and its pods do not change until [`Handle::resume`].
     ///
     /// # Errors

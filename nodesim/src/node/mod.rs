@@ -60,6 +60,8 @@ pub(crate) struct Node {
     pub queued: bool,
     pub in_flight: bool,
     pub attempts: u8,
+    /// Whether the API has got a status, and so the address of the kubelet, from this agent.
+    pub has_reported: bool,
     pub lease: Lease,
     /// Pod network.
     pub network: u32,
@@ -108,6 +110,7 @@ impl Node {
             queued: false,
             in_flight: false,
             attempts: 0,
+            has_reported: false,
             lease: Lease::default(),
             network: 0,
             prefix: 24,

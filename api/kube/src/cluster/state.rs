@@ -80,4 +80,13 @@ impl ClusterState {
             config,
         })
     }
+
+    /// Waits for [`Config::kubelets_started`], and until the cache has the addresses that the kubelets have reported.
+    pub async fn wait_for_kubelets(&self) {
+        if let Some(started) = &self.config.kubelets_started {
+            started.cancelled().await;
+            // Without the store, the cached addresses are the best ones known.
+            let _ = self.core.nodes.storage.cache.wait_current(&*self.store).await;
+        }
+    }
 }

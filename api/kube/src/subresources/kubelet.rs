@@ -15,6 +15,7 @@ pub(crate) async fn kubelet_of(cluster: &ClusterState, node: &str) -> ApiResult<
     let Some(client) = cluster.credentials.kubelet_client() else {
         return Err(StatusError::internal("this server has no credentials for kubelets"));
     };
+    cluster.wait_for_kubelets().await;
     let node = cluster.load(&cluster.core.nodes.resource, "", node).await?.value;
     let name = metadata_text(&node, "name");
     let (host, port) = kubelet_address(&node, &cluster.config.kubelet_address_types).ok_or_else(|| {

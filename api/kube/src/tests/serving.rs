@@ -245,6 +245,28 @@ async fn logs_come_from_the_kubelet() {
 }
 
 #[tokio::test]
+async fn a_request_for_logs_waits_for_a_kubelet_that_starts_at_another_port() {
+    let authority = Authority::ephemeral().unwrap();
+    let identity = authority.client("kubelet-client", "kube-apiserver-kubelet-client", &["system:masters"]).unwrap();
+    let kubelet_client = Some(KubeletClient { identity, authority: authority.certificate().to_string() });
+    let started = CancellationToken::new();
+    let config = Config { kubelet_client, kubelets_started: Some(started.clone()), ..Config::without_controllers() };
+    let cluster = Cluster::with(config).await;
+    let (_reserved, earlier) = closed_port();
+    pod_on_a_node(&cluster, earlier).await;
+    let path = format!("{PODS}/p/log");
+    let mut log = std::pin::pin!(cluster.get(&path));
+    assert!(tokio::time::timeout(std::time::Duration::from_millis(100), &mut log).await.is_err());
+
+    let address = kubelet(&authority, authority.kubelet("k", "many", &["127.0.0.1"]).unwrap()).await;
+    let mut node = cluster.get("/api/v1/nodes/n1").await.ok();
+    node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"] = address.port().into();
+    cluster.put("/api/v1/nodes/n1/status", node).await.ok();
+    started.cancel();
+    assert!(log.await.text.contains("GET /containerLogs/default/p/c"));
+}
+
+#[tokio::test]
 async fn a_kubelet_must_be_who_it_says() {
     let authority = Authority::ephemeral().unwrap();
     let identity = authority.client("kubelet-client", "kube-apiserver-kubelet-client", &["system:masters"]).unwrap();

@@ -85,6 +85,7 @@ fn kubelets(cluster: &ClusterState) -> Vec<Server> {
 
 /// Asks all kubelets. Those that do not answer are left out.
 pub(super) async fn fetch(cluster: &ClusterState) -> Samples {
+    cluster.wait_for_kubelets().await;
     let summaries = stream::iter(kubelets(cluster)).map(|kubelet| async move {
         let request = Request::get("/stats/summary?only_cpu_and_memory=true").body(full("")).ok()?;
         match cluster.outbound.fetch(&kubelet, request, TIMEOUT).await {

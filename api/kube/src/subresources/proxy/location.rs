@@ -46,6 +46,9 @@ pub(super) async fn server(request: &ApiRequest<'_>) -> ApiResult<Server> {
     let singular = plural.trim_end_matches('s');
     let wanted =
         Wanted::parse(id).ok_or_else(|| StatusError::bad_request(format!("invalid {singular} request {id:?}")))?;
+    if plural != "nodes" {
+        request.cluster.wait_for_kubelets().await;
+    }
     match plural {
         "pods" => pod(request, &wanted).await,
         "services" => service(request, &wanted).await,

@@ -94,6 +94,36 @@ async fn a_fork_needs_the_rights_to_read_its_source_as_administrator_and_to_crea
 }
 
 #[tokio::test]
+async fn a_fork_does_not_take_the_kubelet_identity_that_its_source_has_chosen() {
+    let api = Api::start().await;
+    let path = format!("{GROUP}/providers/Microsoft.ManagedIdentity/userAssignedIdentities/i");
+    let chosen = api.ok("PUT", &path, json!({})).await["id"].clone();
+    let source = api.create(json!({"identityProfile": {"kubeletidentity": {"resourceId": chosen}}})).await;
+    let identity = |cluster: &Value| cluster["properties"]["identityProfile"]["kubeletidentity"]["resourceId"].clone();
+    assert_eq!(identity(&source), chosen);
+    api.ok("POST", &format!("{CLUSTER}/fork"), json!({"name": "c2"})).await;
+    let own = identity(&api.settled(&format!("{CLUSTER}2")).await);
+    assert!(own.as_str().is_some_and(|id| id.contains("/MC_g_c2_eastus/") && id.ends_with("/c2-agentpool")), "{own}");
+}
+
+#[tokio::test]
+async fn the_fork_of_an_automatic_cluster_shows_and_bills_its_system_pool() {
+    let api = Api::start().await;
+    api.change("PUT", "", json!({"sku": {"name": "Automatic"}})).await;
+    api.ok("POST", &format!("{CLUSTER}/fork"), json!({"name": "c2"})).await;
+    let copy = api.settled(&format!("{CLUSTER}2")).await;
+    let (properties, pool) = (&copy["properties"], &copy["properties"]["agentPoolProfiles"][0]);
+    assert_eq!(properties["provisioningState"], "Succeeded", "{copy}");
+    assert_eq!((&copy["sku"]["name"], &properties["hostedSystemProfile"]["enabled"]), (&json!("Base"), &json!(false)));
+    assert_eq!((&pool["name"], &pool["mode"], &pool["count"]), (&json!("hostedpool"), &json!("System"), &json!(3)));
+    until("the pool is on the invoice", async || {
+        let month = &crate::region::clock::now_text()[..7];
+        api.region.invoice(month, true).unwrap().to_string().contains("hostedpool").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn wrong_requests_and_a_damaged_backup_leave_a_cluster_as_it_is() {
     let api = Api::start().await;
     api.create(json!({})).await;

@@ -38,8 +38,9 @@ fn deploy(user: &User) -> Program {
     poll::until("the cluster is ready", 3 * START, || {
         let (has_ended, output) = (program.try_ended().is_some(), program.output());
         if has_ended {
-            // A join that meets an election fails. The next start goes on from there.
+            // On a busy machine the first connection of a join can time out. The next start goes on from there.
             assert!(output.contains("did not start") && !output.contains("master-0 did not"), "{output}");
+            assert!(!output.contains("`kelson server list`"), "an election has ended the join: {output}");
             program = begin();
         }
         if !has_ended && output.lines().any(|line| line == "ready") { Ok(()) } else { Err(output) }

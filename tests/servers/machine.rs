@@ -55,13 +55,14 @@ impl Machine {
         self.program.insert(self.begin(flags)).wait_until_ready(START);
     }
 
-    /// Joins a cluster. An attempt that meets an election fails, and is repeated.
+    /// Joins a cluster. An attempt whose connection times out on a busy machine is repeated.
     pub fn join(&mut self, url: &str, token: &str) {
         let flags = ["--join", url, "--token", token];
         let mut program = self.begin(&flags);
         poll::until("the server joins", 2 * START, || {
             let (has_ended, output) = (program.try_ended().is_some(), program.output());
             if has_ended {
+                assert!(!output.contains("`kelson server list`"), "an election has ended the join: {output}");
                 program = self.begin(&flags);
             }
             if !has_ended && output.lines().any(|line| line == "ready") { Ok(()) } else { Err(output) }

@@ -1,22 +1,28 @@
 //! How a server without data becomes a member: by founding a cluster, or by joining one as a learner.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request};
+use http::{HeaderValue, Method, Request, StatusCode};
 use kelson_node::discovery::{JoinToken, pinned_authority};
 use kelson_wire::kube::{Https, Kubeconfig};
 use serde::de::{DeserializeOwned, IgnoredAny};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use crate::VERSION;
 use crate::data_dir::MemberRecord;
 use crate::keys::{ClusterKeys, SERVER_CREDENTIAL, random_id};
 use crate::member::peer_url;
 use crate::options::{JoinTarget, ServerOptions};
-use crate::protocol::{self, JOIN_PATH, JoinRequest, JoinResponse, SECRET_HEADER};
+use crate::protocol::{self, JOIN_PATH, JoinRequest, JoinResponse, Refused, SECRET_HEADER};
+use crate::records::RETRY_INTERVAL;
+
+/// Time for which a join is repeated while the cluster cannot change its members.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The secret in a token for servers.
 pub fn server_secret(token: &JoinToken) -> Result<&str> {
@@ -74,16 +80,8 @@ impl<'a> Sponsor<'a> {
 
     /// Adds this server as a learner, and writes the keys and its record. After an error neither the cluster nor the
     /// directory has anything of it; a learner that cannot be withdrawn is removed by the leader.
-    pub async fn join(&self, options: &ServerOptions) -> Result<MemberRecord> {
-        let mut record = MemberRecord { is_joining: true, ..new_record(options)? };
-        let request = JoinRequest {
-            id: record.id,
-            name: record.name.clone(),
-            peer_address: options.peer_address(),
-            version: VERSION.into(),
-            settings: options.named_settings(),
-        };
-        let response: JoinResponse = self.call(Method::POST, JOIN_PATH, serde_json::to_vec(&request)?).await?;
+    pub async fn join(&self, options: &ServerOptions, stop: &CancellationToken) -> Result<MemberRecord> {
+        let (mut record, response) = while_unavailable(PATIENCE, stop, || self.add_learner(options)).await?;
         record.store_id = response.store_id;
         let save = || {
             options.data_dir.save_keys(&ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?)?;
@@ -97,6 +95,19 @@ impl<'a> Sponsor<'a> {
         Ok(record)
     }
 
+    /// Each attempt has a new ID. The sponsor removes the learner of an earlier one whose outcome was unknown.
+    async fn add_learner(&self, options: &ServerOptions) -> Result<(MemberRecord, JoinResponse)> {
+        let record = MemberRecord { is_joining: true, ..new_record(options)? };
+        let request = JoinRequest {
+            id: record.id,
+            name: record.name.clone(),
+            peer_address: options.peer_address(),
+            version: VERSION.into(),
+            settings: options.named_settings(),
+        };
+        Ok((record, self.call(Method::POST, JOIN_PATH, serde_json::to_vec(&request)?).await?))
+    }
+
     /// Removes a member that has not got its vote.
     pub async fn withdraw(&self, id: u64) -> Result<()> {
         self.call::<IgnoredAny>(Method::DELETE, &format!("{JOIN_PATH}/{id:x}"), Vec::new()).await.map(drop)
@@ -107,5 +118,58 @@ impl<'a> Sponsor<'a> {
         secret.set_sensitive(true);
         let request = Request::builder().method(method).uri(path).header(SECRET_HEADER, secret);
         protocol::call(&self.https, request.body(Bytes::from(body))?).await
+    }
+}
+
+/// Repeats a request that is refused with 503, as during an election or the join of another server. Returns the last
+/// refusal after `patience` or `stop`.
+async fn while_unavailable<T, F: Future<Output = Result<T>>>(
+    patience: Duration,
+    stop: &CancellationToken,
+    mut request: impl FnMut() -> F,
+) -> Result<T> {
+    let deadline = Instant::now() + patience;
+    let is_unavailable = |refused: &Refused| refused.status == StatusCode::SERVICE_UNAVAILABLE;
+    loop {
+        match request().await {
+            Err(error) if error.downcast_ref().is_some_and(is_unavailable) && Instant::now() < deadline => {
+                tracing::info!("the join is tried again: {error}");
+                if stop.run_until_cancelled(sleep(RETRY_INTERVAL)).await.is_none() {
+                    return Err(error);
+                }
+            }
+            result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The result of a join whose first attempt is refused with `status`, and the number of attempts.
+    async fn refused_once(status: u16, patience: Duration, stop: &CancellationToken) -> (Result<(), String>, u32) {
+        let (status, mut attempts) = (StatusCode::from_u16(status).unwrap(), 0);
+        let request = || {
+            attempts += 1;
+            std::future::ready(if attempts == 1 {
+                Err(Refused { status, message: "why".into() }.into())
+            } else {
+                Ok(())
+            })
+        };
+        let result = while_unavailable(patience, stop, request).await;
+        (result.map_err(|error| error.to_string()), attempts)
+    }
+
+    #[tokio::test]
+    async fn a_join_is_repeated_only_while_the_cluster_is_unavailable_and_not_for_ever() {
+        let (stop, refused) = (CancellationToken::new(), (Err("why".to_owned()), 1));
+        assert_eq!(refused_once(503, PATIENCE, &stop).await, (Ok(()), 2));
+        assert_eq!(refused_once(503, Duration::ZERO, &stop).await, refused);
+        assert_eq!(refused_once(409, PATIENCE, &stop).await, refused);
+        assert_eq!(refused_once(401, PATIENCE, &stop).await, refused);
+        stop.cancel();
+        assert_eq!(refused_once(503, PATIENCE, &stop).await, refused);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use http::Request;
+use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Https, Transport};
 use serde::de::DeserializeOwned;
@@ -110,11 +110,14 @@ pub struct RotationStatus {
 
 /// The message of a server that has refused a request.
 #[derive(Debug)]
-pub struct Refused(String);
+pub struct Refused {
+    pub status: StatusCode,
+    pub message: String,
+}
 
 impl std::fmt::Display for Refused {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.0)
+        formatter.write_str(&self.message)
     }
 }
 
@@ -132,5 +135,6 @@ pub async fn call<T: DeserializeOwned>(server: &Https, request: Request<Bytes>) 
         return serde_json::from_slice(&body).context("the server's response is malformed");
     }
     let refusal = serde_json::from_slice::<Value>(&body).unwrap_or_default();
-    Err(Refused(refusal["message"].as_str().map_or_else(|| status.to_string(), String::from)).into())
+    let message = refusal["message"].as_str().map_or_else(|| status.to_string(), String::from);
+    Err(Refused { status, message }.into())
 }

@@ -67,7 +67,7 @@ pub async fn run(
         let listener = member::listen(&options, options.peer_port, "--peer-port").await?;
         let (mut record, is_resumed) = match options.data_dir.member()? {
             Some(record) => (record, true),
-            None => (enroll(&options).await?, false),
+            None => (enroll(&options, &stop).await?, false),
         };
         let ended = run_member(&options, &mut record, listener, &stop, &mut on_ready).await;
         match ended.as_ref().err().and_then(|error| error.downcast_ref()) {
@@ -87,14 +87,14 @@ pub async fn run(
 }
 
 /// Founds a cluster, or joins one.
-async fn enroll(options: &ServerOptions) -> Result<MemberRecord> {
+async fn enroll(options: &ServerOptions, stop: &CancellationToken) -> Result<MemberRecord> {
     options.data_dir.check_unused()?;
     if let Some(factory) = &options.node {
         factory()?.check(&options.disabled)?;
     }
     match &options.join {
         None => join::found(options),
-        Some(target) => Sponsor::connect(target).await?.join(options).await,
+        Some(target) => Sponsor::connect(target).await?.join(options, stop).await,
     }
 }
 

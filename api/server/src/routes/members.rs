@@ -132,7 +132,10 @@ async fn change(context: &ServerContext, change: Change) -> Result<(), Refusal> 
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
             Err(Error::Unhealthy | Error::NotEnoughStarted) => {
-                return Err(Refusal::conflict(
+                // A server that joins asks again: after each election the members count as unhealthy for a while.
+                let is_join = matches!(change, Change::Add { .. });
+                return Err(Refusal::new(
+                    if is_join { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::CONFLICT },
                     "the change would put the quorum at risk: first start or remove the servers that `kelson server \
                      list` shows as not ready",
                 ));

@@ -232,7 +232,8 @@ impl Node {
         let inner = &*self.inner;
         let failure = inner.failure.get().map(ToString::to_string).or_else(|| inner.handles.reader.failure());
         let metrics = inner.metrics.borrow_watched();
-        let index = |id: &Option<crate::types::LogId>| id.map_or(0, |id| id.index);
+        let newest = inner.handles.sole_commits.newest();
+        let index = |id: &Option<crate::types::LogId>| id.map_or(0, |id| id.index).max(newest);
         let mut status = Status {
             member_id: inner.config.node_id,
             cluster_id: inner.config.cluster_id,
@@ -240,7 +241,7 @@ impl Node {
             is_leader: metrics.state == ServerState::Leader,
             is_learner: is_learner(&metrics, inner.config.node_id),
             term: metrics.current_term,
-            index: metrics.last_log_index.unwrap_or(0),
+            index: metrics.last_log_index.unwrap_or(0).max(newest),
             committed: index(&metrics.local_committed),
             applied: index(&metrics.last_applied),
             db_size: 0,

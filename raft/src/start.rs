@@ -37,6 +37,7 @@ use crate::{
         forwarder::Forwarder,
         proposer::{self, Limits},
         queue::Queue,
+        sole_commit::SoleCommits,
     },
     read_index::{self, ReadIndex},
     runtime::task::{Executor, JoinHandle, blocking, run_to_end},
@@ -137,6 +138,7 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     let changes = || Reconfigurator {
         raft: handles.raft.clone(),
         transport: handles.transport.clone(),
+        sole_commits: handles.sole_commits.clone(),
         strict: config.strict_reconfig,
         publication: Change::Publish {
             id: config.node_id,
@@ -152,8 +154,8 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     tasks.push(executor.spawn(changes().run(requested_changes)));
     let limits = Limits { commands: config.max_batch_commands, bytes: config.max_batch_bytes };
     let batch_delay = BatchDelay::new().map_err(Error::storage)?;
-    let Handles { raft, queue, forwarder, .. } = handles.clone();
-    let proposer = executor.spawn(proposer::run(raft, queue, limits, forwarder, batch_delay));
+    let Handles { raft, queue, forwarder, sole_commits, .. } = handles.clone();
+    let proposer = executor.spawn(proposer::run(raft, queue, limits, forwarder, sole_commits, batch_delay));
 
     let failure = Arc::new(OnceLock::new());
     let (stop, stopping) = watch::channel(false);
@@ -220,7 +222,7 @@ async fn start_raft(
     let thresholds = FlushThresholds { entries: config.snapshot_entries, bytes: config.snapshot_bytes };
     let machine = StateMachine::new(engine, leases.clone(), compaction.clone(), thresholds, flush.clone())?;
     let machine = machine.with_forwarder(forwarder.clone());
-    let applies = machine.applies();
+    let (applies, applier) = (machine.applies(), machine.applier());
     let network = Network {
         transport: transport.clone(),
         log: log.clone(),
@@ -248,6 +250,7 @@ async fn start_raft(
         read_index: Arc::new(ReadIndex::new(config.max_inflight)),
         renewals: Arc::new(Renewals::new(config.max_inflight)),
         defrag: Defrag::new(reader.clone(), log.clone()),
+        sole_commits: SoleCommits::new(raft.clone(), log.clone(), applier),
         raft,
         transport,
         forwarder,
@@ -288,7 +291,7 @@ fn spawn_tasks(
     vec![
         executor.spawn(read_index::run(raft.clone(), transport.clone(), read_index.clone())),
         executor.spawn(compaction::run(raft.clone(), compaction.clone(), defrag.clone())),
-        executor.spawn(flush_when_wanted(raft.clone(), handles.reader.clone(), flush.clone(), limits)),
+        executor.spawn(flush_when_wanted(handles.clone(), flush.clone(), limits)),
         executor.spawn(revoker.run()),
         executor.spawn(Renewer(handles.clone()).run()),
         executor.spawn(prober::run(transport.clone(), traffic.clone())),
@@ -432,7 +435,8 @@ struct RetentionLimits {
 /// Flushes the state when a threshold is reached and purges the log before it. A member that is alone purges everything
 /// before the flush. With other members the log of earlier flushes is retained, so that they find missing entries
 /// there.
-async fn flush_when_wanted(raft: Raft, state: Reader, wanted: Arc<Notify>, limits: RetentionLimits) {
+async fn flush_when_wanted(handles: Handles, wanted: Arc<Notify>, limits: RetentionLimits) {
+    let Handles { raft, reader: state, sole_commits, .. } = &handles;
     let mut metrics = raft.metrics();
     let mut flushes = VecDeque::new();
     loop {
@@ -440,6 +444,7 @@ async fn flush_when_wanted(raft: Raft, state: Reader, wanted: Arc<Notify>, limit
         // openraft drops a trigger while a flush runs, so every flush that starts is waited for: none starts without
         // new entries. The position is that of the state, because the metrics lag behind it.
         let due = state.applied().map(|applied| applied.index);
+        sole_commits.catch_up().await;
         let is_behind = metrics.borrow_watched().snapshot.map(|id| id.index) < due;
         if is_behind && raft.trigger().snapshot().await.is_err() {
             return;
@@ -529,7 +534,7 @@ impl BackgroundTasks {
         // Commands in the log are answered. Commands in the queue are refused.
         self.handles.queue.close();
         let _ = self.proposer.await;
-        drain(&self.handles.raft).await;
+        drain(&self.handles).await;
         transfer_leadership(&self.handles.raft, self.election).await;
         // Waits for the raft core. An error means that it had stopped before.
         let _ = self.handles.raft.shutdown().await;
@@ -549,10 +554,11 @@ impl BackgroundTasks {
 }
 
 /// Waits until a leader has applied its whole log, which answers all callers. Has a timeout.
-async fn drain(raft: &Raft) {
+async fn drain(handles: &Handles) {
     const PATIENCE: Duration = Duration::from_secs(5);
-    let mut metrics = raft.metrics();
+    let mut metrics = handles.raft.metrics();
     let settled = async {
+        handles.sole_commits.catch_up().await;
         loop {
             {
                 let now = metrics.borrow_watched();

@@ -26,7 +26,7 @@ use crate::{
         sole_member,
     },
     peer::{CallError, Kind, Transport, message, prober},
-    proposal::proposer,
+    proposal::{proposer, sole_commit::SoleCommits},
     state::Raft,
     types::Peer,
 };
@@ -49,6 +49,7 @@ pub(crate) struct ChangeRequest {
 pub(crate) struct Reconfigurator {
     pub(crate) raft: Raft,
     pub(crate) transport: Arc<Transport>,
+    pub(crate) sole_commits: Arc<SoleCommits>,
     /// Whether changes that would put the quorum at risk are refused.
     pub(crate) strict: bool,
     /// Name and client URLs of this member.
@@ -202,6 +203,7 @@ impl Reconfigurator {
 
     /// Returns the log index of the change. `None` if another change is in progress, possibly one of an earlier leader.
     async fn write(&self, changes: ChangeMembers<u64, Peer>) -> Result<Option<u64>, Error> {
+        let _pause = self.sole_commits.pause().await;
         let written = timeout(self.transport.timing.request, self.raft.change_membership(changes, false)).await;
         match written.map_err(|_| Error::Timeout)? {
             Ok(done) => Ok(Some(done.log_id.index)),

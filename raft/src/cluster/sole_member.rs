@@ -11,7 +11,7 @@ use crate::{state::Raft, types::Types};
 pub(crate) type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
 
 /// Whether this member leads and there is no other one, including learners and members whose removal is not committed.
-fn is_sole(now: &RaftServerMetrics<Types>) -> bool {
+pub(crate) fn is_sole(now: &RaftServerMetrics<Types>) -> bool {
     let mut members = now.membership_config.nodes().chain(now.committed_membership_config.nodes());
     let is_joint = now.membership_config.get_joint_config().len() > 1;
     now.state == ServerState::Leader && !is_joint && members.all(|(id, _)| *id == now.id)

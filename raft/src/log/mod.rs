@@ -24,7 +24,7 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use kelson_engine::planted_bugs::{Bug, planted};
 use openraft::{
-    LogState, OptionalSend, RaftLogReader,
+    EntryPayload, LogState, OptionalSend, RaftLogReader,
     entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
 };
@@ -130,6 +130,28 @@ impl LogStore {
         let _ = self.0.overlaps.set(Box::new(overlaps));
     }
 
+    /// Appends and syncs an entry that raft does not know yet. raft appends a placeholder for it later, and the entry
+    /// stays in the cache until then. All earlier entries must be durable.
+    pub(crate) fn append_ahead(&self, entry: &LogEntry) -> io::Result<()> {
+        self.push(&mut self.0.state.lock(), entry)?;
+        self.0.writes.write_synced(entry.clone())
+    }
+
+    /// Adds the next entry to the memory.
+    fn push(&self, state: &mut State, entry: &LogEntry) -> io::Result<()> {
+        if is_placeholder(entry) {
+            return Err(io::Error::other(format!("{}: entry {} has no content", self.0.disk.place(), entry.index())));
+        }
+        if state.last.is_some() && entry.index() != state.next() {
+            let hole = format!("entry {} does not follow {}", entry.index(), state.next() - 1);
+            return Err(io::Error::other(format!("{}: {hole}", self.0.disk.place())));
+        }
+        state.first.get_or_insert(entry.index());
+        state.last = Some(entry.log_id());
+        state.tail.push(entry.clone());
+        Ok(())
+    }
+
     fn send(&self, request: Request) -> io::Result<()> {
         self.0.writes.send(request).map_err(|Ended| self.closed())
     }
@@ -172,6 +194,10 @@ impl LogStore {
         }
         Ok(found)
     }
+}
+
+fn is_placeholder(entry: &LogEntry) -> bool {
+    matches!(&entry.payload, EntryPayload::Normal(batch) if batch.is_placeholder())
 }
 
 /// Identity of the log; `None` for a new log.
@@ -260,7 +286,7 @@ pub(crate) fn isolate(disk: &dyn Disk, applied: Option<LogId>, alone: Membership
     let next = last.map_or(0, |id| id.index + 1);
     let leader = crate::types::LeaderId { term, node_id: me };
     let id = LogId::new(leader, next);
-    let entry = LogEntry { log_id: id, payload: openraft::EntryPayload::Membership(alone) };
+    let entry = LogEntry { log_id: id, payload: EntryPayload::Membership(alone) };
     disk.write(
         &[
             disk::LogChange::Put { index: next, record: codec::entry_record(&entry) },
@@ -381,21 +407,25 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<LogEntry> = entries.into_iter().collect();
+        let mut entries: Vec<LogEntry> = entries.into_iter().collect();
+        let first_placeholder = entries.first().filter(|entry| is_placeholder(entry)).map(RaftEntry::index);
         {
             let mut state = self.0.state.lock();
+            let is_written = |id: LogId, last: LogId| id.leader_id == last.leader_id && id.index <= last.index;
+            entries.retain(|entry| {
+                !(is_placeholder(entry) && state.last.is_some_and(|last| is_written(entry.log_id(), last)))
+            });
             for entry in &entries {
-                if state.last.is_some() && entry.index() != state.next() {
-                    let hole = format!("entry {} does not follow {}", entry.index(), state.next() - 1);
-                    return Err(io::Error::other(format!("{}: {hole}", self.0.disk.place())));
-                }
-                state.first.get_or_insert(entry.index());
-                state.last = Some(entry.log_id());
-                state.tail.push(entry.clone());
+                self.push(&mut state, entry)?;
             }
             let durable = if planted(Bug::ForgottenEarly) { Some(u64::MAX) } else { self.0.shared.durable() };
             let limit = state.tail_limit;
-            state.tail.shrink(limit, durable);
+            // raft reads the entries of placeholders next.
+            state.tail.shrink(limit, first_placeholder.map_or(durable, |first| first.checked_sub(1)));
+        }
+        if first_placeholder.is_some() && entries.is_empty() {
+            callback.io_completed(Ok(()));
+            return Ok(());
         }
         let append = Request::Append { entries, done: callback };
         match self.0.overlaps.get().is_none_or(|overlaps| overlaps()) {

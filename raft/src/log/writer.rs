@@ -119,6 +119,20 @@ impl Writes {
         Ok(())
     }
 
+    /// Writes and syncs an entry before returning. All earlier entries and votes must be durable.
+    #[cfg(not(feature = "sim"))]
+    pub(crate) fn write_synced(&self, entry: LogEntry) -> io::Result<()> {
+        self.shared.pending.fetch_add(1, Ordering::AcqRel);
+        let mut writer = self.writer.lock();
+        writer.carry_out(&mut vec![Request::Append { entries: vec![entry], done: IOFlushed::noop() }], false);
+        writer.outcome()
+    }
+
+    #[cfg(feature = "sim")]
+    pub(crate) fn write_synced(&self, _: LogEntry) -> io::Result<()> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "a simulated disk cannot sync within a call"))
+    }
+
     /// In a simulation the thread is a task, in which the simulated duration of the write passes.
     #[cfg(feature = "sim")]
     pub(crate) fn write(&self, request: Request) -> Result<(), Ended> {
@@ -337,16 +351,19 @@ impl Writer {
         self.failure = Some((error.kind(), error.to_string()));
     }
 
-    fn answer(&self, merged: &mut Vec<Request>) {
-        let outcome = || match &self.failure {
+    fn outcome(&self) -> io::Result<()> {
+        match &self.failure {
             None => Ok(()),
             Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
-        };
+        }
+    }
+
+    fn answer(&self, merged: &mut Vec<Request>) {
         for request in merged.drain(..) {
             match request {
-                Request::Append { done, .. } => done.io_completed(outcome()),
+                Request::Append { done, .. } => done.io_completed(self.outcome()),
                 // The caller may be gone.
-                Request::Vote { done, .. } | Request::Truncate { done, .. } => drop(done.send(outcome())),
+                Request::Vote { done, .. } | Request::Truncate { done, .. } => drop(done.send(self.outcome())),
                 Request::Purge { .. } => {}
                 Request::Stop => continue,
             }

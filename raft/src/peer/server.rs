@@ -81,6 +81,8 @@ impl PeerServer {
         let (mut frames, handshake) = timeout(PATIENCE, greeted).await??;
         let peer = self.handles.traffic.peer(handshake.from);
         frames.stream().count_for(peer.clone());
+        // Votes, entries and forwarded batches of the other member change the log.
+        let _pause = self.handles.sole_commits.pause().await;
         let served = match handshake.purpose {
             Purpose::Calls => self.calls(frames, handshake).await,
             Purpose::Appends => append::serve(self.handles.clone(), frames).await,

@@ -1,6 +1,9 @@
 //! Content of a log entry: all commands that were queued when the entry was created.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, LazyLock},
+};
 
 use bytes::Bytes;
 use kelson_engine::Command;
@@ -31,7 +34,18 @@ struct Inner {
     slot: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
+static PLACEHOLDER: LazyLock<Batch> = LazyLock::new(|| Batch::from_log(Bytes::new()));
+
 impl Batch {
+    /// Stands for an entry that log and state have already, see [`sole_commit`](super::sole_commit).
+    pub(crate) fn placeholder() -> Self {
+        PLACEHOLDER.clone()
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        Arc::ptr_eq(&self.0, &PLACEHOLDER.0)
+    }
+
     /// Encodes commands as `count (4) | (length (4) | command) ...`.
     pub(crate) fn new(commands: Vec<Command>, bytes: usize, slot: OwnedSemaphorePermit) -> Self {
         Batch(Arc::new(Inner {

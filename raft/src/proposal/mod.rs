@@ -7,3 +7,4 @@ pub(crate) mod forwarder;
 pub(crate) mod inbox;
 pub(crate) mod proposer;
 pub(crate) mod queue;
+pub(crate) mod sole_commit;

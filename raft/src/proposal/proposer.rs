@@ -12,16 +12,18 @@ use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{
     Error,
+    cluster::sole_member::is_sole,
     proposal::{
         batch::Batch,
         batch_delay::BatchDelay,
         forwarder::Forwarder,
         inbox::Inboxes,
         queue::{Queue, QueuedCommand, Reply},
+        sole_commit::SoleCommits,
     },
     runtime::task,
     state::Raft,
-    types::{Callback, Types},
+    types::{Callback, Replies, Types},
 };
 
 mod check_quorum;
@@ -48,6 +50,7 @@ pub(crate) async fn run(
     queue: Arc<Queue>,
     limits: Limits,
     forwarder: Arc<Forwarder>,
+    sole_commits: Arc<SoleCommits>,
     mut batch_delay: BatchDelay,
 ) {
     let slots = Arc::new(Semaphore::new(PIPELINE));
@@ -76,12 +79,28 @@ pub(crate) async fn run(
             queue.requeue(first);
             continue;
         };
+        let is_sole = is_sole(&server.borrow_watched());
+        sole_commits.prepare(is_sole).await;
         let Collected { commands, replies, bytes, terms } = collect(first, &queue, limits, lead.term);
         if commands.is_empty() {
             continue;
         }
         batch_delay.begin(commands.len());
         let batch = Batch::new(commands, bytes, slot);
+        match sole_commits.commit(&batch) {
+            Some(Ok(outcomes)) => {
+                deliver(replies, outcomes);
+                sole_commits.report_if_due().await;
+                if queue.len() > 0 {
+                    // Nothing else in this loop would wait, so timers and other tasks get their turn here.
+                    tokio::task::yield_now().await;
+                }
+                continue;
+            }
+            // The replies are dropped, and their callers get the reason when the node has stopped.
+            Some(Err(error)) => return forwarder.transport().end(Error::storage(error).with_remedy()),
+            None => sole_commits.catch_up().await,
+        }
         let (refused, returns, bound) = (batch.clone(), forwarder.clone(), !terms.is_empty());
         let answer = Callback::new(move |result| answer(result, replies, (&refused, &terms[..]), &returns));
         // After an error the replies are dropped, and their callers get [`Error::Stopped`].
@@ -158,23 +177,25 @@ fn collect(first: QueuedCommand, queue: &Queue, limits: Limits, term: u64) -> Co
     collected
 }
 
+fn deliver(replies: Vec<Reply>, outcomes: Replies) {
+    let mut inboxes = Inboxes::default();
+    for (reply, outcome) in replies.into_iter().zip(outcomes) {
+        reply.send(outcome.map_err(Error::Engine), &mut inboxes);
+    }
+}
+
 fn answer(
     result: ClientWriteResult<Types>,
     replies: Vec<Reply>,
     (batch, terms): (&Batch, &[u64]),
     forwarder: &Forwarder,
 ) {
-    let mut inboxes = Inboxes::default();
     match result {
-        Ok(done) => {
-            for (reply, outcome) in replies.into_iter().zip(done.data) {
-                reply.send(outcome.map_err(Error::Engine), &mut inboxes);
-            }
-        }
+        Ok(done) => deliver(replies, done.data),
         // The leadership was lost or is being transferred. The entry is not in any log.
         Err(ClientWriteError::ForwardToLeader(_)) => forwarder.refused(batch, replies, terms),
         Err(error) => {
-            let error = refusal(&error);
+            let (error, mut inboxes) = (refusal(&error), Inboxes::default());
             for reply in replies {
                 reply.send(Err(error.clone()), &mut inboxes);
             }

@@ -6,7 +6,10 @@
 pub(crate) mod applied;
 pub(crate) mod compaction;
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -42,10 +45,20 @@ pub(crate) struct FlushThresholds {
     pub(crate) bytes: u64,
 }
 
-/// The state machine for openraft, and the only writer of the engine.
+/// The state machine for openraft.
 pub(crate) struct StateMachine {
+    applier: Arc<Mutex<Applier>>,
+    /// Last entry that raft counts as applied. The applier may be ahead, see [`Applier::apply_ahead`].
+    reported: Option<LogId>,
+    snapshot: Arc<Mutex<Option<SnapshotMeta>>>,
+}
+
+/// The only writer of the engine.
+pub(crate) struct Applier {
     engine: Engine,
     last: Option<LogId>,
+    /// Index after the last entry that was applied ahead of raft.
+    ahead_end: u64,
     membership: StoredMembership,
     leases: Arc<Leases>,
     compaction: Arc<Compaction>,
@@ -55,7 +68,6 @@ pub(crate) struct StateMachine {
     bytes: u64,
     /// Notified when a threshold is reached.
     wanted: Arc<Notify>,
-    snapshot: Arc<Mutex<Option<SnapshotMeta>>>,
     /// Completes forwarded batches.
     forwarder: Option<Arc<Forwarder>>,
     applies: Arc<ApplyStats>,
@@ -85,9 +97,10 @@ impl StateMachine {
         let snapshot = last.map(|id| SnapshotMeta { last_log_id: Some(id), last_membership: membership.clone() });
         // Continues a compaction that was interrupted by a restart.
         compaction.set_pending(engine.compaction_pending());
-        Ok(StateMachine {
+        let applier = Applier {
             engine,
             last,
+            ahead_end: 0,
             membership,
             leases,
             compaction,
@@ -95,21 +108,57 @@ impl StateMachine {
             entries: 0,
             bytes: 0,
             wanted,
-            snapshot: Arc::new(Mutex::new(snapshot)),
             forwarder: None,
             applies: Arc::default(),
-        })
+        };
+        let (applier, snapshot) = (Arc::new(Mutex::new(applier)), Arc::new(Mutex::new(snapshot)));
+        Ok(StateMachine { applier, reported: last, snapshot })
     }
 
     /// Counters of the durations.
     pub(crate) fn applies(&self) -> Arc<ApplyStats> {
-        self.applies.clone()
+        self.applier.lock().applies.clone()
     }
 
     /// Sets the receiver of applied forwarded batches.
-    pub(crate) fn with_forwarder(mut self, forwarder: Arc<Forwarder>) -> Self {
-        self.forwarder = Some(forwarder);
+    pub(crate) fn with_forwarder(self, forwarder: Arc<Forwarder>) -> Self {
+        self.applier.lock().forwarder = Some(forwarder);
         self
+    }
+
+    pub(crate) fn applier(&self) -> Weak<Mutex<Applier>> {
+        Arc::downgrade(&self.applier)
+    }
+
+    /// Frees some compacted history if no entry was applied since `seen`. Returns the last applied entry.
+    pub(crate) fn compact_if_idle(&self, seen: Option<LogId>) -> Result<Option<LogId>, kelson_engine::Error> {
+        let applier = &mut *self.applier.lock();
+        if applier.last == seen {
+            let pending = abort_on_panic("compacting", || applier.engine.compaction_step())?;
+            applier.compaction.set_pending(pending);
+        }
+        Ok(applier.last)
+    }
+}
+
+impl Applier {
+    /// The last applied entry.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.last
+    }
+
+    /// Applies a committed entry that raft does not know yet. It is skipped when raft applies it.
+    pub(crate) fn apply_ahead(&mut self, entry: LogEntry) -> io::Result<crate::types::Replies> {
+        self.ahead_end = entry.index() + 1;
+        abort_on_panic("applying the log", || self.apply_entry(entry, true))
+    }
+
+    /// Applies an entry for raft, unless it was applied ahead.
+    fn apply(&mut self, entry: LogEntry, is_awaited: bool) -> io::Result<crate::types::Replies> {
+        if entry.index() < self.ahead_end {
+            return Ok(Vec::new());
+        }
+        abort_on_panic("applying the log", || self.apply_entry(entry, is_awaited))
     }
 
     /// `is_awaited`: whether this member has proposed the entry as the leader, and waits for its result.
@@ -183,15 +232,6 @@ impl StateMachine {
         self.compaction.set_pending(self.engine.compaction_pending());
         Ok(replies)
     }
-
-    /// Frees some compacted history if no entry was applied since `seen`. Returns the last applied entry.
-    pub(crate) fn compact_if_idle(&mut self, seen: Option<LogId>) -> Result<Option<LogId>, kelson_engine::Error> {
-        if self.last == seen {
-            let pending = abort_on_panic("compacting", || self.engine.compaction_step())?;
-            self.compaction.set_pending(pending);
-        }
-        Ok(self.last)
-    }
 }
 
 fn corrupt(log_id: &LogId, what: &str) -> io::Error {
@@ -203,7 +243,7 @@ impl RaftStateMachine<Types> for StateMachine {
     type SnapshotBuilder = Flush;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.last, self.membership.clone()))
+        Ok((self.reported, self.applier.lock().membership.clone()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -212,7 +252,9 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            let replies = abort_on_panic("applying the log", || self.apply_entry(entry, responder.is_some()))?;
+            let log_id = entry.log_id();
+            let replies = self.applier.lock().apply(entry, responder.is_some())?;
+            self.reported = Some(log_id);
             if let Some(responder) = responder {
                 responder.send(replies);
             }
@@ -221,11 +263,11 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Flush {
-        self.entries = 0;
-        self.bytes = 0;
+        let mut applier = self.applier.lock();
+        (applier.entries, applier.bytes) = (0, 0);
         Flush {
-            state: self.engine.reader(),
-            meta: SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() },
+            state: applier.engine.reader(),
+            meta: SnapshotMeta { last_log_id: self.reported, last_membership: applier.membership.clone() },
             snapshot: self.snapshot.clone(),
         }
     }

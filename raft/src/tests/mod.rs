@@ -22,6 +22,7 @@ mod power;
 mod renewals;
 #[cfg(feature = "rocksdb")]
 mod rocks;
+mod sole_commits;
 mod suite;
 
 use std::{

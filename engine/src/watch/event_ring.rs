@@ -23,7 +23,8 @@ const GROWTH: usize = 4;
 pub(crate) struct Segment {
     /// All events from this revision are in this segment or later ones.
     floor: i64,
-    slots: Box<[OnceLock<Arc<Event>>]>,
+    /// Each event with its revision, so that a search reads no event.
+    slots: Box<[OnceLock<(i64, Arc<Event>)>]>,
     next: OnceLock<Arc<Segment>>,
 }
 
@@ -104,7 +105,7 @@ impl RingWriter {
             *bytes += cost;
             Arc::clone(newest)
         };
-        let _ = newest.slots[self.filled].set(event);
+        let _ = newest.slots[self.filled].set((revision, event));
         self.filled += 1;
         self.events += 1;
         self.bytes += cost;
@@ -120,7 +121,7 @@ impl RingWriter {
         let mut shrunk = false;
         while self.segments.len() > 1 && (self.events > self.max_events || self.bytes > self.limit) {
             let Some((gone, bytes)) = self.segments.pop_front() else { break };
-            for event in gone.slots.iter().map_while(OnceLock::get) {
+            for (_, event) in gone.slots.iter().map_while(OnceLock::get) {
                 dropped(event);
                 self.events -= 1;
             }
@@ -136,15 +137,18 @@ impl RingWriter {
 impl Ring {
     /// Returns the position from which all events since `revision` can be read; `None` if the ring starts later.
     pub fn find(&self, revision: i64) -> Option<RingPosition> {
-        let mut segment = self.oldest.load_full();
+        let oldest = self.oldest.load_full();
+        let mut segment = &oldest;
         if segment.floor > revision {
             self.is_missed.store(true, Relaxed);
             return None;
         }
         while let Some(next) = segment.next.get().filter(|next| next.floor <= revision) {
-            segment = Arc::clone(next);
+            segment = next;
         }
-        Some(RingPosition { segment: Arc::downgrade(&segment), slot: 0 })
+        // Slots that are set during the search only move the boundary up, so no later event is skipped.
+        let slot = segment.slots.partition_point(|slot| slot.get().is_some_and(|(at, _)| *at < revision));
+        Some(RingPosition { segment: Arc::downgrade(segment), slot })
     }
 }
 
@@ -166,8 +170,8 @@ impl RingPosition {
                     continue;
                 }
             }
-            let Some(event) = segment.slots[self.slot].get() else { continue };
-            if event.revision() > revision || !visit(event) {
+            let Some((at, event)) = segment.slots[self.slot].get() else { continue };
+            if *at > revision || !visit(event) {
                 return Some(());
             }
             self.slot += 1;
@@ -206,10 +210,10 @@ mod tests {
         assert_eq!(read(&mut position, 600).unwrap(), (2..=600).collect::<Vec<_>>());
         assert_eq!(read(&mut position, 600).unwrap(), []);
         assert_eq!(read(&mut position, 1000).unwrap(), (601..=1000).collect::<Vec<_>>());
-        let mut late = writer.reader().find(990).unwrap();
-        assert!(
-            read(&mut late, 1000).unwrap().ends_with(&[989, 990, 991, 992, 993, 994, 995, 996, 997, 998, 999, 1000])
-        );
+        for first in 2..=1001 {
+            let mut late = writer.reader().find(first).unwrap();
+            assert_eq!(read(&mut late, 1000).unwrap(), (first..=1000).collect::<Vec<_>>());
+        }
     }
 
     #[test]

@@ -24,8 +24,8 @@ const WARM_MIN_ENTRIES: u64 = 1 << 18;
 /// Memory limits of the engine, in addition to the index.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
-    /// Records cached for reads, in bytes. The least recently used records are evicted first, and replaced
-    /// versions as soon as their event has left the ring.
+    /// Most bytes of records cached for reads, which is reached only if reads miss the cache. The least recently used
+    /// records are evicted first, and replaced versions as soon as their event has left the ring.
     pub cache_bytes: u64,
     /// Blocks of consecutive records cached for large ranges, in bytes. Random blocks are evicted.
     pub runs_bytes: usize,

@@ -87,7 +87,7 @@ impl SharedState {
                 uncached.iter().map(|&index| SpaceKey::from_slice(&at[index].to_bytes())).collect();
             for (&index, record) in uncached.iter().zip(self.backend.multi_get(Space::Revisions, &keys)?) {
                 if let Some(bytes) = record.as_ref().filter(|_| worth_caching) {
-                    self.cache.insert(at[index], bytes.clone());
+                    self.cache.insert_missed(at[index], bytes.clone());
                 }
                 found[index] = record;
             }
@@ -103,7 +103,7 @@ impl RecordSource for SharedState {
         }
         let bytes = self.backend.get(Space::Revisions, &at.to_bytes())?;
         if let Some(bytes) = &bytes {
-            self.cache.insert(at, bytes.clone());
+            self.cache.insert_missed(at, bytes.clone());
         }
         Ok(bytes)
     }

@@ -34,8 +34,8 @@ const MAX_BUFFERED_BYTES: usize = 16 << 10;
 /// Allocation unit of a memtable in bytes. A small unit keeps the reported size of a small store accurate.
 const ARENA_BLOCK: usize = 64 << 10;
 const BLOCK: usize = 16 << 10;
-/// Cache for blocks of records that are read one by one, in bytes.
-const BLOCK_CACHE: usize = 32 << 20;
+/// Cache for blocks of records that are read one by one, in bytes. The engine caches the records themselves.
+const BLOCK_CACHE: usize = 8 << 20;
 const BACKGROUND_JOBS: i32 = 2;
 const OPEN_FILES: i32 = 512;
 /// Bytes by which the space of the manifest grows. RocksDB's 4 MiB would be most of a small store.

@@ -162,7 +162,8 @@ impl Node {
     /// Like [`Node::try_drive`], for a thread that serves a single connection and is about to submit all commands that
     /// it has received. No other client waits for this thread, so the disk may be slower and busier.
     pub fn try_drive_exclusive(&self) -> Option<Driver> {
-        self.drive_if(self.inner.handles.queue.is_calm())
+        let queue = &self.inner.handles.queue;
+        self.drive_if(queue.is_calm()).inspect(|_| queue.note_exclusive())
     }
 
     fn drive_if(&self, has_few_commands: bool) -> Option<Driver> {

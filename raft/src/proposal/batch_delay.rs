@@ -30,6 +30,9 @@ const MANY: f32 = 4.0;
 /// Longest interval between entries that is taken into account, so that an idle time is soon forgotten.
 const MAX_INTERVAL: Duration = Duration::from_millis(4);
 
+/// The same for the rate that decides whether one thread is enough. It includes the pauses between bursts of commands.
+const MAX_SPACING: Duration = Duration::from_millis(64);
+
 /// A caller may run the node by itself while entries take less than this. Threads that serve other clients must not
 /// wait longer for the disk.
 const MAX_DRIVEN: Duration = Duration::from_millis(1);
@@ -48,6 +51,8 @@ pub(crate) struct BatchDelay {
     mean_duration: Duration,
     /// Average interval between the starts of two entries.
     mean_interval: Duration,
+    /// The same with intervals of up to [`MAX_SPACING`].
+    mean_spacing: Duration,
     timer: Timer,
 }
 
@@ -57,8 +62,15 @@ impl BatchDelay {
     /// # Errors
     /// If the process has no file descriptor left.
     pub(crate) fn new() -> io::Result<Self> {
-        let (mean_duration, mean_interval, timer) = (Duration::ZERO, MAX_INTERVAL, Timer::new()?);
-        Ok(BatchDelay { began: Instant::now(), expected: 1, mean_commands: 1.0, mean_duration, mean_interval, timer })
+        Ok(BatchDelay {
+            began: Instant::now(),
+            expected: 1,
+            mean_commands: 1.0,
+            mean_duration: Duration::ZERO,
+            mean_interval: MAX_INTERVAL,
+            mean_spacing: MAX_INTERVAL,
+            timer: Timer::new()?,
+        })
     }
 
     /// Waits until the queue has the expected number of commands, or the delay is over. Must be called as soon as the
@@ -66,8 +78,11 @@ impl BatchDelay {
     pub(crate) async fn gather(&mut self, queue: &Queue) {
         let (idle, left) = self.record_end(self.began.elapsed());
         queue.set_idle(idle);
-        queue.set_calm(self.is_calm());
-        if !left.is_zero() && queue.len() < self.expected {
+        let is_calm = self.is_calm();
+        queue.set_calm(is_calm);
+        // The commands of a connection that runs the node gather in its socket. A timer would wake another thread.
+        let gathers_elsewhere = queue.take_exclusive() && is_calm;
+        if !left.is_zero() && !gathers_elsewhere && queue.len() < self.expected {
             queue.gather(self.expected, self.timer.wait(left)).await;
         }
     }
@@ -83,7 +98,7 @@ impl BatchDelay {
     /// longest delay of the next entry.
     fn record_end(&mut self, took: Duration) -> (bool, Duration) {
         self.mean_duration = moving_average(self.mean_duration, took);
-        let many = self.has_many();
+        let many = self.has_many(self.mean_interval);
         // The queue waits for a single command without a timer.
         let single = self.expected == 1 || !many && self.mean_interval >= self.mean_duration * IDLE_FACTOR;
         let delay = match (single, many) {
@@ -94,19 +109,20 @@ impl BatchDelay {
         (single && self.mean_duration < MAX_DRIVEN, delay)
     }
 
-    /// Whether at least [`MANY`] commands arrive within [`MAX_DELAY`].
-    fn has_many(&self) -> bool {
-        self.mean_commands * MAX_DELAY.as_secs_f32() >= MANY * self.mean_interval.as_secs_f32()
+    /// Whether at least [`MANY`] commands arrive within [`MAX_DELAY`] if entries are `interval` apart.
+    fn has_many(&self, interval: Duration) -> bool {
+        self.mean_commands * MAX_DELAY.as_secs_f32() >= MANY * interval.as_secs_f32()
     }
 
     /// Whether one thread is enough to receive and carry out the commands, and is not blocked for long.
     fn is_calm(&self) -> bool {
-        (self.expected == 1 || !self.has_many()) && self.mean_duration < MAX_DRIVEN_EXCLUSIVE
+        (self.expected == 1 || !self.has_many(self.mean_spacing)) && self.mean_duration < MAX_DRIVEN_EXCLUSIVE
     }
 
     /// Records that an entry starts `interval` after the start of the last one.
     fn record_start(&mut self, interval: Duration, commands: usize) {
         self.mean_interval = moving_average(self.mean_interval, interval.min(MAX_INTERVAL));
+        self.mean_spacing = moving_average(self.mean_spacing, interval.min(MAX_SPACING));
         self.mean_commands = self.mean_commands * 7.0 / 8.0 + commands as f32 / 8.0;
         // The expectation decreases by one per entry when clients leave.
         self.expected = commands.min(FULL_BATCH).max(self.expected - 1);
@@ -189,6 +205,18 @@ mod tests {
         };
         assert_eq!([(1, 100, 100), (3, 2_000, 2_000), (2, 800, 1_000)].map(is_calm), [true; 3]);
         assert_eq!([(4, 100, 500), (64, 2_000, 2_000), (1, 20_000, 30_000)].map(is_calm), [false; 3]);
+    }
+
+    #[tokio::test]
+    async fn bursts_of_one_connection_stay_on_its_thread_and_start_no_timer() {
+        let (mut batch_delay, queue) = (BatchDelay::new().unwrap(), Queue::new(4, 1000));
+        after(&mut batch_delay, &[(20, 200, 25_000), (5, 200, 500), (5, 200, 500)].repeat(20));
+        assert!(batch_delay.has_many(batch_delay.mean_interval) && batch_delay.is_calm());
+        queue.note_exclusive();
+        batch_delay.began = Instant::now() + Duration::from_secs(3600);
+        assert!(futures_util::FutureExt::now_or_never(batch_delay.gather(&queue)).is_some());
+        after(&mut batch_delay, &[(20, 200, 500); 20]);
+        assert!(!batch_delay.is_calm(), "a steady load");
     }
 
     #[tokio::test]

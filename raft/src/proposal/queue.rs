@@ -111,6 +111,8 @@ pub(crate) struct Queue {
     idle: AtomicBool,
     /// The same for a caller's thread that has no other clients: few commands arrive.
     calm: AtomicBool,
+    /// Whether such a thread has run the node since the last entry.
+    exclusive: AtomicBool,
     filled: Notify,
     shut: Notify,
 }
@@ -127,6 +129,7 @@ impl Queue {
             wake_threshold: AtomicUsize::new(1),
             idle: AtomicBool::new(false),
             calm: AtomicBool::new(false),
+            exclusive: AtomicBool::new(false),
             filled: Notify::new(),
             shut: Notify::new(),
         }
@@ -292,6 +295,16 @@ impl Queue {
     /// See [`Queue::set_calm`].
     pub(crate) fn is_calm(&self) -> bool {
         self.calm.load(Ordering::Relaxed)
+    }
+
+    /// Records that a thread without other clients runs the node.
+    pub(crate) fn note_exclusive(&self) {
+        self.exclusive.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Queue::note_exclusive`] was called since the last call.
+    pub(crate) fn take_exclusive(&self) -> bool {
+        self.exclusive.swap(false, Ordering::Relaxed)
     }
 
     /// Number of queued commands.

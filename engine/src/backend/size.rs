@@ -10,7 +10,7 @@ use super::{Backend, Batch};
 /// Bytes written between two measurements. For a large store it is this fraction of its size, because the backend
 /// counts its files one by one. Writes since the last measurement are added to its result.
 const MEASURE_INTERVAL_BYTES: u64 = 256 << 10;
-const MEASURE_FRACTION: u64 = 1_000;
+const MEASURE_FRACTION: u64 = 200;
 /// Bytes of history that are compacted between two releases of its space. For a large store it is this fraction of its
 /// size, so that rewriting its files costs a bounded share of all writes.
 const RELEASE_INTERVAL_BYTES: u64 = 16 << 20;

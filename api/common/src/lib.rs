@@ -7,6 +7,7 @@ pub mod cidr;
 pub mod cron;
 pub mod duration;
 pub mod file;
+pub mod json;
 pub mod prometheus;
 #[cfg(test)]
 mod recorded;

@@ -31,6 +31,11 @@ const PAGE: usize = 500;
 pub trait Keyed: DeserializeOwned + Send + Sync + 'static {
     /// The object's metadata.
     fn meta(&self) -> &ObjectMeta;
+
+    /// Decodes an object of a list or watch. A view may have a faster way to the result of its `Deserialize`.
+    fn decode(text: &str) -> serde_json::Result<Self> {
+        serde_json::from_str(text)
+    }
 }
 
 /// One change of the local copy. Both sides set: an update. At least one is set.

@@ -35,7 +35,7 @@ impl Decoder {
     /// The object, or the metadata of one that cannot be decoded. The metadata is empty if it is malformed, too.
     pub fn decode<T: Keyed>(&mut self, text: &str) -> Result<T, Box<ObjectMeta>> {
         // Views compute while they are decoded, with numbers that users choose.
-        let decoded = panics::catch("reflector", || serde_json::from_str::<T>(text));
+        let decoded = panics::catch("reflector", || T::decode(text));
         match decoded.unwrap_or_else(|panic| Err(serde::de::Error::custom(panic))) {
             Ok(object) => {
                 if !self.logged.is_empty() {

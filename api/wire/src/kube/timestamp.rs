@@ -1,8 +1,10 @@
 //! Kubernetes timestamps: RFC 3339 in UTC, whole seconds (`Time`) or microseconds (`MicroTime`).
 
+use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use time::{OffsetDateTime, format_description::well_known::Rfc3339, macros::format_description};
+use time::format_description::well_known::Rfc3339;
+use time::{Date, Month, OffsetDateTime};
 
 /// The last second with a year of four digits, in seconds since 1970.
 const LAST: u64 = 253_402_300_799;
@@ -15,16 +17,49 @@ fn calendar(at: SystemTime) -> OffsetDateTime {
     at.clamp(UNIX_EPOCH - Duration::from_secs(FIRST), UNIX_EPOCH + Duration::from_secs(LAST)).into()
 }
 
+/// Both forms without their zone, with a zero for each digit. That of whole seconds ends at [`FRACTION`].
+const LAYOUT: &[u8; 26] = b"0000-00-00T00:00:00.000000";
+const FRACTION: usize = 19;
+/// Where year, month, day, hour, minute, second and microsecond are in [`LAYOUT`].
+const PARTS: [Range<usize>; 7] = [0..4, 5..7, 8..10, 11..13, 14..16, 17..19, 20..26];
+
 /// `2026-01-02T03:04:05Z`.
 pub fn format(at: SystemTime) -> String {
-    calendar(at).format(format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z")).unwrap_or_default()
+    format_part(at, FRACTION)
 }
 
 /// `2026-01-02T03:04:05.000006Z`.
 pub fn format_micro(at: SystemTime) -> String {
-    calendar(at)
-        .format(format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6]Z"))
-        .unwrap_or_default()
+    format_part(at, LAYOUT.len())
+}
+
+/// Each write formats several times, and the general formatter of `time` allocates and grows its text.
+fn format_part(at: SystemTime, length: usize) -> String {
+    let at = calendar(at);
+    let ((year, month, day), (hour, minute, second, micro)) = (at.to_calendar_date(), at.to_hms_micro());
+    let numbers: [u32; 7] =
+        [year.unsigned_abs(), u8::from(month).into(), day.into(), hour.into(), minute.into(), second.into(), micro];
+    let mut digits = *LAYOUT;
+    for (part, mut number) in PARTS.into_iter().zip(numbers) {
+        for digit in digits[part].iter_mut().rev() {
+            *digit += (number % 10) as u8;
+            number /= 10;
+        }
+    }
+    String::from_utf8([&digits[..length], b"Z"].concat()).unwrap_or_default()
+}
+
+/// Whether a text is a time of the years 1970 to 9998 as [`format()`] writes it, or with `is_micro` [`format_micro`].
+pub fn is_normal(text: &str, is_micro: bool) -> bool {
+    let layout = &LAYOUT[..if is_micro { LAYOUT.len() } else { FRACTION }];
+    let Some(text) = text.as_bytes().strip_suffix(b"Z").filter(|text| text.len() == layout.len()) else { return false };
+    if !text.iter().zip(layout).all(|(byte, wanted)| byte == wanted || (*wanted == b'0' && byte.is_ascii_digit())) {
+        return false;
+    }
+    let [year, month, day, hour, minute, second] = [0, 1, 2, 3, 4, 5]
+        .map(|part| text[PARTS[part].clone()].iter().fold(0, |sum, digit| 10 * sum + i32::from(digit - b'0')));
+    let date = Month::try_from(month as u8).and_then(|month| Date::from_calendar_date(year, month, day as u8));
+    (1970..9999).contains(&year) && date.is_ok() && hour < 24 && minute < 60 && second < 60
 }
 
 /// The current time, in whole seconds.
@@ -66,6 +101,20 @@ mod tests {
         assert_eq!(format(at), "1969-12-31T23:59:58Z");
         assert!(is_zero(parse("0001-01-01T00:00:00Z").unwrap()) && !is_zero(at));
         assert_eq!(from_unix(-(1 << 50), 0).map(format).as_deref(), Some("0000-01-01T00:00:00Z"));
+    }
+
+    #[test]
+    fn a_normal_time_is_formatted_as_it_stands() {
+        for (text, is_micro) in [("2024-02-29T23:50:59Z", false), ("2026-12-31T00:00:00.000010Z", true)] {
+            assert!(is_normal(text, is_micro) && !is_normal(text, !is_micro));
+            for at in 0..text.len() {
+                for other in ["0", "1", "3", "6", "9", "t", "+", ""] {
+                    let text = [&text[..at], other, &text[at + 1..]].concat();
+                    let again = parse(&text).map(if is_micro { format_micro } else { format });
+                    assert!(!is_normal(&text, is_micro) || again.as_ref() == Some(&text), "{text}");
+                }
+            }
+        }
     }
 
     #[test]

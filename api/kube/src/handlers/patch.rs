@@ -2,7 +2,7 @@
 
 use http::Response;
 use kelson_wire::kube::Body;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::decode::{FieldValidation, normalize_written};
 use super::guaranteed_update::recorded_update;
@@ -43,34 +43,37 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Response<Body>> {
     let validation = FieldValidation::of(request)?;
     // An absent object is reported before a malformed patch.
-    let parsed = ParsedPatch::parse(request, kind);
+    let mut parsed = ParsedPatch::parse(request, kind);
     let resource = &request.target.served.resource;
     let keeps_entries = kind != PatchKind::Json && parsed.as_ref().is_ok_and(ParsedPatch::keeps_entries);
+    // The first attempt consumes the document. Further attempts and refusals are rare, and parse it again.
+    let mut first = parsed.as_mut().ok().map(|parsed| parsed.document.take());
+    let document = || ParsedPatch::parse(request, kind).map(|parsed| parsed.document);
     let outcome = recorded_update(request, None, &|_| keeps_entries, |current| {
-        let ParsedPatch { document, findings } = parsed.as_ref().map_err(Clone::clone)?;
+        let ParsedPatch { findings, .. } = parsed.as_ref().map_err(Clone::clone)?;
         let live = served_view(request, current)?;
-        let patched = || {
-            let mut value = live.as_ref().clone();
+        let patched = |document: Value| {
+            let mut value = copy_for(&live, kind, &document);
             set_version(&mut value, current)?;
             if kind == PatchKind::Json {
                 field_manager::add_nulls(resource, &mut value);
             }
-            strategy::patch(resource, kind, value, document.clone())
+            strategy::patch(resource, kind, value, document)
         };
-        let shown = || patched().map(|value| with_entries(&value, current.entries.as_deref()));
-        let mut value = patched()?;
+        let shown = || patched(document()?).map(|value| with_entries(&value, current.entries.as_deref()));
+        let mut value = patched(first.take().map_or_else(document, Ok)?)?;
         if !value.is_object() {
-            return Err(invalid_patch(kind, document, &value, "the patched object is no object"));
+            return Err(invalid_patch(kind, &document()?, &value, "the patched object is no object"));
         }
         field_manager::mark_reset(resource, &mut value);
         let findings = match normalize_written(request, &mut value, &live) {
             Ok(unknown) => [findings.as_slice(), &unknown].concat(),
-            Err(error) => return Err(invalid_patch(kind, document, &shown()?, decoder_message(&error))),
+            Err(error) => return Err(invalid_patch(kind, &document()?, &shown()?, decoder_message(&error))),
         };
         match validation {
             FieldValidation::Strict if !findings.is_empty() => {
                 let why = format!("strict decoding error: {}", findings.join(", "));
-                return Err(invalid_patch(kind, document, &shown()?, &why));
+                return Err(invalid_patch(kind, &document()?, &shown()?, &why));
             }
             FieldValidation::Warn => request.notes.warn_all(findings),
             _ => {}
@@ -82,6 +85,17 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
     .await?;
     effects::wait_applied(request, outcome.revision).await;
     encode::updated(request, &outcome)
+}
+
+/// A copy of the object that is patched, without the lists that a merge patch replaces, such as the addresses of
+/// Endpoints.
+fn copy_for(live: &Value, kind: PatchKind, patch: &Value) -> Value {
+    let Some(members) = live.as_object().filter(|_| kind == PatchKind::Merge) else { return live.clone() };
+    let mut copy = Map::new();
+    for (name, value) in members.iter().filter(|(name, value)| !(value.is_array() && patch[*name].is_array())) {
+        copy.insert(name.clone(), value.clone());
+    }
+    Value::Object(copy)
 }
 
 /// The kind of patch of a request whose options are valid.

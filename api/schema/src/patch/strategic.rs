@@ -18,6 +18,8 @@ const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList/";
 const SET_ORDER: &str = "$setElementOrder/";
 /// Elements of a patch with the same merge key at most. Each of them walks the whole element of the object.
 const MAX_REPEATS: usize = 100;
+/// Elements of a list that is searched without an index at most.
+const SHORT_LIST: usize = 16;
 
 type Object = Map<String, Value>;
 
@@ -91,6 +93,9 @@ impl Place<'_> {
 }
 
 fn merge_map(mut object: Object, mut patch: Object, place: Place<'_>) -> Result<Object, PatchError> {
+    if !patch.keys().any(|key| key.starts_with('$')) {
+        return merge_members(object, patch, place);
+    }
     match patch.get(DIRECTIVE) {
         None => {}
         Some(directive) if directive == "replace" => {
@@ -108,6 +113,11 @@ fn merge_map(mut object: Object, mut patch: Object, place: Place<'_>) -> Result<
         }
     }
     merge_ordered_lists(&mut object, &mut patch, place)?;
+    merge_members(object, patch, place)
+}
+
+/// Merges a patch whose only directives are deletions from lists.
+fn merge_members(mut object: Object, patch: Object, place: Place<'_>) -> Result<Object, PatchError> {
     for (key, value) in patch {
         if let Some(key) = key.strip_prefix(DELETE_FROM_LIST) {
             if let (Some(Value::Array(items)), Value::Array(gone)) = (object.get_mut(key), &value) {
@@ -121,24 +131,67 @@ fn merge_map(mut object: Object, mut patch: Object, place: Place<'_>) -> Result<
             object.remove(&key);
             continue;
         }
-        let (below, how) = place.below(&key);
-        match (object.remove(&key), value) {
+        match (object.get_mut(&key), value) {
             (Some(Value::Object(old)), Value::Object(new)) => {
-                let merged = if how.replace { new } else { merge_map(old, new, below)? };
-                object.insert(key, Value::Object(merged));
+                let (below, how) = place.below(&key);
+                *old = if how.replace { new } else { merge_map(std::mem::take(old), new, below)? };
             }
             (Some(Value::Array(old)), Value::Array(new)) => {
-                let merged = if how.merge { merge_list(old, new, below, how)?.0 } else { new };
-                object.insert(key, Value::Array(merged));
+                let ((below, how), own) = (place.below(&key), std::mem::take(old));
+                *old = match how.key.filter(|_| how.merge).and_then(|key| counterparts(&own, &new, key)) {
+                    Some(counterparts) => merge_short_list(own, new, &counterparts, below)?,
+                    None if how.merge => merge_list(own, new, below, how)?.0,
+                    None => new,
+                };
             }
-            (_, new) => {
-                if let Some(new) = without_directives(new) {
-                    object.insert(key, new);
-                }
-            }
+            (old, new) => match (old, without_directives(new)) {
+                (Some(old), Some(new)) => *old = new,
+                (None, Some(new)) => drop(object.insert(key, new)),
+                (_, None) => drop(object.remove(&key)),
+            },
         }
     }
     Ok(object)
+}
+
+/// For each element of a patch, the position of the old one with its key. `None` unless both lists are short, have
+/// no directives, and have a different string as the key of each element.
+fn counterparts(old: &[Value], new: &[Value], key: &str) -> Option<Vec<Option<usize>>> {
+    fn keys<'a>(list: &'a [Value], key: &str) -> Option<Vec<&'a str>> {
+        let mut keys = Vec::with_capacity(list.len());
+        for item in list {
+            keys.push(item.get(key)?.as_str().filter(|own| !keys.contains(own))?);
+        }
+        Some(keys)
+    }
+    if old.len().max(new.len()) > SHORT_LIST || new.iter().any(|item| item.get(DIRECTIVE).is_some()) {
+        return None;
+    }
+    let (old, new) = (keys(old, key)?, keys(new, key)?);
+    Some(new.iter().map(|key| old.iter().position(|own| own == key)).collect())
+}
+
+/// [`merge_list`] without hash tables, for lists that have [`counterparts`].
+fn merge_short_list(
+    mut old: Vec<Value>,
+    new: Vec<Value>,
+    counterparts: &[Option<usize>],
+    place: Place<'_>,
+) -> Result<Vec<Value>, PatchError> {
+    let mut merged = Vec::with_capacity(old.len() + new.len());
+    // The elements that the patch does not name precede the first named one that they preceded before.
+    let mut others = (0..old.len()).filter(|at| !counterparts.contains(&Some(*at))).peekable();
+    for (item, counterpart) in new.into_iter().zip(counterparts) {
+        while let Some(other) = others.next_if(|other| Some(*other) < *counterpart) {
+            merged.push(old[other].take());
+        }
+        merged.push(match (counterpart.map(|at| old[at].take()), item) {
+            (Some(Value::Object(own)), Value::Object(item)) => Value::Object(merge_map(own, item, place)?),
+            (_, item) => item,
+        });
+    }
+    merged.extend(others.map(|other| old[other].take()));
+    Ok(merged)
 }
 
 /// `$retainKeys` lists all fields that remain; everything that the patch sets must be among them.
@@ -378,23 +431,23 @@ fn arrange(
 }
 
 /// What a directive-laden value adds where nothing was before: nulls and directives mean nothing there.
-fn without_directives(value: Value) -> Option<Value> {
+fn without_directives(mut value: Value) -> Option<Value> {
+    remove_directives(&mut value).then_some(value)
+}
+
+/// Returns whether the value itself stays.
+fn remove_directives(value: &mut Value) -> bool {
+    let is_directive =
+        |key: &str| key == RETAIN_KEYS || key.starts_with(DELETE_FROM_LIST) || key.starts_with(SET_ORDER);
     match value {
-        Value::Object(map) if map.contains_key(DIRECTIVE) => None,
-        Value::Object(map) => Some(Value::Object(
-            map.into_iter()
-                .filter(|(key, value)| {
-                    !value.is_null()
-                        && key != RETAIN_KEYS
-                        && !key.starts_with(DELETE_FROM_LIST)
-                        && !key.starts_with(SET_ORDER)
-                })
-                .filter_map(|(key, value)| Some((key, without_directives(value)?)))
-                .collect(),
-        )),
-        Value::Array(items) => Some(Value::Array(items.into_iter().filter_map(without_directives).collect())),
-        value => Some(value),
+        Value::Object(map) if map.contains_key(DIRECTIVE) => return false,
+        Value::Object(map) => {
+            map.retain(|key, value| !value.is_null() && !is_directive(key) && remove_directives(value))
+        }
+        Value::Array(items) => items.retain_mut(remove_directives),
+        _ => {}
     }
+    true
 }
 
 fn same_type(old: &[Value], new: &[Value]) -> Result<(), PatchError> {
@@ -415,4 +468,27 @@ fn same_type(old: &[Value], new: &[Value]) -> Result<(), PatchError> {
 fn unknown_directive(directive: &Value, map: &Object) -> PatchError {
     let map = go_text(&Value::Object(map.clone()));
     unmergeable(format!("unknown patch type: {} in map: {map}", go_text(directive)))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn list(member: &'static str) -> impl Strategy<Value = Vec<Value>> {
+        let names = prop::sample::subsequence(vec!["a", "b", "c", "d", "e", "f"], 0..=6).prop_shuffle();
+        names.prop_map(move |names| names.into_iter().map(|name| json!({"name": name, member: 1})).collect())
+    }
+
+    proptest! {
+        #[test]
+        fn short_lists_merge_as_long_ones_do(old in list("old"), new in list("new")) {
+            let counterparts = counterparts(&old, &new, "name").unwrap();
+            let short = merge_short_list(old.clone(), new.clone(), &counterparts, Place::Free).unwrap();
+            let how = Patch { merge: true, key: Some("name"), ..Patch::default() };
+            prop_assert_eq!(short, merge_list(old, new, Place::Free, how).unwrap().0);
+        }
+    }
 }

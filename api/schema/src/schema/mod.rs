@@ -216,9 +216,13 @@ fn fingerprint(name: &str) -> u32 {
 impl Type {
     /// The field of that JSON name.
     pub fn field(&self, name: &str) -> Option<&Field> {
+        self.position(name).map(|at| &self.fields[at])
+    }
+
+    /// The position of that field in [`Type::fields`]. It is below 64, so a set of fields fits a word.
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
         let wanted = fingerprint(name);
-        let mut fields = self.fingerprints.iter().zip(&self.fields);
-        fields.find(|(own, field)| **own == wanted && field.name == name).map(|(_, field)| field)
+        self.fingerprints.iter().zip(&self.fields).position(|(own, field)| *own == wanted && field.name == name)
     }
 
     /// Where it belongs.

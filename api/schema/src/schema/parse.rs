@@ -49,7 +49,11 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
         }
     }
     for ty in &mut types {
+        if ty.fields.len() > u64::BITS as usize {
+            return Err(format!("{} has too many fields", ty.name));
+        }
         ty.fields.sort_by_key(|field| field.name);
+        ty.fields.shrink_to_fit();
         ty.fills = (0..ty.fields.len()).filter(|at| is_filled(&ty.fields[*at])).collect();
         ty.fingerprints = ty.fields.iter().map(|field| super::fingerprint(field.name)).collect();
     }

@@ -165,6 +165,8 @@ impl Decoder {
                 }
             },
             Shape::Quantity => canonical_quantity(value, false)?,
+            Shape::Time | Shape::MicroTime
+                if value.as_str().is_some_and(|text| timestamp::is_normal(text, *shape == Shape::MicroTime)) => {}
             Shape::Time => self.canonical_time(value, SECONDS, timestamp::format)?,
             Shape::MicroTime => self.canonical_time(value, MICROSECONDS, timestamp::format_micro)?,
             Shape::Bytes => match value {
@@ -201,40 +203,45 @@ impl Decoder {
     }
 
     fn object(&mut self, map: &mut Map<String, Value>, ty: &'static Type, path: &Path<'_>) -> Result<(), DecodeError> {
-        let mut failure = None;
-        map.retain(|key, value| {
+        // The fields that stay, and those that go, by their positions.
+        let (mut kept, mut dropped, mut has_unknown) = (0u64, 0u64, false);
+        for (key, value) in map.iter_mut() {
             let path = path.field(key);
-            let Some(field) = ty.field(key) else {
+            let Some(position) = ty.position(key) else {
                 if self.findings.unknown.len() < MAX_STRICT_ERRORS {
                     self.findings.unknown.push(format!("unknown field {:?}", path.to_string()));
                 }
-                return false;
+                has_unknown = true;
+                continue;
             };
-            if value.is_null() || failure.is_some() {
-                return false;
-            }
-            if let Err(error) = self.visit(value, &field.shape, field.shape.structure(), &path) {
-                failure = Some(error);
-            }
-            if !is_omitted(field, value) {
-                return true;
-            }
-            // An empty `policyTypes` gets a default.
-            self.findings.has_empty_collection |=
-                (value.is_array() || value.is_object()) && ty.name != "ObjectMeta" && field.name != "policyTypes";
-            let stays = zero_counts(ty, field);
-            if stays && value.is_null() {
-                *value = ZERO_TIME.into();
-            }
-            stays
-        });
-        match failure {
-            Some(error) => Err(error),
-            None => {
-                fill(map, ty);
-                Ok(())
-            }
+            let stays = !value.is_null() && self.member(value, ty, &ty.fields[position], &path)?;
+            *if stays { &mut kept } else { &mut dropped } |= 1 << position;
         }
+        if has_unknown {
+            map.retain(|key, _| ty.field(key).is_some());
+        }
+        while dropped != 0 {
+            map.remove(ty.fields[dropped.trailing_zeros() as usize].name);
+            dropped &= dropped - 1;
+        }
+        fill(map, ty, kept);
+        Ok(())
+    }
+
+    /// Decodes a value other than null, and returns whether it stays.
+    fn member(&mut self, value: &mut Value, ty: &Type, field: &Field, path: &Path<'_>) -> Result<bool, DecodeError> {
+        self.visit(value, &field.shape, field.shape.structure(), path)?;
+        if !is_omitted(field, value) {
+            return Ok(true);
+        }
+        // An empty `policyTypes` gets a default.
+        self.findings.has_empty_collection |=
+            (value.is_array() || value.is_object()) && ty.name != "ObjectMeta" && field.name != "policyTypes";
+        let stays = zero_counts(ty, field);
+        if stays && value.is_null() {
+            *value = ZERO_TIME.into();
+        }
+        Ok(stays)
     }
 
     fn canonical_time(
@@ -309,13 +316,10 @@ fn zero_counts(ty: &Type, field: &Field) -> bool {
     )
 }
 
-/// Adds the fields that Go writes even if they are not set.
-fn fill(map: &mut Map<String, Value>, ty: &Type) {
-    for at in &ty.fills {
-        let field = &ty.fields[*at];
-        if !map.contains_key(field.name) {
-            map.insert(field.name.to_owned(), zero_value(&field.shape));
-        }
+/// Adds the fields that Go writes even if they are not set. `present` has a bit for each field of the map.
+fn fill(map: &mut Map<String, Value>, ty: &Type, present: u64) {
+    for field in ty.fills.iter().filter(|at| present & (1 << **at) == 0).map(|at| &ty.fields[*at]) {
+        map.insert(field.name.to_owned(), zero_value(&field.shape));
     }
 }
 
@@ -339,7 +343,7 @@ pub fn zero_value(shape: &Shape) -> Value {
         Shape::Struct(_) => {
             let mut map = Map::new();
             if let Some(ty) = shape.structure() {
-                fill(&mut map, ty);
+                fill(&mut map, ty, 0);
             }
             Value::Object(map)
         }

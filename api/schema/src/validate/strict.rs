@@ -6,6 +6,7 @@ use std::fmt;
 
 use kelson_common::yaml;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde_json::map::Entry;
 use serde_json::{Map, Number, Value};
 
 use super::path::{Path, Segment};
@@ -194,10 +195,21 @@ impl<'de, F: Fn(&Path<'_>, bool)> Visitor<'de> for Seed<'_, F> {
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let mut map = Map::new();
         while let Some(key) = access.next_key::<String>()? {
-            let path = self.path.push(Segment::Key(&key));
-            (self.observer)(&path, map.contains_key(&key));
-            let value = access.next_value_seed(Seed { path: &path, observer: self.observer })?;
-            map.insert(key, value);
+            let mut read = |key: &str, is_duplicate| {
+                let path = self.path.push(Segment::Key(key));
+                (self.observer)(&path, is_duplicate);
+                access.next_value_seed(Seed { path: &path, observer: self.observer })
+            };
+            match map.entry(key) {
+                Entry::Vacant(entry) => {
+                    let value = read(entry.key(), false)?;
+                    entry.insert(value);
+                }
+                Entry::Occupied(mut entry) => {
+                    let value = read(entry.key(), true)?;
+                    entry.insert(value);
+                }
+            }
         }
         Ok(Value::Object(map))
     }

@@ -138,9 +138,8 @@ fn prune(
     // need those fields.
     for next in [version].into_iter().chain(versions.names().filter(|name| *name != version)) {
         let mut owned = FieldSet::default();
-        for entry in others.0.iter().chain([own]).filter(|entry| entry.manager.api_version == next) {
-            owned.add(entry.fields.clone());
-        }
+        let owners = others.0.iter().chain([own]).filter(|entry| entry.manager.api_version == next);
+        owned.add_all(owners.map(|entry| entry.fields.clone()));
         if owned.is_empty() {
             continue;
         }

@@ -1,5 +1,6 @@
 //! The fields in which two typed values differ.
 
+use std::cmp::Ordering;
 use std::mem::discriminant;
 
 use serde_json::Value;
@@ -33,10 +34,11 @@ pub fn compare(old: &Value, new: &Value, ty: TypeRef<'_>) -> Changes {
 }
 
 fn differences(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Changes {
+    if old == new { Changes::default() } else { of_unequal(old, new, ty) }
+}
+
+fn of_unequal(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Changes {
     let mut found = Changes::default();
-    if old == new {
-        return found;
-    }
     let has = |merge: Merge| [old, new].into_iter().flatten().any(|value| ty.merge(value) == merge);
     let (has_fields, has_elements) = (has(Merge::Fields), has(Merge::Elements));
     if has_fields {
@@ -62,17 +64,16 @@ fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mu
     let mut visit = |name: &str, before: Option<&Value>, now: Option<&Value>| {
         let member = ty.member(name).0;
         let absent = member.is_null_when_absent().then_some(&Value::Null);
-        let below = differences(before.or(old.and(absent)), now.or(new.and(absent)), member);
+        let below = match (before, now) {
+            (Some(_), Some(_)) => of_unequal(before, now, member),
+            _ => differences(before.or(old.and(absent)), now.or(new.and(absent)), member),
+        };
         found.attach(|| field_element(name), below);
     };
-    for (name, before) in old.into_iter().flatten() {
-        let now = new.and_then(|new| new.get(name));
-        if now != Some(before) {
-            visit(name, Some(before), now);
+    for (name, before, now) in side_by_side(old.into_iter().flatten(), new.into_iter().flatten()) {
+        if before != now {
+            visit(name, before, now);
         }
-    }
-    for (name, now) in new.into_iter().flatten().filter(|(name, _)| old.is_none_or(|old| !old.contains_key(*name))) {
-        visit(name, None, Some(now));
     }
     // The unset fields of a structure come and go with it.
     if let (Some(structure), Some(only)) = (ty.structure(), old.xor(new)) {
@@ -83,8 +84,8 @@ fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mu
 
 fn elements(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mut Changes) {
     let (old, new) = (by_key(old, ty), by_key(new, ty));
-    for key in old.keys().chain(new.keys().filter(|key| !old.contains_key(*key))) {
-        let [before, now] = [&old, &new].map(|list| list.get(key).map_or(&[][..], Vec::as_slice));
+    for (key, before, now) in side_by_side(old.iter(), new.iter()) {
+        let [before, now] = [before, now].map(|list| list.map_or(&[][..], Vec::as_slice));
         if before == now {
             continue;
         }
@@ -95,4 +96,17 @@ fn elements(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &m
         below.removed.is_member |= before.len() > 1 && now.len() <= 1;
         found.attach(|| key.clone(), below);
     }
+}
+
+/// The keys of two sorted maps in their order, with the value that each map has.
+fn side_by_side<'a, T: 'a>(
+    left: impl Iterator<Item = (&'a String, &'a T)>,
+    right: impl Iterator<Item = (&'a String, &'a T)>,
+) -> impl Iterator<Item = (&'a String, Option<&'a T>, Option<&'a T>)> {
+    let (mut left, mut right) = (left.peekable(), right.peekable());
+    std::iter::from_fn(move || {
+        let order = left.peek().zip(right.peek()).map_or(Ordering::Equal, |(left, right)| left.0.cmp(right.0));
+        let (left, right) = (left.next_if(|_| order.is_le()), right.next_if(|_| order.is_ge()));
+        Some((left.or(right)?.0, left.map(|(_, value)| value), right.map(|(_, value)| value)))
+    })
 }

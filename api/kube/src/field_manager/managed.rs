@@ -193,13 +193,14 @@ impl ManagedFields {
             targets.insert(entry.manager.api_version.clone(), self.0.len());
             self.0.push(entry);
         }
+        let mut absorbed: HashMap<usize, Vec<FieldSet>> = HashMap::new();
         for entry in updaters {
             match targets.get(&entry.manager.api_version).filter(|_| excess > 0) {
                 Some(&at) => {
                     let target = &mut self.0[at];
                     target.manager = Manager { name: OLD_UPDATES.into(), subresource: String::new(), ..entry.manager };
                     target.time = entry.time;
-                    target.fields.add(entry.fields);
+                    absorbed.entry(at).or_default().push(entry.fields);
                     excess -= 1;
                 }
                 None => {
@@ -207,6 +208,9 @@ impl ManagedFields {
                     self.0.push(entry);
                 }
             }
+        }
+        for (at, sets) in absorbed {
+            self.0[at].fields.add_all(sets);
         }
     }
 }

@@ -3,8 +3,6 @@
 //! A path element is its text there: `f:replicas` for a field, `k:{"name":"web"}` for an element with keys and `v:"x"`
 //! for a scalar in a set.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Map, Value};
 
 /// The path itself within its node, where it has members below it too.
@@ -17,12 +15,13 @@ const MAX_PATH_BYTES: usize = 1 << 20;
 pub struct FieldSet {
     /// Whether the path of this node is in the set.
     pub is_member: bool,
-    children: BTreeMap<String, FieldSet>,
+    /// Ordered by their path elements, each of which occurs once.
+    children: Vec<(String, FieldSet)>,
 }
 
 impl FieldSet {
     /// The node of a member that has nothing below it.
-    pub const LEAF: FieldSet = FieldSet { is_member: true, children: BTreeMap::new() };
+    pub const LEAF: FieldSet = FieldSet { is_member: true, children: Vec::new() };
 
     /// The set of one path of field names.
     pub fn of_field<S: AsRef<str>>(names: &[S]) -> FieldSet {
@@ -44,50 +43,75 @@ impl FieldSet {
         !self.children.is_empty()
     }
 
-    /// Sets the node below a path element, unless the node is empty.
+    /// Sets the node below a path element, unless the node is empty. Later nodes are moved, so many elements must come
+    /// in their order.
     pub fn attach(&mut self, element: impl FnOnce() -> String, child: FieldSet) {
-        if !child.is_empty() {
-            self.children.insert(element(), child);
+        if child.is_empty() {
+            return;
         }
+        let element = element();
+        let is_last = self.children.last().is_none_or(|(last, _)| *last < element);
+        match if is_last { Err(self.children.len()) } else { self.position(&element) } {
+            Ok(at) => self.children[at].1 = child,
+            Err(at) => self.children.insert(at, (element, child)),
+        }
+    }
+
+    fn position(&self, element: &str) -> Result<usize, usize> {
+        self.children.binary_search_by(|(own, _)| own.as_str().cmp(element))
     }
 
     /// The node below this one.
     pub fn child(&self, element: &str) -> Option<&FieldSet> {
-        self.children.get(element)
+        self.position(element).ok().map(|at| &self.children[at].1)
     }
 
     /// The nodes below this one, in the order of their path elements.
     pub fn children(&self) -> impl Iterator<Item = (&String, &FieldSet)> {
-        self.children.iter()
+        self.children.iter().map(|(element, child)| (element, child))
     }
 
     /// The levels of its nodes; 1 for a leaf.
     pub fn depth(&self) -> usize {
-        1 + self.children.values().map(FieldSet::depth).max().unwrap_or(0)
+        1 + self.children.iter().map(|(_, child)| child.depth()).max().unwrap_or(0)
     }
 
     /// The nodes below this one. The caller leaves none of them empty.
     pub fn children_mut(&mut self) -> impl Iterator<Item = (&String, &mut FieldSet)> {
-        self.children.iter_mut()
+        self.children.iter_mut().map(|(element, child)| (&*element, child))
     }
 
     /// Adds the members of another set.
     pub fn add(&mut self, other: FieldSet) {
+        self.add_all([other]);
+    }
+
+    /// Adds the members of other sets. Each call takes time for the members that the set has already.
+    pub fn add_all(&mut self, others: impl IntoIterator<Item = FieldSet>) {
+        others.into_iter().for_each(|mut other| self.append(&mut other));
+        self.restore_order();
+    }
+
+    fn append(&mut self, other: &mut FieldSet) {
         self.is_member |= other.is_member;
-        if self.children.is_empty() {
-            self.children = other.children;
+        self.children.append(&mut other.children);
+    }
+
+    /// Sorts the children after [`FieldSet::append`], and unites those with the same path element.
+    fn restore_order(&mut self) {
+        if self.children.is_sorted_by(|left, right| left.0 < right.0) {
             return;
         }
-        for (element, child) in other.children {
-            self.children.entry(element).or_default().add(child);
-        }
+        self.children.sort_by(|left, right| left.0.cmp(&right.0));
+        self.children.dedup_by(|later, first| (later.0 == first.0).then(|| first.1.append(&mut later.1)).is_some());
+        self.children.iter_mut().for_each(|(_, child)| child.restore_order());
     }
 
     /// Removes the members of another set. Paths below them stay.
     pub fn subtract(&mut self, other: &FieldSet) {
         self.is_member &= !other.is_member;
         if other.has_children() {
-            self.children.retain(|element, child| {
+            self.children.retain_mut(|(element, child)| {
                 other.child(element).inspect(|other| child.subtract(other));
                 !child.is_empty()
             });
@@ -100,7 +124,7 @@ impl FieldSet {
             *self = FieldSet::default();
             return;
         };
-        self.children.retain(|element, child| {
+        self.children.retain_mut(|(element, child)| {
             if element.strip_prefix("f:") == Some(first) {
                 child.remove_field(rest);
             }
@@ -110,7 +134,7 @@ impl FieldSet {
 
     /// The members that both sets have.
     pub fn intersection(&self, other: &FieldSet) -> FieldSet {
-        let mut common = FieldSet { is_member: self.is_member && other.is_member, children: BTreeMap::new() };
+        let mut common = FieldSet { is_member: self.is_member && other.is_member, children: Vec::new() };
         for (element, child) in &self.children {
             if let Some(other) = other.child(element) {
                 common.attach(|| element.clone(), child.intersection(other));
@@ -167,9 +191,13 @@ impl FieldSet {
             if element == SELF {
                 set.is_member = true;
             } else if let Some(element) = canonical(element)? {
-                set.children.insert(element, FieldSet::parse_node(child)?);
+                set.children.push((element, FieldSet::parse_node(child)?));
             }
         }
+        // The last spelling of a path element counts.
+        set.children.reverse();
+        set.children.sort_by(|left, right| left.0.cmp(&right.0));
+        set.children.dedup_by(|left, right| left.0 == right.0);
         set.is_member |= set.children.is_empty();
         Ok(set)
     }

@@ -34,6 +34,19 @@ impl FieldManager<'_> {
             }
         }
     }
+
+    /// The entries of a new object, from the text of its `fieldsV1`. `None` where [`FieldManager::update`] is needed.
+    pub fn first_entries(&self, fields: &str, now: &str) -> Option<String> {
+        let manager = Some(self.manager.name.as_str()).filter(|name| is_plain(name))?;
+        let entry = EntryText { fields: fields.into(), manager, applies: false, subresource: "", time: Some(now) };
+        Some(write_all(&[entry], &self.manager.api_version))
+    }
+
+    /// The entries after a change of one scalar. `None` where [`FieldManager::update`] is needed.
+    pub fn update_field(&self, stored: &str, path: &[&str]) -> Option<String> {
+        let changes = Changes { written: FieldSet::of_field(path), removed: FieldSet::default() };
+        rewrite(&self.manager, Some(stored), changes, &timestamp::now())
+    }
 }
 
 /// A copy of an object, with the entries of a text.
@@ -136,9 +149,9 @@ fn rewrite(own: &Manager, stored: Option<&str>, changes: Changes, now: &str) -> 
         list.push(entry);
     }
     let Changes { mut written, removed } = changes;
-    // A new object has nothing to take from others, and its set is the largest.
-    let taken = if list.is_empty() { FieldSet::default() } else { written.clone() };
-    written.subtract(&SERVER_FIELDS);
+    // These are taken from other entries, and given to none.
+    let of_server = SERVER_FIELDS.intersection(&written);
+    written.subtract(&of_server);
     if own.applies || !is_plain(&own.name) || written.depth() > MAX_DEPTH {
         return None;
     }
@@ -150,25 +163,33 @@ fn rewrite(own: &Manager, stored: Option<&str>, changes: Changes, now: &str) -> 
     for entry in &mut list {
         let given = Some(&written).filter(|written| entry.identity() == identity && !written.is_empty());
         let mut fields = String::with_capacity(entry.fields.len() + 256);
-        Delta { taken: [Some(&taken), Some(&removed)], given }.apply(&entry.fields, true, &mut fields)?;
+        Delta { taken: [Some(&written), Some(&of_server), Some(&removed)], given }.apply(
+            &entry.fields,
+            true,
+            &mut fields,
+        )?;
         entry.fields = fields.into();
         entry.time = given.map_or(entry.time, |_| Some(now));
     }
     list.retain(|entry| entry.fields != "{}");
     list.sort_by_key(|entry| (!entry.applies, entry.time, entry.manager, entry.subresource));
+    Some(write_all(&list, &own.api_version))
+}
+
+fn write_all(list: &[EntryText<'_>], api_version: &str) -> String {
     let mut text = String::with_capacity(list.iter().map(|entry| entry.fields.len() + 192).sum());
     text.push('[');
     for (at, entry) in list.iter().enumerate() {
         text.push_str(if at == 0 { "" } else { "," });
-        entry.write(&own.api_version, &mut text);
+        entry.write(api_version, &mut text);
     }
     text.push(']');
-    Some(text)
+    text
 }
 
 /// What a write does to one node of an entry's fields.
 struct Delta<'a> {
-    taken: [Option<&'a FieldSet>; 2],
+    taken: [Option<&'a FieldSet>; 3],
     given: Option<&'a FieldSet>,
 }
 

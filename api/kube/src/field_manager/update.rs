@@ -54,6 +54,10 @@ fn manager_name(request: &ApiRequest<'_>) -> String {
     let Some(agent) = request.parts.headers.get(header::USER_AGENT) else {
         return if request.internal && request.user.name == "system:apiserver" { API_SERVER } else { "unknown" }.into();
     };
+    let product = agent.as_bytes().split(|byte| *byte == b'/').next().unwrap_or_default();
+    if (1..=MAX_NAME).contains(&product.len()) && product.iter().all(u8::is_ascii_graphic) {
+        return String::from_utf8_lossy(product).into_owned();
+    }
     let mut name = String::new();
     for character in String::from_utf8_lossy(agent.as_bytes()).chars().filter(|character| is_printable(*character)) {
         if character == '/' || name.len() + character.len_utf8() > MAX_NAME {

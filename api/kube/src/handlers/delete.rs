@@ -176,7 +176,7 @@ impl Deletion<'_> {
         };
         match written {
             Written::Done { revision } => {
-                if gone && !is_outline {
+                if gone && kinds::is_service(resource) {
                     Box::pin(kinds::release(cluster, resource, &current.value)).await;
                 }
                 Ok(Attempt::Done(Deleted { bytes, revision, uid, gone }))

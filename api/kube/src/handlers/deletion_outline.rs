@@ -15,8 +15,9 @@ use crate::{json_scan, kinds};
 /// The members of `metadata` that a deletion may change, in the order of their names.
 const CHANGED: [&str; 4] = ["deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generation"];
 
-/// What the handler, the grace period of a kind and the built-in plugins of admission read.
-const READ: [[&str; 2]; 10] = [
+/// What the handler, the grace period of a kind and the built-in plugins of admission read. The members from
+/// [`OF_SERVICE`] on have the allocations of a Service.
+const READ: [[&str; 2]; 15] = [
     ["metadata", CHANGED[0]],
     ["metadata", CHANGED[1]],
     ["metadata", CHANGED[2]],
@@ -27,7 +28,13 @@ const READ: [[&str; 2]; 10] = [
     ["spec", "nodeName"],
     ["spec", "terminationGracePeriodSeconds"],
     ["status", "phase"],
+    ["spec", "clusterIP"],
+    ["spec", "clusterIPs"],
+    ["spec", "healthCheckNodePort"],
+    ["spec", "ports"],
+    ["spec", "type"],
 ];
+const OF_SERVICE: usize = 10;
 
 /// Largest object that is deleted by its outline, in bytes. Its marks cannot make it too large to be stored.
 const MAX_SIZE: usize = 256 << 10;
@@ -49,13 +56,19 @@ pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> O
     }
     let text = (entry.size() <= MAX_SIZE.min(request.cluster.config.max_body)).then(|| entry.object())?;
     let mut found = [const { 0..0 }; READ.len()];
-    json_scan::find_all(&text, 0, &|path, depth| READ[path].get(depth).copied(), &mut found);
-    let mut value = Value::Object(Map::new());
-    for ([parent, member], range) in READ.into_iter().zip(found).filter(|(_, range)| !range.is_empty()) {
-        if !value[parent].is_object() {
-            value[parent] = Value::Object(Map::new());
+    let found = &mut found[..if kinds::is_service(resource) { READ.len() } else { OF_SERVICE }];
+    json_scan::find_all(&text, 0, &|path, depth| READ[path].get(depth).copied(), found);
+    let mut outline = Map::new();
+    for parent in ["metadata", "spec", "status"] {
+        let mut members = Map::new();
+        for ([_, name], range) in
+            READ.iter().zip(&*found).filter(|(path, range)| !range.is_empty() && path[0] == parent)
+        {
+            members.insert((*name).into(), serde_json::from_slice(&text[range.clone()]).ok()?);
         }
-        value[parent][member] = serde_json::from_slice(&text[range]).ok()?;
+        if !members.is_empty() {
+            outline.insert(parent.into(), Value::Object(members));
+        }
     }
     let object = Object {
         key: entry.key.clone(),
@@ -64,7 +77,7 @@ pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> O
         create_revision: 0,
         lease: entry.lease,
     };
-    Some(CurrentObject { object, value, entries: None })
+    Some(CurrentObject { object, value: Value::Object(outline), entries: None })
 }
 
 /// The text to store for an object whose outline has changed.

@@ -2,18 +2,18 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use kelson_common::cidr::parse_ip_sloppy;
-use kelson_wire::store::StoreError;
 use serde_json::Value;
 
-use super::held::{Held, Owner};
+use super::held::{Held, Owner, delete_if};
 use super::{cluster_ips, node_ports};
-use crate::cluster::{ClusterState, CurrentObject};
-use crate::object::has_finalizers;
+use crate::cluster::ClusterState;
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
 use crate::validate::read::{list, text};
+use crate::{json_scan, protobuf};
 
 /// What a write has allocated in the store so far; nothing for other kinds than Service.
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl Allocations {
     }
 }
 
-fn is_service(resource: &Resource) -> bool {
+pub(crate) fn is_service(resource: &Resource) -> bool {
     resource.is("", "services")
 }
 
@@ -97,16 +97,14 @@ async fn give_back(cluster: &ClusterState, owner: &Owner, held: &Held) {
 
 /// The Endpoints of a Service go with it, also those that no controller manages. Finalizers keep them.
 async fn delete_endpoints(cluster: &ClusterState, owner: &Owner) {
-    let resource = &cluster.core.endpoints.resource;
-    let deleted = async {
-        let stored = cluster.store.get(resource.key(&owner.namespace, &owner.name).into()).await?.object;
-        let current = stored.and_then(|object| CurrentObject::parse(resource, object).ok());
-        if let Some(CurrentObject { object, .. }) = current.filter(|current| !has_finalizers(&current.value)) {
-            cluster.store.delete(object.key, object.mod_revision).await?;
-        }
-        Ok::<_, StoreError>(())
+    let endpoints = &cluster.core.endpoints.storage;
+    let key = endpoints.resource.key(&owner.namespace, &owner.name).into();
+    let can_go = |stored: &Bytes| {
+        let text = protobuf::stored_json(stored).unwrap_or_default();
+        let Some(metadata) = json_scan::value_start(&text, 0, "metadata") else { return false };
+        json_scan::member(&text, metadata, "finalizers").is_none_or(|list| !text[list].contains(&b'"'))
     };
-    if let Err(error) = deleted.await {
+    if let Err(error) = delete_if(cluster, &endpoints.cache, key, can_go).await {
         tracing::warn!(%error, "the Endpoints of a deleted Service could not be deleted");
     }
 }

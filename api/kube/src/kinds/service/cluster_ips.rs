@@ -10,7 +10,7 @@ use kelson_wire::store::{StoreError, Written};
 use rand::Rng;
 use serde_json::{Value, json};
 
-use super::held::{Held, Owner, Record};
+use super::held::{Held, Owner, Record, delete_if};
 use crate::cluster::ClusterState;
 use crate::validate::read::list;
 
@@ -135,12 +135,8 @@ pub(super) async fn write(
 
 /// Frees an address, unless another Service has it.
 pub(super) async fn release(cluster: &ClusterState, owner: &Owner, address: IpAddr) -> Result<(), StoreError> {
-    if let Some(object) = cluster.store.get(key(address)).await?.object
-        && Record::parse(&object.value).owner().as_ref() == Some(owner)
-    {
-        cluster.store.delete(object.key, object.mod_revision).await?;
-    }
-    Ok(())
+    let is_own = |stored: &Bytes| Record::parse(stored).owner().as_ref() == Some(owner);
+    delete_if(cluster, &cluster.core.ip_addresses.storage.cache, key(address), is_own).await
 }
 
 #[cfg(test)]

@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use kelson_common::cidr::parse_ip_sloppy;
 use kelson_wire::kube::timestamp;
-use kelson_wire::store::StoreError;
+use kelson_wire::store::{StoreError, Written};
 use serde_json::{Value, json};
 
+use crate::cache::Cache;
 use crate::cluster::ClusterState;
 use crate::object::{metadata_text, new_uid};
 use crate::protobuf;
@@ -96,6 +97,26 @@ impl Record {
         let Some(owner) = self.owner() else { return Ok(true) };
         Ok(owner.holds(cluster).await?.is_some_and(|held| !is_used(&held)))
     }
+}
+
+/// Deletes an object if `can_go` accepts its text. The store is read only if the cache is behind or does not agree.
+pub(super) async fn delete_if(
+    cluster: &ClusterState,
+    cache: &Cache,
+    key: Bytes,
+    can_go: impl Fn(&Bytes) -> bool,
+) -> Result<(), StoreError> {
+    let stored = match cache.get(&key).filter(|entry| can_go(&entry.object())).map(|entry| entry.revision) {
+        Some(revision) => match cluster.store.delete(key, revision).await? {
+            Written::Done { .. } => None,
+            Written::Conflict { current, .. } => current,
+        },
+        None => cluster.store.get(key).await?.object,
+    };
+    if let Some(object) = stored.filter(|object| can_go(&object.value)) {
+        cluster.store.delete(object.key, object.mod_revision).await?;
+    }
+    Ok(())
 }
 
 /// Longest time between an allocation and the write of its Service.

@@ -1,7 +1,7 @@
 //! Media types: what a client accepts, and what it sends.
 
 use bytes::Bytes;
-use http::{HeaderMap, header};
+use http::{HeaderMap, HeaderValue, header};
 use serde_json::Value;
 
 use crate::protobuf;
@@ -50,6 +50,11 @@ impl Offer {
 /// # Errors
 /// 406 if there is none.
 pub fn accept(headers: &HeaderMap, offer: Offer) -> ApiResult<Accept> {
+    // Most requests have one of these.
+    let is_json = |value: &HeaderValue| matches!(value.as_bytes(), b"application/json" | b"application/json, */*");
+    if headers.get(header::ACCEPT).is_none_or(is_json) {
+        return Ok(JSON);
+    }
     let values = headers.get_all(header::ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
     let mut ranges =
         values.flat_map(|value| value.split(',')).map(str::trim).filter(|range| !range.is_empty()).peekable();

@@ -14,7 +14,7 @@ pub struct DecodedPath<'a> {
 
 impl DecodedPath<'_> {
     pub fn new(raw: &str) -> DecodedPath<'_> {
-        let mut text = percent_decode_str(raw).decode_utf8_lossy();
+        let mut text = if raw.contains('%') { percent_decode_str(raw).decode_utf8_lossy() } else { Cow::Borrowed(raw) };
         let has_escaped_slash = text.len() != raw.len() && text.matches('/').count() != raw.matches('/').count();
         if text.starts_with("//") {
             text = format!("/{}", text.trim_start_matches('/')).into();

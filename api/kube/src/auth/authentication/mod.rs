@@ -182,7 +182,7 @@ impl Authenticator {
         let mut refusal = None;
         if let Some(tokens) = &self.service_accounts {
             match tokens.authenticate(cluster, token, audiences, &self.audiences).await {
-                Ok((user, audiences)) => return Ok(Authenticated { user: Arc::new(user.authenticated()), audiences }),
+                Ok((user, audiences)) => return Ok(Authenticated { user, audiences }),
                 Err(reason) => refusal = reason,
             }
         }

@@ -48,11 +48,19 @@ pub struct ServiceAccountTokens {
     issuers: Vec<String>,
     keys: Vec<VerifyingKey>,
     signer: Option<Signer>,
-    verified: Mutex<FxHashMap<[u8; 32], Arc<TokenClaims>>>,
+    verified: Mutex<FxHashMap<[u8; 32], Arc<VerifiedToken>>>,
     /// Takes the place of the keys and the signer.
     pub external: Option<Arc<ExternalSigner>>,
     /// Longest life of a new token; zero if there is no limit.
     pub max_life: Duration,
+}
+
+/// A token whose signature is right.
+#[derive(Debug)]
+struct VerifiedToken {
+    claims: TokenClaims,
+    /// The user while the claims are valid, unless a Secret holds the token.
+    user: Arc<User>,
 }
 
 struct Signer {
@@ -77,7 +85,7 @@ struct ParsedToken<'a> {
 }
 
 impl ParsedToken<'_> {
-    fn verify(self, keys: &[VerifyingKey]) -> Result<TokenClaims, Refusal> {
+    fn verify(self, keys: &[VerifyingKey]) -> Result<VerifiedToken, Refusal> {
         let ParsedToken { header, claims, signed, signature } = self;
         let mut keys = keys.iter().filter(|key| header.kid.is_empty() || key.id == header.kid).peekable();
         if keys.peek().is_none() {
@@ -85,7 +93,10 @@ impl ParsedToken<'_> {
         }
         let signs =
             |key: &VerifyingKey| key.key.algorithm() == header.alg && key.key.verify(signed.as_bytes(), &signature);
-        if keys.any(signs) { Ok(claims) } else { Err(Some(WRONG_SIGNATURE.into())) }
+        if !keys.any(signs) {
+            return Err(Some(WRONG_SIGNATURE.into()));
+        }
+        Ok(VerifiedToken { user: Arc::new(validate::user(&claims).authenticated()), claims })
     }
 }
 
@@ -194,8 +205,8 @@ impl ServiceAccountTokens {
         token: &str,
         wanted: &[String],
         ours: &[String],
-    ) -> Result<(User, Vec<String>), Refusal> {
-        let claims = match &self.external {
+    ) -> Result<(Arc<User>, Vec<String>), Refusal> {
+        let verified = match &self.external {
             // These keys change, so no verdict is kept.
             Some(external) => {
                 let parsed = self.parse(token)?;
@@ -204,6 +215,7 @@ impl ServiceAccountTokens {
             }
             None => self.verified(token)?,
         };
+        let claims = &verified.claims;
         let audiences = if claims.aud.is_empty() { ours } else { &claims.aud };
         let shared = common(audiences, wanted);
         if shared.is_empty() && !ours.is_empty() {
@@ -215,29 +227,29 @@ impl ServiceAccountTokens {
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
         let user = if claims.iss == legacy::ISSUER {
-            legacy::validate(cluster, &claims, token).await?
+            Arc::new(Box::pin(legacy::validate(cluster, claims, token)).await?.authenticated())
         } else {
-            validate::validate(cluster, &claims, now).await?
+            validate::validate(cluster, claims, now).await?;
+            verified.user.clone()
         };
         Ok((user, shared))
     }
 
-    /// The claims of a token whose signature is right.
-    fn verified(&self, token: &str) -> Result<Arc<TokenClaims>, Refusal> {
+    fn verified(&self, token: &str) -> Result<Arc<VerifiedToken>, Refusal> {
         if token.len() > MAX_TOKEN {
             return Err(None);
         }
         let hash: [u8; 32] = Sha256::digest(token).into();
-        if let Some(claims) = self.verified.lock().get(&hash) {
-            return Ok(claims.clone());
+        if let Some(known) = self.verified.lock().get(&hash) {
+            return Ok(known.clone());
         }
-        let claims = Arc::new(self.parse(token)?.verify(&self.keys)?);
+        let known = Arc::new(self.parse(token)?.verify(&self.keys)?);
         let mut verified = self.verified.lock();
         if verified.len() >= MAX_VERIFIED {
             verified.clear();
         }
-        verified.insert(hash, claims.clone());
-        Ok(claims)
+        verified.insert(hash, known.clone());
+        Ok(known)
     }
 
     fn parse<'a>(&self, token: &'a str) -> Result<ParsedToken<'a>, Refusal> {
@@ -283,8 +295,8 @@ mod tests {
         let ours = tokens(&key, "https://a");
         let claims = TokenClaims { sub: "system:serviceaccount:a:b".into(), ..TokenClaims::default() };
         let token = ours.sign(claims.clone()).unwrap();
-        assert_eq!(ours.verified(&token).unwrap().sub, claims.sub);
-        assert_eq!(ours.verified(&token).unwrap().iss, "https://a");
+        assert_eq!(ours.verified(&token).unwrap().claims.sub, claims.sub);
+        assert_eq!(ours.verified(&token).unwrap().claims.iss, "https://a");
         let reason = |token: &str| ours.verified(token).unwrap_err();
         assert_eq!(
             reason(&tokens(&other, "https://a").sign(claims.clone()).unwrap()).unwrap(),

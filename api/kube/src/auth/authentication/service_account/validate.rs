@@ -13,11 +13,11 @@ use crate::{User, json_scan};
 const LEEWAY: i64 = 60;
 const INVALIDATED: &str = "service account token has been invalidated";
 
-/// The user of a token.
+/// Checks the claims of a token.
 ///
 /// # Errors
 /// Why the token is no longer valid.
-pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) -> Result<User, Option<String>> {
+pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) -> Result<(), Option<String>> {
     let refuse = |why: &str| Err(Some(why.to_string()));
     if claims.exp.is_some_and(|end| now - LEEWAY > end) {
         return refuse("service account token has expired");
@@ -58,7 +58,7 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) ->
             }
         }
     }
-    Ok(user(claims))
+    Ok(())
 }
 
 /// The user that valid claims describe.

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::cel::types::Type;
 use crate::cel::{self, Budget, Checked, Dialect, Expression, Sizes};
 use crate::protobuf::{self, encode};
+use crate::schema;
 
 pub use custom::custom_resource;
 
@@ -42,9 +43,14 @@ fn without_nulls(value: &mut Value) {
 }
 
 /// Checks objects in protobuf. The first byte selects the kind, the rest is the object's message. An object that
-/// decodes must be the same after another round trip.
+/// decodes must be the same after another round trip. The rest is also read as the JSON text of a flat object.
 pub fn object(data: &[u8]) {
     let Some((&kind, message)) = data.split_first() else { return };
+    for ty in [schema::kind("", "v1", "Event"), schema::kind("coordination.k8s.io", "v1", "Lease")] {
+        if let (Ok(text), Some(ty)) = (std::str::from_utf8(message), ty) {
+            kelson_schema::flat_object::check_against_decoder(text, ty);
+        }
+    }
     let (version, kind) = KINDS[usize::from(kind) % KINDS.len()];
     let body = [encode::head(version, kind, message.len()).as_slice(), message].concat();
     // The allocation of node ports has a reader of its own.

@@ -6,6 +6,7 @@ pub mod cel;
 pub mod custom;
 pub mod defaults;
 pub mod features;
+pub mod flat_object;
 pub mod json_scan;
 mod kinds;
 pub mod long_work;

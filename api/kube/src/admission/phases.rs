@@ -56,6 +56,22 @@ pub fn admits_status(request: &ApiRequest<'_>, object: &Value, old: &Value) -> b
         && (!plugins.has(Plugin::NodeRestriction) || node_restriction::check(&attributes, object).is_ok())
 }
 
+/// Whether admission accepts each update of a Lease that a request can make, without a change.
+pub fn admits_renewal(request: &ApiRequest<'_>) -> bool {
+    !has_hooks(request, Operation::Update)
+        && !request.admission.plugins.has(Plugin::OwnerReferencesPermissionEnforcement)
+        && admits_status(request, &Value::Null, &Value::Null)
+}
+
+/// Whether admission accepts each new Event without owners, without a change.
+pub fn admits_event(request: &ApiRequest<'_>) -> bool {
+    !has_hooks(request, Operation::Create)
+        && !request.admission.plugins.has(Plugin::AlwaysDeny)
+        && request.admission.settings.event_rate.is_none()
+        && node_of(request.user) != Some("")
+        && namespace::is_active(request)
+}
+
 /// Whether a binding may be written without admission, because no plugin can refuse it and none but
 /// PodTopologyLabels can change it.
 pub fn is_idle(request: &ApiRequest<'_>) -> bool {

@@ -234,7 +234,14 @@ impl ClusterState {
         value: &Value,
         entries: Option<&str>,
     ) -> ApiResult<Option<WriteResult>> {
-        let bytes = serialize_apart(value, entries, resource, self.config.max_body)?;
+        self.put_new(resource, key, serialize_apart(value, entries, resource, self.config.max_body)?).await
+    }
+
+    /// [`ClusterState::write_new`] for the text of an object.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn put_new(&self, resource: &Resource, key: Bytes, bytes: Bytes) -> ApiResult<Option<WriteResult>> {
         let lease = match resource.strategy.expires {
             true => self.events.lease(&*self.stores.of(resource).store, self.config.event_ttl).await?,
             false => 0,

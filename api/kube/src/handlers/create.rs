@@ -14,7 +14,7 @@ use crate::auth::rbac::escalation;
 use crate::auth::{self, ResourceAttributes};
 use crate::cluster::{WriteResult, system_fields};
 use crate::field_manager::{self, FieldManager};
-use crate::kinds::{self, repeated};
+use crate::kinds::{self, flat_writes, repeated};
 use crate::object::{metadata_mut, metadata_text, new_uid};
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
@@ -27,6 +27,9 @@ pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         return Ok(created);
     }
     check_options(request)?;
+    if let Some(created) = flat_writes::create_event(request).await? {
+        return Ok(created);
+    }
     Box::pin(insert(request, decode::decode(request)?)).await
 }
 

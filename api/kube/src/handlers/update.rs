@@ -13,6 +13,7 @@ use super::write_options::check_options;
 use super::{create, decode, effects, encode};
 use crate::cluster::CurrentObject;
 use crate::field_manager::{self, FieldManager};
+use crate::kinds::flat_writes;
 use crate::object::metadata_text;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
@@ -20,6 +21,13 @@ use crate::status::ApiResult;
 /// `PUT` of an object or of its status or finalizers.
 pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     check_options(request)?;
+    if let Some(renewed) = flat_writes::renew_lease(request).await? {
+        return Ok(renewed);
+    }
+    Box::pin(replace_tree(request)).await
+}
+
+async fn replace_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let target = &request.target;
     let mut value = decode_replacement(request).await?;
     check_name(request, &value)?;

@@ -6,6 +6,7 @@
 mod certificate_signing_request;
 pub(crate) mod custom_resource_definition;
 mod event;
+pub(crate) mod flat_writes;
 mod hooks;
 mod job;
 mod namespace;
@@ -17,13 +18,13 @@ mod validating_admission_policy;
 pub(crate) use event::check_event;
 pub(crate) use hooks::{DeletionStep, KindHooks};
 pub(crate) use pod::repeated;
-pub(crate) use service::allocation::{claim, release};
+pub(crate) use service::allocation::{claim, is_service, release};
 
 use crate::registry::Resource;
 
-/// Whether the deletion of an object reads more than its metadata and what its grace period depends on.
+/// Whether the deletion of an object reads more than its metadata, its allocations and its grace period.
 pub(crate) fn is_read_when_deleted(resource: &Resource) -> bool {
-    hooks(resource).delete.is_some() || resource.is("", "services")
+    hooks(resource).delete.is_some()
 }
 
 /// The hooks of a resource.

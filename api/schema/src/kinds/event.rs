@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::flat_object::FlatObject;
 use crate::strategy::{Conversion, SelectableField, Strategy};
 use crate::table::view::{self, Meta, Text, View, or};
 use crate::table::{Cells, Column, Table, duration};
@@ -94,9 +95,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let new_style = !text(object, "eventTime").is_empty();
     let fits = match (about, new_style) {
         ("", true) => ["default", "kube-system"].contains(&namespace),
-        ("", false) => ["", "default"].contains(&namespace),
         (_, true) => true,
-        (about, false) => about == namespace,
+        (about, false) => is_in_namespace_of(about, namespace),
     };
     if !fits {
         let path = Path::ROOT.field("involvedObject");
@@ -117,6 +117,24 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors.invalid(&Path::ROOT.field(name), "", format!("can have at most {max} characters"));
         }
     }
+}
+
+/// Whether an Event without `eventTime` may lie in a namespace. `about` is that of its object.
+fn is_in_namespace_of(about: &str, namespace: &str) -> bool {
+    about == namespace || (about.is_empty() && namespace == "default")
+}
+
+/// Whether a new Event, whose metadata has only its names, is valid in a namespace. False also for those with further
+/// rules, and for a name with an escape.
+pub fn is_valid_flat_event(event: &FlatObject<'_>, namespace: &str) -> bool {
+    let text = |parent, name| event.structure(parent).map_or("", |parent| parent.text(name));
+    let name = text("metadata", "name");
+    event.get("eventTime").is_none()
+        && !name.is_empty()
+        && !name.contains('\\')
+        && format::path_segment(name).is_empty()
+        && format::dns_label(namespace).is_empty()
+        && is_in_namespace_of(text("involvedObject", "namespace"), namespace)
 }
 
 /// Adds the stricter rules of `events.k8s.io/v1` to the `errors` of an event that was written in that version. Both

@@ -46,7 +46,7 @@ pub use strict::{
     MAX_STRICT_ERRORS, join_findings, parse_strict, parse_strict_yaml, remove_unknown_duplicates, sort_findings,
 };
 
-pub use crate::kinds::event::events_v1;
+pub use crate::kinds::event::{events_v1, is_valid_flat_event};
 pub use crate::kinds::subject_access_review::selector_requirements;
 
 #[cfg(test)]

@@ -18,7 +18,11 @@ impl Script<'_> {
     async fn send(&mut self, user: &User, method: Method, path: &str, media: &str, body: Value) -> Value {
         let mut segments = path.split(['/', '?']);
         let (resource, name) = (segments.next().unwrap(), segments.next().filter(|_| path.contains('/')));
-        let group = if matches!(resource, "replicasets" | "deployments") { "/apis/apps/v1" } else { "/api/v1" };
+        let group = match resource {
+            "replicasets" | "deployments" => "/apis/apps/v1",
+            "leases" => "/apis/coordination.k8s.io/v1",
+            _ => "/api/v1",
+        };
         let base = format!("{group}/namespaces/{}", self.namespace);
         // A consistent read waits for the cache.
         self.cluster.get(&format!("{base}/{resource}")).await.ok();
@@ -139,6 +143,54 @@ impl Script<'_> {
         self.patch("events/e?fieldManager=a%22b", STRATEGIC, json!({"count": 2})).await;
         self.patch("events/e", STRATEGIC, json!({"count": 3})).await;
         self.write(Method::DELETE, "events/e", json!({})).await;
+        let time = "2026-01-01T00:00:00Z";
+        for (name, more) in [
+            ("a", json!({"count": 1, "firstTimestamp": time, "message": "\"é\"", "source": {"host": "n"}})),
+            ("a", json!({})),
+            ("b", json!({"kind": "Event", "reportingComponent": "c", "type": "", "source": {}})),
+            ("c", json!({"series": {"count": 2}, "related": {"name": "r"}})),
+            ("d", json!({"eventTime": "2026-01-01T00:00:00.000000Z"})),
+            ("d", json!({"involvedObject": {}})),
+            ("d", json!({"kind": "Pod"})),
+            ("d%", json!({})),
+            ("f", json!({"metadata": {"name": "f", "labels": {"a": "b"}, "uid": "1"}})),
+            ("g", json!({"metadata": {"name": "g", "namespace": "other"}})),
+        ] {
+            let event = json!({"metadata": {"name": name, "creationTimestamp": null}, "involvedObject": about});
+            self.write(Method::POST, "events", crate::patch::merge(event, more).unwrap()).await;
+        }
+    }
+
+    async fn leases(&mut self) {
+        let time = |micro: usize| format!("2026-01-01T00:00:00.{micro:06}Z");
+        let spec = json!({"holderIdentity": "a", "leaseDurationSeconds": 40, "renewTime": time(0)});
+        let body = json!({"metadata": {"name": "l", "labels": {"a": "b"}}, "spec": spec});
+        let mut lease = self.write(Method::POST, "leases", body).await;
+        let node = User::new("system:node:l", &["system:nodes", "system:masters"]);
+        let steps = [
+            (admin(), "", json!({})),
+            (admin(), "", json!({"kind": null, "metadata": {"managedFields": null, "uid": null}})),
+            (admin(), "?fieldManager=b", json!({})),
+            (admin(), "?dryRun=All", json!({})),
+            (node, "", json!({})),
+            (admin(), "", json!({"kind": "Pod"})),
+            (admin(), "", json!({"metadata": {"resourceVersion": "1"}})),
+            (admin(), "", json!({"metadata": {"resourceVersion": null}})),
+            (admin(), "", json!({"metadata": {"namespace": "other"}})),
+            (admin(), "", json!({"metadata": {"labels": null}})),
+            (admin(), "", json!({"spec": {"leaseDurationSeconds": 0}})),
+            (admin(), "", json!({"spec": {"holderIdentity": "b"}})),
+            (admin(), "", json!({"metadata": {"managedFields": []}})),
+            (admin(), "", json!({})),
+        ];
+        for (number, (user, query, change)) in steps.into_iter().enumerate() {
+            let mut body = crate::patch::merge(lease.clone(), change).unwrap();
+            body["spec"]["renewTime"] = time(number + 1).into();
+            let reply = self.send(&user, Method::PUT, &format!("leases/l{query}"), "application/json", body).await;
+            if reply["kind"] == "Lease" {
+                lease = reply;
+            }
+        }
     }
 }
 
@@ -150,6 +202,7 @@ async fn run(cluster: &Cluster, namespace: &str) -> Vec<(String, u16, String)> {
     script.workloads("replicasets").await;
     script.workloads("deployments").await;
     script.events().await;
+    script.leases().await;
     script.results
 }
 
@@ -205,7 +258,7 @@ async fn writes_in_text_end_like_writes_of_trees() {
         assert_eq!((ours.1, &ours.2), (theirs.1, &theirs.2), "{}", ours.0);
     }
     let codes: std::collections::BTreeSet<u16> = ours.iter().map(|result| result.1).collect();
-    assert_eq!(Vec::from_iter(codes), [200, 201, 403, 409, 422]);
+    assert_eq!(Vec::from_iter(codes), [200, 201, 400, 403, 409, 422]);
 }
 
 #[tokio::test]

@@ -2,6 +2,14 @@
 //!
 //! Skipped values are not validated. Malformed text gives `None` or wrong parts, never a panic.
 
+#[cfg(target_arch = "x86_64")]
+mod sse2;
+
+#[cfg(not(target_arch = "x86_64"))]
+use container_end_by_words as container_end;
+#[cfg(target_arch = "x86_64")]
+use sse2::container_end;
+
 /// The lowest bit of each byte of a word.
 const ONES: u64 = u64::from_le_bytes([1; 8]);
 const LOW_BITS: u64 = ONES * 0x7f;
@@ -44,7 +52,8 @@ pub fn string_end(text: &[u8], at: usize) -> Option<usize> {
 
 /// Returns the position after the object or array that starts at `at`. It reads eight bytes at a time, without a branch
 /// that depends on the lengths of strings.
-fn container_end(text: &[u8], at: usize) -> Option<usize> {
+#[cfg(any(test, not(target_arch = "x86_64")))]
+fn container_end_by_words(text: &[u8], at: usize) -> Option<usize> {
     let (mut at, mut depth, mut in_string) = (at + 1, 1, false);
     loop {
         while let Some(word) = word_at(text, at) {
@@ -209,13 +218,16 @@ mod tests {
     fn values_end_where_they_do_at_each_alignment() {
         let texts =
             ["", "}", "]{[", "\"", "\\", "\\\"}", "é", "a string that is longer than six words of eight bytes\\"];
-        for (text, padding) in texts.into_iter().flat_map(|text| (0..17).map(move |padding| (text, padding))) {
+        for (text, padding) in texts.into_iter().flat_map(|text| (0..70).map(move |padding| (text, padding))) {
             let key = "x".repeat(padding);
             let nested = json!({&key: text, "y": [[], {}, [[[[[[[[[text]]]]]]]]], {text: [1, null]}], "z": text});
             for value in [json!(key.clone() + text), json!([key, text]), json!(padding), nested] {
                 let whole = format!("{value},\"a\":{{}}}}}}]]");
                 let end = value.to_string().len();
                 assert_eq!(value_end(whole.as_bytes(), 0), Some(end), "{whole}");
+                if value.is_array() || value.is_object() {
+                    assert_eq!(container_end_by_words(whole.as_bytes(), 0), Some(end), "{whole}");
+                }
                 if !value.is_number() {
                     assert!((0..end).all(|cut| value_end(&whole.as_bytes()[..cut], 0).is_none()), "{whole}");
                 }

@@ -6,6 +6,8 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use kelson_common::json::string_end;
+pub use kelson_common::json::value_end;
 use memchr::memmem::Finder;
 
 /// Members of one JSON object, in their order in the text.
@@ -31,7 +33,7 @@ impl<'a> Members<'a> {
         if self.text.get(at) != Some(&b'"') {
             return None;
         }
-        let end = skip_string(self.text, at)?;
+        let end = string_end(self.text, at)?;
         let key = &self.text[at + 1..end - 1];
         let colon = skip_space(self.text, end);
         if self.text.get(colon) != Some(&b':') {
@@ -93,71 +95,6 @@ fn skip_space(text: &[u8], mut at: usize) -> usize {
     at
 }
 
-/// Position after the string that starts at `at`.
-#[inline]
-fn skip_string(text: &[u8], at: usize) -> Option<usize> {
-    let mut from = at + 1;
-    loop {
-        let found = from + find_quote_or_escape(text.get(from..)?)?;
-        if text[found] == b'"' {
-            return Some(found + 1);
-        }
-        from = found + 2;
-    }
-}
-
-/// Most strings are so short that a call of `memchr` costs more than the search. Their bytes are tested by eights.
-#[inline]
-fn find_quote_or_escape(text: &[u8]) -> Option<usize> {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    let mut at = 0;
-    for word in text.as_chunks::<8>().0.iter().take(6) {
-        // The lowest bit that is set marks the first byte that equals the wanted one.
-        let marks = |wanted: u8| {
-            let difference = u64::from_le_bytes(*word) ^ (ONES * u64::from(wanted));
-            difference.wrapping_sub(ONES) & !difference & (ONES << 7)
-        };
-        match marks(b'"') | marks(b'\\') {
-            0 => at += 8,
-            marks => return Some(at + marks.trailing_zeros() as usize / 8),
-        }
-    }
-    Some(at + memchr::memchr2(b'"', b'\\', &text[at..])?)
-}
-
-/// Position after the value that starts at `at`.
-pub fn value_end(text: &[u8], at: usize) -> Option<usize> {
-    match text.get(at)? {
-        b'"' => skip_string(text, at),
-        b'{' | b'[' => {
-            let mut depth = 0usize;
-            let mut at = at;
-            loop {
-                match text.get(at)? {
-                    b'"' => {
-                        at = skip_string(text, at)?;
-                        continue;
-                    }
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' => {
-                        depth -= 1;
-                        if depth == 0 {
-                            return Some(at + 1);
-                        }
-                    }
-                    _ => {}
-                }
-                at += 1;
-            }
-        }
-        _ => {
-            let end =
-                text[at..].iter().position(|byte| matches!(byte, b',' | b'}' | b']' | b' ' | b'\n' | b'\r' | b'\t'));
-            Some(end.map_or(text.len(), |end| at + end))
-        }
-    }
-}
-
 /// Paths that one pass looks for.
 const PATHS: usize = u64::BITS as usize;
 
@@ -205,7 +142,7 @@ impl<'k, K: Fn(usize, usize) -> Option<&'k str>> Search<'_, K> {
             if text.get(at) != Some(&b'"') {
                 return None;
             }
-            let end = skip_string(text, at)?;
+            let end = string_end(text, at)?;
             let name = &text[at + 1..end - 1];
             let colon = skip_space(text, end);
             if text.get(colon) != Some(&b':') {

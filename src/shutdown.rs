@@ -27,17 +27,23 @@ pub fn token() -> std::io::Result<CancellationToken> {
             if is_second {
                 std::process::exit(INTERRUPTED);
             }
-            asked.cancel();
+            tokio::spawn(begin(asked.clone()));
         }
     });
     if !ignores_hangup() {
         let (mut hangup, asked) = (signal(SignalKind::hangup())?, token.clone());
         tokio::spawn(async move {
             hangup.recv().await;
-            asked.cancel();
+            begin(asked).await;
         });
     }
     Ok(token)
+}
+
+/// Writes the collected Events while all components still run.
+async fn begin(token: CancellationToken) {
+    kelson_wire::kube::flush_events().await;
+    token.cancel();
 }
 
 /// Whether the process was started as by `nohup`.

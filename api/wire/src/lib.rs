@@ -5,6 +5,7 @@
 pub mod http2;
 pub mod kube;
 pub mod model;
+pub mod pacer;
 pub mod panics;
 pub mod pb;
 pub mod prefix;

@@ -16,6 +16,10 @@ const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.'
 /// Media type of what is sent and asked for.
 const JSON: &str = "application/json";
 
+/// Header with which a watch declares that it has no use for `metadata.managedFields`, about half of a pod's text.
+/// Kelson's API server then leaves them out where that is cheap, and other servers ignore it.
+pub const OMIT_MANAGED_FIELDS: &str = "kelson-omit-managed-fields";
+
 /// Longest response that is read whole, in bytes.
 const MAX_RESPONSE: usize = 1 << 30;
 
@@ -68,11 +72,14 @@ impl Gvr {
 
     /// Path of the collection, or of one object, or of its subresource. An empty namespace means all of them.
     pub fn path(&self, namespace: &str, name: &str, subresource: &str) -> String {
-        let mut path = if self.group.is_empty() {
-            format!("/api/{}", self.version)
+        let parts = [self.group, self.version, namespace, self.resource, name, subresource];
+        let mut path =
+            String::with_capacity("/apis///namespaces////".len() + parts.map(str::len).iter().sum::<usize>());
+        if self.group.is_empty() {
+            path.extend(["/api/", self.version]);
         } else {
-            format!("/apis/{}/{}", self.group, self.version)
-        };
+            path.extend(["/apis/", self.group, "/", self.version]);
+        }
         if self.namespaced && !namespace.is_empty() {
             path.push_str("/namespaces/");
             path.push_str(namespace);
@@ -204,6 +211,7 @@ pub struct Client {
     user_agent: http::HeaderValue,
     /// Where the name starts in the user agent.
     name_at: usize,
+    omits_managed_fields: bool,
 }
 
 impl Client {
@@ -211,7 +219,7 @@ impl Client {
     pub fn new(transport: Arc<dyn Transport>, user_agent: &str) -> Client {
         let user_agent =
             http::HeaderValue::from_str(user_agent).unwrap_or_else(|_| http::HeaderValue::from_static("kelson"));
-        Client { transport, user_agent, name_at: 0 }
+        Client { transport, user_agent, name_at: 0, omits_managed_fields: false }
     }
 
     /// What the client calls itself.
@@ -227,6 +235,12 @@ impl Client {
             Ok(user_agent) if manager.is_ascii() => Client { user_agent, name_at: manager.len() + 1, ..self },
             _ => self,
         }
+    }
+
+    /// The same client, whose watches may get objects without `managedFields`.
+    #[must_use]
+    pub fn without_managed_fields(self) -> Client {
+        Client { omits_managed_fields: true, ..self }
     }
 
     /// Reads one object.
@@ -274,6 +288,11 @@ impl Client {
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
         self.json(Method::POST, gvr.path(namespace, "", ""), JSON, body).await
+    }
+
+    /// Creates an object in the collection at a [`Gvr::path`]. The response is not read.
+    pub(super) async fn post(&self, path: String, object: &impl Serialize) -> Result<(), ApiError> {
+        self.done(Method::POST, path, JSON, serde_json::to_vec(object)?.into()).await
     }
 
     /// Posts to a subresource (`binding`, `eviction`).
@@ -371,7 +390,12 @@ impl Client {
         extra: &[(&str, &str)],
     ) -> Result<Body, ApiError> {
         let path = with_query(gvr.path(namespace, "", ""), params, extra);
-        let (status, body) = self.send(Method::GET, path, JSON, "", Bytes::new()).await?;
+        let mut request = self.request(Method::GET, path, JSON, "", Bytes::new())?;
+        if self.omits_managed_fields {
+            request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
+        }
+        let response = self.transport.call(request).await.map_err(ApiError::Transport)?;
+        let (status, body) = (response.status(), response.into_body());
         if status.is_success() {
             return Ok(body);
         }
@@ -405,18 +429,28 @@ impl Client {
         media_type: &'static str,
         body: Bytes,
     ) -> Result<(StatusCode, Body), ApiError> {
+        let request = self.request(method, path, accept, media_type, body)?;
+        let response = self.transport.call(request).await.map_err(ApiError::Transport)?;
+        Ok((response.status(), response.into_body()))
+    }
+
+    fn request(
+        &self,
+        method: Method,
+        path: String,
+        accept: &'static str,
+        media_type: &'static str,
+        body: Bytes,
+    ) -> Result<Request<Bytes>, ApiError> {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
-            .header(header::ACCEPT, accept)
+            .header(header::ACCEPT, http::HeaderValue::from_static(accept))
             .header(header::USER_AGENT, self.user_agent.clone());
         if !media_type.is_empty() {
-            request = request.header(header::CONTENT_TYPE, media_type);
+            request = request.header(header::CONTENT_TYPE, http::HeaderValue::from_static(media_type));
         }
-        let request = request.body(body).map_err(|error| ApiError::Transport(error.into()))?;
-        let response = self.transport.call(request).await.map_err(ApiError::Transport)?;
-        let (parts, body) = response.into_parts();
-        Ok((parts.status, body))
+        request.body(body).map_err(|error| ApiError::Transport(error.into()))
     }
 }
 

@@ -18,6 +18,7 @@ use crate::panics;
 type Handler<T> = Box<dyn Fn(&Delta<T>) + Send + Sync>;
 
 /// Local cache of a resource. Handlers run in the order in which they were added, before the next change is applied.
+/// Its objects may lack `managedFields`.
 pub struct Informer<T> {
     gvr: Gvr,
     params: ListParams,
@@ -137,7 +138,8 @@ impl<T: Keyed> Informer<T> {
     pub async fn run_in(self: Arc<Self>, gvr: Gvr, client: Client) {
         let reflect = || {
             let params = self.params.clone();
-            let reflector = Reflector { client: client.clone(), gvr, namespace: String::new(), params };
+            let reflector =
+                Reflector { client: client.clone().without_managed_fields(), gvr, namespace: String::new(), params };
             reflector.run(self.cache.clone(), |deltas| self.changed(deltas))
         };
         panics::supervise("informer", reflect).await;

@@ -43,7 +43,7 @@ pub struct ObjectMeta {
 impl ObjectMeta {
     /// `namespace/name`, or `name` for a cluster-scoped object.
     pub fn key(&self) -> String {
-        if self.namespace.is_empty() { self.name.to_string() } else { format!("{}/{}", self.namespace, self.name) }
+        if self.namespace.is_empty() { self.name.to_string() } else { [&*self.namespace, "/", &*self.name].concat() }
     }
 
     /// The owner reference with `controller: true`, if there is one.

@@ -26,7 +26,7 @@ mod transport;
 mod undecodable;
 pub mod work_queue;
 
-pub use client::{ApiError, ApplyOptions, Client, Gvr, ListMeta, ListParams, PatchKind};
+pub use client::{ApiError, ApplyOptions, Client, Gvr, ListMeta, ListParams, OMIT_MANAGED_FIELDS, PatchKind};
 pub use credential_plugin::CredentialPlugin;
 pub use https::Https;
 pub use interner::Interner;
@@ -35,7 +35,7 @@ pub use kubeconfig::{ConnectionOptions, KubeContext, Kubeconfig, KubeconfigError
 pub use meta::{LabelSelector, ObjectMeta, OwnerReference};
 pub use node_affinity::{Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Toleration};
 pub use pod_text::{DecodedTexts, PodText};
-pub use recorder::{ObjectReference, Recorder};
+pub use recorder::{ObjectReference, Recorder, flush_events};
 pub use reflector::{Cache, Delta, Keyed, Reflector};
 pub use transport::{Body, BoxError, Transport, full};
 pub use undecodable::write_undecodable_objects;

@@ -1,54 +1,30 @@
 //! Records Kubernetes Events, best effort. Events inform users, so no caller waits for one.
 
-use std::collections::{HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
+mod entry;
+mod writer;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use serde::Serialize;
-use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::client::{Client, Gvr, PatchKind};
-use super::timestamp;
+use super::client::Client;
+use entry::Entry;
+pub use entry::ObjectReference;
+pub use writer::flush_events;
+use writer::{FLUSH, Writer};
 
 /// Events that may wait to be written; further ones are dropped and counted.
 const QUEUE: usize = 1_000;
-/// Latest events that are remembered, so that a repeated one is counted instead of written again.
-const MAX_RECENT: usize = 4_096;
 /// Longest message, in bytes, that the API accepts.
 const MAX_MESSAGE: usize = 1_024;
-
-/// What an event is about.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ObjectReference {
-    pub api_version: String,
-    pub kind: String,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub namespace: Arc<str>,
-    pub name: Arc<str>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub uid: Arc<str>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub field_path: String,
-}
 
 /// Tokens that refill over time: what bounds the rate of writes.
 struct Bucket {
     tokens: f64,
     filled: SystemTime,
-}
-
-struct Entry {
-    regarding: ObjectReference,
-    kind: &'static str,
-    reason: &'static str,
-    message: String,
-    host: String,
-    at: SystemTime,
 }
 
 /// A handle that components keep; clones share one queue, one rate and one writer task.
@@ -117,7 +93,7 @@ impl Recorder {
         };
         let queue = self.shared.queue.get_or_init(|| {
             let (sender, receiver) = mpsc::channel(QUEUE);
-            tokio::spawn(write(self.shared.client.clone(), self.shared.component, receiver));
+            tokio::spawn(Writer::new(self.shared.client.clone(), self.shared.component).run(receiver, &FLUSH));
             sender
         });
         if queue.try_send(entry).is_err() {
@@ -143,106 +119,12 @@ impl Recorder {
     }
 }
 
-/// Hash of everything that equal events have in common.
-type EventHash = u64;
-
-/// A written event.
-struct Written {
-    name: String,
-    count: u64,
-}
-
-/// The latest written events.
-#[derive(Default)]
-struct Recent {
-    events: HashMap<EventHash, Written>,
-    /// Oldest first.
-    order: VecDeque<EventHash>,
-}
-
-impl Recent {
-    fn hash(entry: &Entry) -> EventHash {
-        let about = &entry.regarding;
-        let mut hasher = DefaultHasher::new();
-        (&about.kind, &about.namespace, &about.name, &about.uid, &about.field_path).hash(&mut hasher);
-        (entry.kind, entry.reason, &entry.message, &entry.host).hash(&mut hasher);
-        hasher.finish()
-    }
-
-    fn add(&mut self, hash: EventHash, name: String) {
-        if self.events.insert(hash, Written { name, count: 1 }).is_some() {
-            return;
-        }
-        self.order.push_back(hash);
-        if self.order.len() > MAX_RECENT
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.events.remove(&oldest);
-        }
-    }
-}
-
-/// Increments the count of an event that was written before. Returns false if it does not exist any more.
-async fn count(client: &Client, namespace: &str, written: &mut Written, at: SystemTime) -> bool {
-    written.count += 1;
-    let patch = json!({"count": written.count, "lastTimestamp": timestamp::format(at)});
-    let kind = PatchKind::Merge;
-    let patched: Result<serde::de::IgnoredAny, _> =
-        client.patch(&Gvr::EVENTS, namespace, &written.name, "", kind, &patch).await;
-    !patched.is_err_and(|error| error.is_not_found())
-}
-
-/// Ends when every recorder handle is gone.
-async fn write(client: Client, component: &'static str, mut queue: mpsc::Receiver<Entry>) {
-    let mut recent = Recent::default();
-    while let Some(entry) = queue.recv().await {
-        let namespace: Arc<str> =
-            if entry.regarding.namespace.is_empty() { "default".into() } else { entry.regarding.namespace.clone() };
-        let hash = Recent::hash(&entry);
-        if let Some(written) = recent.events.get_mut(&hash)
-            && count(&client, &namespace, written, entry.at).await
-        {
-            continue;
-        }
-        let event = render(component, &namespace, &entry);
-        recent.add(hash, event["metadata"]["name"].as_str().unwrap_or_default().to_string());
-        let created: Result<serde::de::IgnoredAny, _> = client.create(&Gvr::EVENTS, &namespace, &event).await;
-        if let Err(error) = created {
-            tracing::debug!(%error, reason = entry.reason, "event not recorded");
-        }
-    }
-}
-
-fn render(component: &str, namespace: &str, entry: &Entry) -> Value {
-    let at = timestamp::format(entry.at);
-    let nanos = entry.at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO).as_nanos();
-    let mut source = json!({ "component": component });
-    if !entry.host.is_empty() {
-        source["host"] = json!(entry.host);
-    }
-    json!({
-        "apiVersion": "v1",
-        "kind": "Event",
-        "metadata": { "name": format!("{}.{nanos:x}", entry.regarding.name), "namespace": namespace },
-        "involvedObject": entry.regarding,
-        "reason": entry.reason,
-        "message": entry.message,
-        "type": entry.kind,
-        "source": source,
-        "firstTimestamp": at,
-        "lastTimestamp": at,
-        "count": 1,
-        "reportingComponent": component,
-        "reportingInstance": entry.host,
-        "eventTime": null,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::kube::{Body, BoxError, Transport, full};
     use bytes::Bytes;
+    use serde_json::{Value, json};
 
     struct Collector(mpsc::UnboundedSender<Value>);
 

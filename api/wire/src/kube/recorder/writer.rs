@@ -1,0 +1,271 @@
+//! Writes the Events of one recorder: one by one while they are few, and otherwise in batches.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use tokio::sync::{RwLock, mpsc};
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::entry::{Entry, EventHash};
+use crate::kube::client::{Client, Gvr, PatchKind};
+use crate::kube::timestamp;
+use crate::pacer::Pacer;
+
+/// Latest events that are remembered, so that a repeated one is counted instead of written again.
+const MAX_RECENT: usize = 4_096;
+/// Events per second above which they are written in batches.
+const QUIET_RATE: u16 = 2;
+/// Time between two batches. Timestamps of Events have whole seconds.
+const PERIOD: Duration = Duration::from_millis(500);
+/// Events of a batch, and so requests at a time. A full batch does not wait.
+const MAX_BATCH: usize = 32;
+/// Longest wait for the last batches of a process.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Ends the collection of batches.
+#[derive(Default)]
+pub(super) struct Flush {
+    is_requested: CancellationToken,
+    /// Each writer holds it for reading while it has a batch.
+    batches: RwLock<()>,
+}
+
+pub(super) static FLUSH: LazyLock<Flush> = LazyLock::new(Flush::default);
+
+impl Flush {
+    async fn run(&self) {
+        self.is_requested.cancel();
+        drop(self.batches.write().await);
+    }
+}
+
+/// Writes the Events that the recorders of this process have collected, for at most 500 ms. Later ones are written
+/// without delay. For the start of a shutdown.
+pub async fn flush_events() {
+    let _ = timeout(FLUSH_TIMEOUT, FLUSH.run()).await;
+}
+
+/// A written event.
+struct Written {
+    name: String,
+    count: u64,
+}
+
+/// The latest written events.
+#[derive(Default)]
+struct Recent {
+    events: HashMap<EventHash, Written>,
+    /// Oldest first.
+    order: VecDeque<EventHash>,
+}
+
+impl Recent {
+    fn add(&mut self, hash: EventHash, name: String) {
+        if self.events.insert(hash, Written { name, count: 1 }).is_some() {
+            return;
+        }
+        self.order.push_back(hash);
+        if self.order.len() > MAX_RECENT
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.events.remove(&oldest);
+        }
+    }
+
+    /// Counts a repetition. Returns the name and the new count of an event that was written before.
+    fn repeat(&mut self, hash: EventHash) -> Option<(String, u64)> {
+        let written = self.events.get_mut(&hash)?;
+        written.count += 1;
+        Some((written.name.clone(), written.count))
+    }
+}
+
+pub(super) struct Writer {
+    client: Client,
+    component: &'static str,
+    recent: Mutex<Recent>,
+}
+
+impl Writer {
+    pub fn new(client: Client, component: &'static str) -> Writer {
+        Writer { client, component, recent: Mutex::default() }
+    }
+
+    /// Ends when every recorder handle is gone, and all events are written.
+    pub async fn run(self, mut queue: mpsc::Receiver<Entry>, flush: &Flush) {
+        let mut pacer = Pacer::new(QUIET_RATE, Instant::now());
+        while let Some(first) = queue.recv().await {
+            let now = Instant::now();
+            let Some(tick) = pacer.next_tick(PERIOD, now) else {
+                pacer.count(1, now);
+                self.write(&first).await;
+                continue;
+            };
+            let _batch = flush.batches.read().await;
+            let mut batch = vec![first];
+            let _ = flush.is_requested.run_until_cancelled(timeout_at(tick, collect(&mut queue, &mut batch))).await;
+            while batch.len() < MAX_BATCH
+                && let Ok(entry) = queue.try_recv()
+            {
+                batch.push(entry);
+            }
+            pacer.count(batch.len(), Instant::now());
+            for round in rounds(&batch) {
+                let mut writes = Vec::with_capacity(round.len());
+                for entry in round {
+                    writes.push(self.write(entry));
+                }
+                join_all(writes).await;
+            }
+        }
+    }
+
+    async fn write(&self, entry: &Entry) {
+        let (client, namespace, hash) = (&self.client, entry.namespace(), entry.event_hash());
+        let repeated = self.recent.lock().repeat(hash);
+        if let Some((name, count)) = repeated {
+            let patch = json!({"count": count, "lastTimestamp": timestamp::format(entry.at)});
+            let patched = client.patch::<IgnoredAny>(&Gvr::EVENTS, namespace, &name, "", PatchKind::Merge, &patch);
+            if !patched.await.is_err_and(|error| error.is_not_found()) {
+                return;
+            }
+        }
+        let name = entry.name();
+        if let Err(error) = client.post(Gvr::EVENTS.path(namespace, "", ""), &entry.render(self.component, &name)).await
+        {
+            tracing::debug!(%error, reason = entry.reason, "event not recorded");
+        }
+        self.recent.lock().add(hash, name);
+    }
+}
+
+/// Adds events until the batch is full or the queue is closed.
+async fn collect(queue: &mut mpsc::Receiver<Entry>, batch: &mut Vec<Entry>) {
+    while batch.len() < MAX_BATCH
+        && let Some(entry) = queue.recv().await
+    {
+        batch.push(entry);
+    }
+}
+
+/// Splits a batch into rounds of concurrent requests that keep the order of each object's events.
+fn rounds(batch: &[Entry]) -> Vec<Vec<&Entry>> {
+    let mut rounds: Vec<Vec<&Entry>> = Vec::new();
+    for entry in batch {
+        let about = &entry.regarding;
+        let precedes = |earlier: &&Entry| {
+            let other = &earlier.regarding;
+            other.name == about.name && other.namespace == about.namespace && !earlier.is_parallel_to(entry)
+        };
+        let round = rounds.iter().rposition(|round| round.iter().any(precedes)).map_or(0, |last| last + 1);
+        match rounds.get_mut(round) {
+            Some(round) => round.push(entry),
+            None => rounds.push(vec![entry]),
+        }
+    }
+    rounds
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::SystemTime;
+
+    use bytes::Bytes;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::kube::{Body, BoxError, ObjectReference, Transport, full};
+
+    fn entry(object: &str, reason: &'static str, message: &str) -> Entry {
+        let regarding = ObjectReference { kind: "Pod".into(), name: object.into(), ..Default::default() };
+        let at = SystemTime::UNIX_EPOCH + Duration::from_secs(1);
+        Entry { regarding, kind: "Normal", reason, message: message.into(), host: String::new(), at }
+    }
+
+    #[test]
+    fn events_of_one_object_keep_their_order_unless_they_name_parallel_steps() {
+        let batch = [
+            entry("pod", "Pulled", "0"),
+            entry("set", "SuccessfulCreate", "Created pod: 1"),
+            entry("pod", "Started", "2"),
+            entry("set", "SuccessfulCreate", "Created pod: 3"),
+            entry("set", "SuccessfulCreate", "Created pod: 1"),
+            entry("set", "SuccessfulDelete", "Deleted pod: 5"),
+            entry("other", "Failed", "Error: no 6"),
+            entry("other", "Failed", "Error: no 7"),
+        ];
+        let position = |entry: &Entry| batch.iter().position(|other| std::ptr::eq(other, entry)).unwrap();
+        let rounds: Vec<Vec<_>> =
+            rounds(&batch).into_iter().map(|round| round.into_iter().map(position).collect()).collect();
+        assert_eq!(rounds, [vec![0, 1, 3, 6], vec![2, 4, 7], vec![5]]);
+    }
+
+    #[test]
+    fn an_event_has_the_fields_of_the_core_api() {
+        let entry = Entry { host: "node".into(), ..entry("web", "Started", "text") };
+        let expected = json!({
+            "apiVersion": "v1", "kind": "Event", "metadata": {"name": "web.3b9aca00", "namespace": "default"},
+            "involvedObject": {"apiVersion": "", "kind": "Pod", "name": "web"},
+            "reason": "Started", "message": "text", "type": "Normal", "count": 1, "eventTime": null,
+            "firstTimestamp": "1970-01-01T00:00:01Z", "lastTimestamp": "1970-01-01T00:00:01Z",
+            "source": {"component": "kubelet", "host": "node"},
+            "reportingComponent": "kubelet", "reportingInstance": "node",
+        });
+        assert_eq!(serde_json::to_value(entry.render("kubelet", &entry.name())).unwrap(), expected);
+    }
+
+    /// Notes the messages of finished requests, and the most requests at a time.
+    #[derive(Default)]
+    struct Server(Mutex<Requests>);
+
+    #[derive(Default)]
+    struct Requests {
+        messages: Vec<String>,
+        open: usize,
+        most_open: usize,
+    }
+
+    #[async_trait::async_trait]
+    impl Transport for Server {
+        async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+            let event: Value = serde_json::from_slice(request.body())?;
+            self.0.lock().open += 1;
+            tokio::task::yield_now().await;
+            let mut requests = self.0.lock();
+            requests.most_open = requests.most_open.max(requests.open);
+            requests.open -= 1;
+            requests.messages.push(event["message"].as_str().unwrap().into());
+            Ok(http::Response::new(full("{}")))
+        }
+    }
+
+    #[tokio::test]
+    async fn many_events_are_written_concurrently_and_a_flush_writes_the_last_batch() {
+        let (server, flush, total) = (Arc::new(Server::default()), Flush::default(), 600);
+        let (sender, queue) = mpsc::channel(total);
+        for number in 0..total {
+            let number = number.to_string();
+            assert!(sender.try_send(entry(&number, "Started", &number)).is_ok());
+        }
+        let flushed = async {
+            while sender.capacity() < total || server.0.lock().open > 0 {
+                tokio::task::yield_now().await;
+            }
+            flush.run().await;
+        };
+        tokio::select! {
+            () = Writer::new(Client::new(server.clone(), "test"), "tester").run(queue, &flush) => unreachable!(),
+            flushed = timeout(Duration::from_secs(60), flushed) => flushed.unwrap(),
+        }
+        let requests = server.0.lock();
+        assert_eq!((requests.messages.len(), requests.most_open), (total, MAX_BATCH));
+        assert_eq!(requests.messages[..3], ["0", "1", "2"]);
+    }
+}

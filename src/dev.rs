@@ -138,7 +138,9 @@ pub async fn run(options: DevOptions) -> Result<()> {
     };
     let file = options.kubeconfig.unwrap_or(own);
 
-    let client = |name: &str| Client::new(gateway.transport(User::new(name, &["system:authenticated"])), name);
+    let client = |name: &str| {
+        Client::new(gateway.transport(User::new(name, &["system:authenticated"])), name).without_managed_fields()
+    };
     let token = clients.token();
     let controllers = client("system:kube-controller-manager").with_field_manager("kube-controller-manager");
     let mut settings = components::controllers_config(&certificates)?;

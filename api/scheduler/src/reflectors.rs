@@ -32,7 +32,7 @@ pub struct Reflectors {
 impl Reflectors {
     /// Creates an empty set.
     pub fn new(client: Client) -> Reflectors {
-        Reflectors { client, reflectors: JoinSet::new(), synced: Vec::new() }
+        Reflectors { client: client.without_managed_fields(), reflectors: JoinSet::new(), synced: Vec::new() }
     }
 
     /// Starts a reflector that adds its updates to `slot`.

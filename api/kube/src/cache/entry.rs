@@ -45,7 +45,11 @@ impl EventKind {
 const TAIL: &[u8] = b"}\n";
 
 /// What is looked up in each object beside its selectable fields: [`json_scan::splice_at`] needs the first two.
-const FIXED: [&[&str]; 3] = [&["metadata"], &["metadata", "resourceVersion"], &["metadata", "labels"]];
+const FIXED: [&[&str]; 4] =
+    [&["metadata"], &["metadata", "resourceVersion"], &["metadata", "labels"], &["metadata", "managedFields"]];
+
+/// What precedes the value of `managedFields` in text without white space.
+const MANAGED_FIELDS_KEY: &[u8] = b",\"managedFields\":";
 
 /// A span of the text of [`Entry::line`].
 type Span = (u32, u32);
@@ -74,6 +78,8 @@ pub struct Entry {
     line: Line,
     digits: Span,
     labels: Span,
+    /// The member with the comma before it; empty if it is absent or has another form.
+    managed_fields: Span,
     /// Raw values, in the order of [`Resource::fields`]; empty where absent.
     fields: Box<[Span]>,
     /// Where namespace and name start in the key; equal for cluster-scoped objects.
@@ -108,11 +114,14 @@ impl Entry {
         if !json_scan::find_all(&value, 0, &key, &mut found) {
             return None;
         }
-        let ([metadata, version, labels], fields) = found.split_first_chunk()?;
+        let ([metadata, version, labels, managed], fields) = found.split_first_chunk()?;
         let spliced = json_scan::splice_at(kind.head(), &value, (metadata, version), object.mod_revision, TAIL)?;
         let fields = resource.fields.iter().zip(fields);
         let fields = fields.map(|(field, found)| span(&spliced.moved(&or_fallback(&value, field, found)))).collect();
         let index = resource.fields.iter().position(|field| field.indexed).map_or(0, |position| position as u8 + 1);
+        let managed = spliced.moved(managed);
+        let before_managed = spliced.text.get(..managed.start).and_then(|text| text.strip_suffix(MANAGED_FIELDS_KEY));
+        let managed_fields = before_managed.map_or((0, 0), |before| span(&(before.len()..managed.end)));
         Some(Entry {
             // A copy of its own: the store's may be a slice of a much larger buffer, which it would keep alive.
             key: Bytes::copy_from_slice(&object.key),
@@ -121,6 +130,7 @@ impl Entry {
             kind,
             digits: span(&spliced.revision),
             labels: span(&spliced.moved(labels)),
+            managed_fields,
             fields,
             namespace_at: u16::try_from(namespace_at).ok()?,
             name_at: u16::try_from(name_at).ok()?,
@@ -150,6 +160,7 @@ impl Entry {
             lease: self.lease,
             kind: EventKind::Deleted,
             labels: moved(self.labels),
+            managed_fields: moved(self.managed_fields),
             fields: self.fields.iter().map(|span| moved(*span)).collect(),
             digits: (digits, digits + decimal_length(revision) as u32),
             namespace_at: self.namespace_at,
@@ -172,6 +183,7 @@ impl Entry {
             line: Line::Packed { text, indexed: self.indexed().map(Into::into) },
             digits: self.digits,
             labels: self.labels,
+            managed_fields: self.managed_fields,
             fields: self.fields.clone(),
             namespace_at: self.namespace_at,
             name_at: self.name_at,
@@ -227,9 +239,15 @@ impl Entry {
         line.into()
     }
 
-    /// The event line of this object as if it had been written at `revision` (what a watcher gets whose selector the
-    /// object just left).
-    pub fn at_revision(&self, kind: EventKind, revision: i64) -> Bytes {
+    /// Appends [`Entry::line`], without `managedFields` where the text allows it.
+    pub fn append_without_managed_fields(&self, kind: EventKind, to: &mut Vec<u8>) {
+        let (line, start) = (self.text((0, self.size() as u32)), self.kind.head().len());
+        let cut = Some(range(self.managed_fields)).filter(|cut| !cut.is_empty()).unwrap_or(start..start);
+        [kind.head(), &line[start..cut.start], &line[cut.end..]].iter().for_each(|part| to.extend_from_slice(part));
+    }
+
+    /// The event line of this object as if it had been written at `revision`.
+    fn at_revision(&self, kind: EventKind, revision: i64) -> Bytes {
         let own = self.own_line();
         let mut digits = itoa::Buffer::new();
         let (start, end) = (self.digits.0 as usize, self.digits.1 as usize);
@@ -346,6 +364,35 @@ mod tests {
             assert_eq!(line["object"]["metadata"]["resourceVersion"], "12345");
             let again = deleted.deleted(7);
             assert_eq!(*again.labels(), *br#"{"app":"web"}"#);
+        }
+    }
+
+    #[test]
+    fn only_the_managed_fields_of_the_metadata_are_left_out() {
+        let fields = r#""managedFields":[{"fieldsV1":{"f:a":{}},"manager":"]}\\"}]"#;
+        for (metadata, is_cut) in [
+            (fields.to_string(), true),
+            (format!(r#""labels":{{"managedFields":"a"}},{fields},"name":"b""#), true),
+            (format!(r#""name":"b",{fields},"resourceVersion":"1234567""#), true),
+            (format!(r#"{fields},"resourceVersion":"1""#), false),
+            (format!(r#""name": "b", {fields}"#), false),
+            (r#""name":"b""#.to_string(), true),
+        ] {
+            let value = format!(r#"{{"kind":"Pod","metadata":{{{metadata}}},"spec":{{"a":1,{fields}}}}}"#).into();
+            let key = "/registry/pods/default/b".into();
+            let object = Object { key, value, mod_revision: 9, create_revision: 1, lease: 0 };
+            let plain = Entry::new(&registry::find("", "pods"), &object).unwrap();
+            let mut dictionaries = Dictionaries::default();
+            let packed = (0..2).find_map(|_| plain.packed(&mut dictionaries)).unwrap();
+            for entry in [plain.deleted(12345), packed, plain] {
+                let mut expected: serde_json::Value = serde_json::from_slice(&entry.line(EventKind::Modified)).unwrap();
+                if is_cut {
+                    expected["object"]["metadata"].as_object_mut().unwrap().remove("managedFields");
+                }
+                let mut line = Vec::new();
+                entry.append_without_managed_fields(EventKind::Modified, &mut line);
+                assert_eq!(serde_json::from_slice::<serde_json::Value>(&line).unwrap(), expected, "{metadata}");
+            }
         }
     }
 

@@ -10,7 +10,8 @@ use http::{HeaderValue, Response, StatusCode, header};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use kelson_schema::features::{self, Feature};
-use kelson_wire::kube::{Body, BoxError, full};
+use kelson_wire::kube::{Body, BoxError, OMIT_MANAGED_FIELDS, full};
+use kelson_wire::pacer::Pacer;
 use rand::Rng;
 use serde_json::{Value, json};
 use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
@@ -33,6 +34,13 @@ const BATCH: usize = 512;
 const INITIAL_BATCH: usize = 4_096;
 /// Bytes of events put into one frame.
 const FRAME: usize = 256 << 10;
+/// Most bytes that are reserved for a frame before its events are known.
+const RESERVED: usize = 64 << 10;
+/// Changes per second above which a watch of a whole resource gets them in batches. Its client then also sends its
+/// requests together, and those share their way through the store.
+const QUIET_RATE: u16 = 5;
+/// Time between two batches, and so the longest delay.
+const PERIOD: Duration = Duration::from_millis(25);
 /// Longest life of a watch.
 const MAX_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
 
@@ -61,6 +69,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         namespace => namespace,
     };
     let scope = selector.scope(resource, namespace);
+    let pacer = (scope == Scope::All).then(|| Pacer::new(QUIET_RATE, Instant::now()));
     let mut stored = None;
     let start = match (initial_events, version) {
         (None | Some(true), None)
@@ -111,6 +120,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let closing = request.parts.extensions.get::<CancellationToken>().cloned().unwrap_or_default();
     let open = Box::new(Open {
         watcher,
+        pacer,
         served: request.target.served.clone(),
         namespace: namespace.to_string(),
         selector,
@@ -118,6 +128,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         encoding: request.accept.encoding,
         rows: if let Form::Table(version) = request.accept.form { Some(Rows::of(request, version)?) } else { None },
         columns_sent: false,
+        omits_managed_fields: request.parts.headers.contains_key(OMIT_MANAGED_FIELDS),
         initial: snapshot.entries.into_iter(),
         initial_end: (initial_events == Some(true) && bookmarks.is_some()).then_some(snapshot.revision),
         after: match start {
@@ -175,6 +186,8 @@ fn initial_events(request: &ApiRequest<'_>) -> Option<bool> {
 /// A watch being served.
 struct Open {
     watcher: Watcher,
+    /// `None` for a narrower scope, whose inbox has little room for waiting changes.
+    pacer: Option<Pacer>,
     served: Arc<Served>,
     /// Empty for all; the scope may be another one (the pods of a node).
     namespace: String,
@@ -184,6 +197,7 @@ struct Open {
     /// For tables.
     rows: Option<Rows>,
     columns_sent: bool,
+    omits_managed_fields: bool,
     initial: std::vec::IntoIter<Arc<Entry>>,
     /// The revision to announce once the initial events are out.
     initial_end: Option<i64>,
@@ -220,13 +234,17 @@ impl Open {
         if let Some(revision) = self.initial_end.take() {
             return Ok(Some(self.bookmark(revision, true)));
         }
+        let mut has_waiting_changes = false;
         loop {
             // A watch that always has events never reaches the wait below.
-            if Instant::now() >= self.deadline.deadline() || self.served.is_replaced() {
+            let now = Instant::now();
+            let is_over = now >= self.deadline.deadline() || self.served.is_replaced();
+            if !std::mem::take(&mut has_waiting_changes) && is_over {
                 return Ok(None);
             }
             let reached = match self.watcher.pull(BATCH) {
                 PullResult::Events(events) => {
+                    self.pacer.iter_mut().for_each(|pacer| pacer.count(events.len(), now));
                     if self.served.needs_webhook() {
                         let entries = self.to_convert(&events)?;
                         Box::pin(self.served.prepare(&entries)).await?;
@@ -257,7 +275,22 @@ impl Open {
                 () = &mut self.closing => return Ok(None),
                 () = self.served.replaced() => return Ok(None),
             }
+            if let Some(tick) = self.next_tick() {
+                Box::pin(tokio::time::sleep_until(tick)).await;
+                has_waiting_changes = true;
+            }
         }
+    }
+
+    /// The time until which new changes wait for more. Just before the deadline none do, for the last bookmark's sake.
+    fn next_tick(&self) -> Option<Instant> {
+        let tick = self.pacer.as_ref()?.next_tick(PERIOD, Instant::now())?;
+        (tick + PERIOD < self.deadline.deadline()).then_some(tick)
+    }
+
+    /// Whether events have the objects as they are cached.
+    fn is_verbatim(&self) -> bool {
+        self.form == Form::Object && self.encoding == Encoding::Json && self.served.is_stored()
     }
 
     fn is_in_namespace(&self, entry: &Entry) -> bool {
@@ -298,59 +331,48 @@ impl Open {
 
     /// What this watcher gets to see of some changes; `None` if that is nothing.
     fn encode(&mut self, events: &[Arc<Event>]) -> ApiResult<Option<Bytes>> {
-        // One event goes out as the bytes that every watcher shares; only more of them are copied together.
-        let mut single: Option<Bytes> = None;
-        let mut chunk: Vec<u8> = Vec::new();
-        for event in events {
-            if event.revision <= self.after {
-                continue;
-            }
-            let Some(line) = self.line(event)? else { continue };
+        let mut chunk = Vec::new();
+        for (position, event) in events.iter().enumerate() {
+            let Some(kind) = self.kind_of(event)? else { continue };
+            let left = match (&event.previous, kind) {
+                // It left the selector: its last state inside, at the revision at which it left.
+                (Some(previous), EventKind::Deleted) if !event.deleted => Some(previous.deleted(event.revision)),
+                _ => None,
+            };
+            let entry = left.as_ref().unwrap_or(&event.entry);
             if chunk.is_empty() {
-                match single.take() {
-                    None => {
-                        single = Some(line);
-                        continue;
-                    }
-                    Some(first) => {
-                        chunk.reserve(first.len() + line.len() * 4);
-                        chunk.extend_from_slice(&first);
-                    }
+                let remaining = events.len() - position;
+                // One event goes out as the bytes that every watcher shares.
+                if remaining == 1 && self.is_verbatim() && !self.omits_managed_fields {
+                    return Ok(Some(entry.line(kind)));
                 }
+                chunk.reserve((entry.size() * remaining).min(RESERVED));
             }
-            chunk.extend_from_slice(&line);
+            self.append(kind, entry, &mut chunk)?;
         }
-        Ok(if chunk.is_empty() { single } else { Some(chunk.into()) })
+        Ok((!chunk.is_empty()).then(|| chunk.into()))
     }
 
-    fn line(&mut self, event: &Event) -> ApiResult<Option<Bytes>> {
+    /// What a change is for this watcher; `None` if it does not see it.
+    fn kind_of(&self, event: &Event) -> ApiResult<Option<EventKind>> {
+        if event.revision <= self.after {
+            return Ok(None);
+        }
         let before = event.previous.as_ref().map_or(Ok(false), |previous| self.wants(previous))?;
         let now = !event.deleted && self.wants(&event.entry)?;
-        let kind = match (before, now) {
-            (false, true) => EventKind::Added,
-            (true, true) => EventKind::Modified,
-            (true, false) => EventKind::Deleted,
-            (false, false) => return Ok(None),
-        };
-        if self.form == Form::Object && self.encoding != Encoding::Protobuf && self.served.is_stored() {
-            return Ok(Some(match (&event.previous, kind) {
-                // It left the selector: its last state inside, at the revision at which it left.
-                (Some(previous), EventKind::Deleted) if !event.deleted => previous.at_revision(kind, event.revision),
-                _ => event.entry.line(kind),
-            }));
-        }
-        let mut line = Vec::new();
-        match (&event.previous, kind) {
-            (Some(previous), EventKind::Deleted) if !event.deleted => {
-                let left = previous.deleted(event.revision);
-                self.append(kind, &left, &mut line)?;
-            }
-            _ => self.append(kind, &event.entry, &mut line)?,
-        }
-        Ok(Some(line.into()))
+        Ok(match (before, now) {
+            (false, true) => Some(EventKind::Added),
+            (true, true) => Some(EventKind::Modified),
+            (true, false) => Some(EventKind::Deleted),
+            (false, false) => None,
+        })
     }
 
     fn append(&mut self, kind: EventKind, entry: &Entry, to: &mut Vec<u8>) -> ApiResult<()> {
+        if self.omits_managed_fields && self.is_verbatim() {
+            entry.append_without_managed_fields(kind, to);
+            return Ok(());
+        }
         if self.encoding == Encoding::Protobuf && self.form == Form::Object {
             to.extend_from_slice(&self.protobuf_event(kind, entry)?);
             return Ok(());
@@ -358,7 +380,7 @@ impl Open {
         let stored = entry.object_bytes();
         let (text, start) = (self.served.present(&stored)?, to.len());
         if self.encoding == Encoding::Json {
-            to.reserve(text.len() + 128);
+            to.reserve(kind.head().len() + text.len() + 2);
             to.extend_from_slice(kind.head());
         }
         match (self.form, &self.rows) {

@@ -191,3 +191,54 @@ async fn watches_come_as_tables_too() {
         (&Value::Null, &json!("b"))
     );
 }
+
+#[tokio::test]
+async fn a_watch_can_ask_for_objects_without_managed_fields() {
+    let cluster = Cluster::new().await;
+    let mut created = cluster.post(MAPS, config_map("a")).await.ok();
+    let request = Request::get(format!("{MAPS}?watch=1")).header(kelson_wire::kube::OMIT_MANAGED_FIELDS, "true");
+    let body = cluster.gateway.handle(&admin(), request.body(Bytes::new()).unwrap()).await.into_body();
+    let mut events = Events { body, buffer: BytesMut::new() };
+    let mut changed = cluster.merge(&format!("{MAPS}/a"), json!({"data": {"a": "2"}})).await.ok();
+    for object in [&mut created, &mut changed] {
+        assert!(object["metadata"].as_object_mut().unwrap().remove("managedFields").is_some());
+        assert_eq!(events.next().await.unwrap()["object"], *object);
+    }
+}
+
+#[tokio::test]
+async fn a_busy_watch_of_a_whole_resource_gets_all_changes_in_order_and_in_batches() {
+    let cluster = Cluster::new().await;
+    let path = "/api/v1/podtemplates";
+    let from = version(&cluster.get(path).await.ok());
+    let mut body = cluster.watch(&format!("{path}?watch=1&resourceVersion={from}")).await.body;
+    let store = &cluster.store;
+    let (mut written, mut seen) = (0, 0);
+    let mut write = async |count: usize| {
+        for _ in 0..count {
+            let value = json!({"metadata": {"name": written.to_string()}}).to_string();
+            store.put(format!("/registry/podtemplates/a/{written}").into(), value.into(), 0, 0).await.unwrap();
+            written += 1;
+            // The change reaches the cache, and a watch that is not paced, before the next one.
+            for _ in 0..4 {
+                tokio::task::yield_now().await;
+            }
+        }
+    };
+    // Returns the number of frames.
+    let mut read = async |count: usize| {
+        let (end, mut frames) = (seen + count, 0);
+        while seen < end {
+            let frame = tokio::time::timeout(DEADLINE, body.frame()).await.unwrap().unwrap().unwrap();
+            for event in serde_json::Deserializer::from_slice(frame.data_ref().unwrap()).into_iter::<Value>() {
+                assert_eq!(event.unwrap()["object"]["metadata"]["name"], seen.to_string());
+                seen += 1;
+            }
+            frames += 1;
+        }
+        frames
+    };
+    let count = kelson_wire::pacer::BURST + 100;
+    let ((), frames) = tokio::join!(write(count), read(count));
+    assert!(frames < count, "no frame has two changes");
+}

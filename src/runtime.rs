@@ -12,7 +12,10 @@ pub fn for_clients() -> std::io::Result<Runtime> {
         return Builder::new_multi_thread().enable_all().build();
     }
     match std::thread::available_parallelism().map_or(1, usize::from).div_ceil(CORES_PER_THREAD) {
-        1 => Builder::new_current_thread().enable_all().build(),
+        1 => {
+            kelson_wire::http2::connection::combine_writes();
+            Builder::new_current_thread().enable_all().build()
+        }
         threads => Builder::new_multi_thread().worker_threads(threads).enable_all().build(),
     }
 }

@@ -93,7 +93,7 @@ fn run_as_kube_apiserver(values: &FlagValues) -> ExitCode {
 }
 
 fn serve(values: &FlagValues) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = kelson_kube::build_runtime()?;
     let ended = runtime.block_on(run::run(values));
     // Blocking tasks that still wait for a name server must not delay the end.
     runtime.shutdown_background();

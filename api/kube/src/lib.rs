@@ -59,6 +59,7 @@ pub use kelson_schema::{defaults, schema, table, validate};
 pub use outbound::KubeletClient;
 pub use registry::RuntimeConfig;
 pub use server::extension::Extension;
+pub use server::reserve::build_runtime;
 
 #[cfg(test)]
 mod tests;

@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 use super::body::RequestBody;
 use super::client::Client;
 use super::extension::Extension;
-use super::{exchange, recovery};
+use super::{exchange, recovery, reserve};
 use crate::Error;
 use crate::Gateway;
 use crate::audit::AuditTrail;
@@ -224,7 +224,8 @@ impl Connection {
     async fn open(self, stream: TcpStream, tls: ServerTls) -> Option<Box<ServerConnection>> {
         // Small answers must not wait for more.
         let _ = stream.set_nodelay(true);
-        let handshake = TlsAcceptor::from(tls.config.clone()).accept(stream);
+        let handshake = Box::pin(TlsAcceptor::from(tls.config.clone()).accept(stream));
+        let handshake = reserve::place(handshake, || Err(std::io::ErrorKind::Interrupted.into()));
         let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
@@ -262,7 +263,7 @@ impl Connection {
             }
             response
         });
-        Box::into_pin(answer)
+        reserve::place(Box::into_pin(answer), || recovery::failure().response())
     }
 }
 

@@ -17,6 +17,7 @@ pub mod openapi;
 mod presentation;
 pub mod recovery;
 mod replacement;
+pub mod reserve;
 mod state;
 
 pub(crate) use state::ServerState;

@@ -25,3 +25,4 @@ pub use error::ConnectionError;
 pub use server::{ResponseFuture, ServerConnection};
 pub use settings::Settings;
 pub use socket::Socket;
+pub use state::combine_writes;

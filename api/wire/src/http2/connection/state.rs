@@ -1,5 +1,6 @@
 //! What the driver and the streams of a connection share: streams, flow-control windows and output. No I/O.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -24,6 +25,19 @@ const MIN_OUTPUT: usize = 1 << 10;
 const BURST_WRITES: u32 = 3;
 const BURST_PERIOD: Duration = Duration::from_millis(1);
 
+thread_local! {
+    static COMBINES_WRITES: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes all output of this thread's tasks wait until the thread has run its other tasks, so that the requests,
+/// responses and events of one wake-up leave with one write for each connection.
+///
+/// For the only thread of a runtime, which has no other thread to wake. A runtime without worker threads must stay in
+/// one `block_on`, whose end drops the waiting wake-ups.
+pub fn combine_writes() {
+    COMBINES_WRITES.set(true);
+}
+
 /// The state under its lock.
 pub(super) struct Shared(Mutex<State>);
 
@@ -39,7 +53,7 @@ impl Shared {
         state.open_waiting();
         state.write_data();
         let has_work = !state.output.is_empty() || state.is_finished();
-        let is_deferred = has_work && state.driver.is_some() && state.is_in_burst();
+        let is_deferred = has_work && state.driver.is_some() && state.may_wait();
         let driver = match is_deferred {
             // The waker stays, so that a thread with a long task cannot hold up the output of others after the burst.
             true if std::mem::replace(&mut state.is_driver_deferred, true) => None,
@@ -157,8 +171,10 @@ impl State {
         self.is_closing && self.is_idle()
     }
 
-    fn is_in_burst(&self) -> bool {
-        self.burst.1 >= BURST_WRITES && self.output.len() < MAX_DATA_OUTPUT && self.burst.0.elapsed() < BURST_PERIOD
+    /// Whether the output waits for more.
+    fn may_wait(&self) -> bool {
+        let is_in_burst = || self.burst.1 >= BURST_WRITES && self.burst.0.elapsed() < BURST_PERIOD;
+        self.output.len() < MAX_DATA_OUTPUT && (COMBINES_WRITES.get() || is_in_burst())
     }
 
     /// Takes the frames for one write.

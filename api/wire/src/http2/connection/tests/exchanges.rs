@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::SETTINGS;
 use crate::http2::connection::client::{ClientPool, Outgoing};
 use crate::http2::connection::fields::Block;
-use crate::http2::connection::{ConnectionError, ServerConnection, Settings, Socket};
+use crate::http2::connection::{ConnectionError, ServerConnection, Settings, Socket, combine_writes};
 use crate::kube::{Body, BoxError, full};
 
 /// Around the sizes of a frame, a window and the output.
@@ -282,4 +282,10 @@ async fn both_ends_give_up_a_silent_peer() {
     let (_near, far) = tokio::io::duplex(CAPACITY);
     let connection = ServerConnection::new(Socket::plain(far), settings, |_| Box::pin(future::pending()));
     assert!(matches!(within_deadline(connection).await, Err(ConnectionError::PingTimeout)));
+}
+
+#[tokio::test]
+async fn combined_writes_carry_bodies_of_any_size() {
+    combine_writes();
+    within_deadline(check_client(client_of(&Server::new()))).await;
 }

@@ -290,11 +290,6 @@ impl Client {
         self.json(Method::POST, gvr.path(namespace, "", ""), JSON, body).await
     }
 
-    /// Creates an object in the collection at a [`Gvr::path`]. The response is not read.
-    pub(super) async fn post(&self, path: String, object: &impl Serialize) -> Result<(), ApiError> {
-        self.done(Method::POST, path, JSON, serde_json::to_vec(object)?.into()).await
-    }
-
     /// Posts to a subresource (`binding`, `eviction`).
     pub async fn create_sub<T: DeserializeOwned>(
         &self,
@@ -411,7 +406,7 @@ impl Client {
     ) -> Result<T, ApiError> {
         let (status, body) = self.send(method, path, JSON, media_type, body).await?;
         let body = collect(body).await?;
-        if status.is_success() { Ok(serde_json::from_slice(&body)?) } else { Err(failure(status, &body)) }
+        if status.is_success() { Ok(decode(&body)?) } else { Err(failure(status, &body)) }
     }
 
     /// Sends a request of which only the outcome matters.
@@ -473,6 +468,17 @@ async fn collect(mut body: Body) -> Result<Bytes, ApiError> {
     }
     // The usual response is one frame and is not copied.
     Ok(if rest.is_empty() { first } else { rest.freeze() })
+}
+
+/// A type without content, such as `IgnoredAny`, does not need the members of an object.
+fn decode<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
+    if size_of::<T>() == 0
+        && body.starts_with(b"{")
+        && let Ok(nothing) = serde_json::from_str("{}")
+    {
+        return Ok(nothing);
+    }
+    serde_json::from_slice(body)
 }
 
 fn failure(status: StatusCode, body: &[u8]) -> ApiError {

@@ -137,8 +137,8 @@ impl Writer {
             }
         }
         let name = entry.name();
-        if let Err(error) = client.post(Gvr::EVENTS.path(namespace, "", ""), &entry.render(self.component, &name)).await
-        {
+        let created = client.create::<IgnoredAny>(&Gvr::EVENTS, namespace, &entry.render(self.component, &name)).await;
+        if let Err(error) = created {
             tracing::debug!(%error, reason = entry.reason, "event not recorded");
         }
         self.recent.lock().add(hash, name);

@@ -19,12 +19,14 @@ const FIRST_BYTES: usize = 2 << 20;
 /// Factor by which the ring grows after a miss.
 const GROWTH: usize = 4;
 
+/// An event with its revision, so that a search reads no event.
+type Slot = OnceLock<(i64, Arc<Event>)>;
+
 /// Consecutive events in revision order.
 pub(crate) struct Segment {
     /// All events from this revision are in this segment or later ones.
     floor: i64,
-    /// Each event with its revision, so that a search reads no event.
-    slots: Box<[OnceLock<(i64, Arc<Event>)>]>,
+    slots: Box<[Slot]>,
     next: OnceLock<Arc<Segment>>,
 }
 

@@ -101,6 +101,6 @@ pub struct Eviction {
     /// The uid of the pod that preempts.
     pub preemptor: Arc<str>,
     /// Scheduler name of the pod that preempts.
-    pub scheduler: Box<str>,
+    pub scheduler: Arc<str>,
     pub node: Arc<str>,
 }

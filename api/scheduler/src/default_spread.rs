@@ -54,11 +54,16 @@ impl<'de> Deserialize<'de> for SelectorView {
     }
 }
 
+/// Namespace, key and value.
+type NamespacedLabel = (Arc<str>, Arc<str>, Arc<str>);
+
 /// Selectors of Services and controllers.
 #[derive(Debug, Default)]
 pub struct DefaultSpread {
-    /// Services by namespace and name.
-    services: FxHashMap<Arc<str>, BTreeMap<Arc<str>, Labels>>,
+    /// Services by the first label of their selector, and by name.
+    services: FxHashMap<NamespacedLabel, BTreeMap<Arc<str>, Labels>>,
+    /// That label, by the namespace and name of its Service.
+    first_labels: FxHashMap<(Arc<str>, Arc<str>), NamespacedLabel>,
     owners: FxHashMap<(OwnerKind, Arc<str>), BTreeMap<Box<str>, LabelSelector>>,
 }
 
@@ -76,18 +81,22 @@ impl DefaultSpread {
     /// Applies an update of a Service.
     pub fn service_changed(&mut self, delta: &Delta<PairsView>) {
         let meta = delta.latest().meta();
-        let of_namespace = self.services.entry(meta.namespace.clone()).or_default();
-        match &delta.new {
-            // A Service without a selector selects no pods.
-            Some(view) if !view.selector.is_empty() => {
-                of_namespace.insert(meta.name.clone(), view.selector.clone());
-            }
-            _ => {
-                of_namespace.remove(&meta.name);
+        let service = (meta.namespace.clone(), meta.name.clone());
+        if let Some(label) = self.first_labels.remove(&service)
+            && let Some(with_label) = self.services.get_mut(&label)
+        {
+            with_label.remove(&meta.name);
+            if with_label.is_empty() {
+                self.services.remove(&label);
             }
         }
-        if of_namespace.is_empty() {
-            self.services.remove(&meta.namespace);
+        // A Service without a selector selects no pods.
+        if let Some(view) = &delta.new
+            && let Some((key, value)) = view.selector.first()
+        {
+            let label = (meta.namespace.clone(), key.clone(), value.clone());
+            self.services.entry(label.clone()).or_default().insert(meta.name.clone(), view.selector.clone());
+            self.first_labels.insert(service, label);
         }
     }
 
@@ -130,8 +139,10 @@ impl DefaultSpread {
         let (namespace, labels) = (&pod.template.namespace, &pod.template.labels);
         let holds = |selector: &Labels| selector.iter().all(|pair| labels.contains(pair));
         let mut pairs: Labels = Vec::new();
-        let of_namespace = self.services.get(namespace);
-        for selector in of_namespace.iter().flat_map(|services| services.values()).filter(|selector| holds(selector)) {
+        let with_label =
+            |(key, value): &(Arc<str>, Arc<str>)| self.services.get(&(namespace.clone(), key.clone(), value.clone()));
+        let candidates = labels.iter().filter_map(with_label).flat_map(BTreeMap::values);
+        for selector in candidates.filter(|selector| holds(selector)) {
             pairs.extend(selector.iter().filter(|pair| !pairs.contains(pair)).cloned().collect::<Labels>());
         }
         let mut requirements = equal_requirements(&pairs);
@@ -186,6 +197,8 @@ mod tests {
         default_spread.service_changed(&service("b", "d", r#"{"app":"other"}"#));
         default_spread.service_changed(&service("c", "elsewhere", r#"{"app":"web"}"#));
         default_spread.service_changed(&service("e", "d", "null"));
+        default_spread.service_changed(&service("changed", "d", r#"{"app":"web"}"#));
+        default_spread.service_changed(&service("changed", "d", r#"{"tier":"front","zone":"a"}"#));
         let one = |key: &str| (key.to_string(), 1);
         assert_eq!(selector(default_spread.apply(&web, &SpreadDefaults::System)), Some(vec![one("tier")]));
         let set: SelectorView = serde_json::from_str(

@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, LazyLock};
 
+use kelson_common::json::Retention;
 use kelson_sched::{
     ContainerRequests, DisruptionBudget, HostPort, Labels, NodeSpec, PodRequests, PodState, PodTemplate, Protocol,
     Resources, Taint, TaintEffect,
 };
-use kelson_wire::kube::{Interner, Keyed, ObjectMeta, ObjectReference, quantity, timestamp};
+use kelson_wire::kube::{DecodedTexts, Interner, Keyed, ObjectMeta, ObjectReference, PodText, quantity, timestamp};
 use serde::{Deserialize, Deserializer};
 
 use crate::convert::{meta, term, toleration};
@@ -15,6 +16,8 @@ use crate::{convert, devices, pod_constraints, raw, volumes};
 
 /// Pods of one owner have equal templates.
 static TEMPLATES: LazyLock<Interner<PodTemplate>> = LazyLock::new(Interner::new);
+/// Pods without a name, node and status, by [`PodText::shared`].
+static SIBLINGS: DecodedTexts<PodView> = DecodedTexts::new();
 /// Labels of nodes. Most have the same keys and values.
 static TEXTS: LazyLock<Interner<str>> = LazyLock::new(Interner::new);
 
@@ -27,12 +30,12 @@ pub struct Condition {
 }
 
 /// A pod.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PodView {
     meta: ObjectMeta,
     /// Empty if the pod is not bound.
     pub node_name: Arc<str>,
-    pub scheduler_name: Box<str>,
+    pub scheduler_name: Arc<str>,
     /// The phase is `Succeeded` or `Failed`. The pod does not use resources any more.
     pub ended: bool,
     /// The pod has scheduling gates.
@@ -44,11 +47,11 @@ pub struct PodView {
     pub never_preempts: bool,
     /// `status.nominatedNodeName`.
     pub nominated: Option<Box<str>>,
-    /// `PodScheduled` condition, if its status is not `True`.
+    /// `PodScheduled` condition, if its status is not `True` and the pod is not bound.
     pub condition: Option<Box<Condition>>,
     pub template: Arc<PodTemplate>,
     /// Controller of the pod, if default spread constraints use its selector.
-    pub owner: Option<Box<Owner>>,
+    pub owner: Option<Arc<Owner>>,
     /// Extended resources of the containers, which devices may provide. Empty for a bound pod.
     pub extended: Box<[ContainerResource]>,
     /// `status.extendedResourceClaimStatus` is set.
@@ -59,9 +62,71 @@ impl Keyed for PodView {
     fn meta(&self) -> &ObjectMeta {
         &self.meta
     }
+
+    fn decode(text: &str) -> serde_json::Result<PodView> {
+        PodView::from_siblings(text).map_or_else(|| serde_json::from_str(text), Ok)
+    }
 }
 
 impl PodView {
+    /// Decodes only what the pod does not share with its siblings. `None` if it has to be decoded as a whole.
+    fn from_siblings(text: &str) -> Option<PodView> {
+        let (mut status, mut conditions) = (raw::PodStatus::default(), "[]");
+        let pod = PodText::parse(text, |cursor| {
+            cursor.members(|key, cursor| {
+                match key {
+                    "phase" => status.phase = cursor.plain_string()?.into(),
+                    "startTime" => status.start_time = Some(cursor.plain_string()?.into()),
+                    "nominatedNodeName" => status.nominated_node_name = cursor.plain_string()?.into(),
+                    "conditions" => conditions = cursor.value()?,
+                    "extendedResourceClaimStatus" => return None,
+                    _ => return cursor.skip(Retention::Keep),
+                }
+                Some(Retention::Keep)
+            })
+        })?;
+        let sibling = SIBLINGS.get(&pod.shared, |text| serde_json::from_str(text).ok())?;
+        // These templates depend on the name, uid or status of their pod.
+        if sibling.template.uid.is_some() || !sibling.template.claims.is_empty() {
+            return None;
+        }
+        if pod.node_name.is_empty() {
+            status.conditions = serde_json::from_str(conditions).ok()?;
+        }
+        let meta = pod.metadata(sibling.meta.namespace.clone());
+        let meta = ObjectMeta { generation: None, deletion_grace_period_seconds: None, ..meta };
+        let mut view = PodView { meta, node_name: pod.node_name.into(), ..PodView::clone(&sibling) };
+        view.set_status(&status);
+        Some(view)
+    }
+
+    /// Sets the fields that depend on the status, or on whether the pod is bound.
+    fn set_status(&mut self, status: &raw::PodStatus<'_>) {
+        self.ended = matches!(status.phase.as_str(), "Succeeded" | "Failed");
+        self.started = status.start_time.as_deref().map_or(0, millis);
+        self.nominated = Some(&*status.nominated_node_name).filter(|name| !name.is_empty()).map(Into::into);
+        self.names_extended_claim = status.extended_resource_claim_status.is_some();
+        if !self.node_name.is_empty() {
+            self.extended = Box::default();
+            return;
+        }
+        let condition = status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status != "True");
+        self.condition = condition.map(|one| {
+            Box::new(Condition {
+                status: one.status.as_str().into(),
+                reason: one.reason.as_str().into(),
+                message: one.message.as_str().into(),
+            })
+        });
+    }
+
+    /// Whether the profile adds the same settings to the templates of both pods.
+    pub fn is_sibling_of(&self, other: &PodView) -> bool {
+        Arc::ptr_eq(&self.template, &other.template)
+            && (&self.owner, &self.scheduler_name, &self.extended)
+                == (&other.owner, &other.scheduler_name, &other.extended)
+    }
+
     /// Returns the creation time in milliseconds since 1970, or 0 if it is missing.
     pub fn created(&self) -> u64 {
         self.meta.creation_timestamp.as_deref().map_or(0, millis)
@@ -178,7 +243,6 @@ fn millis(text: &str) -> u64 {
 
 impl From<raw::Pod<'_>> for PodView {
     fn from(pod: raw::Pod<'_>) -> PodView {
-        let condition = pod.status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status != "True");
         let template = template(&pod.metadata, &pod.spec, &pod.status);
         let extended = if pod.spec.node_name.is_empty() && !template.requests.resources.extended.is_empty() {
             let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
@@ -186,32 +250,28 @@ impl From<raw::Pod<'_>> for PodView {
         } else {
             Box::default()
         };
-        PodView {
+        let mut view = PodView {
             meta: meta(&pod.metadata),
             node_name: pod.spec.node_name.as_str().into(),
             scheduler_name: pod.spec.scheduler_name.as_str().into(),
-            ended: matches!(pod.status.phase.as_str(), "Succeeded" | "Failed"),
+            ended: false,
             gated: !pod.spec.scheduling_gates.is_empty(),
             priority: pod.spec.priority.unwrap_or(0),
-            started: pod.status.start_time.as_deref().map_or(0, millis),
+            started: 0,
             never_preempts: pod.spec.preemption_policy == "Never",
-            nominated: Some(&*pod.status.nominated_node_name).filter(|name| !name.is_empty()).map(Into::into),
-            condition: condition.map(|one| {
-                Box::new(Condition {
-                    status: one.status.as_str().into(),
-                    reason: one.reason.as_str().into(),
-                    message: one.message.as_str().into(),
-                })
-            }),
+            nominated: None,
+            condition: None,
             template: TEMPLATES.share(template),
             owner: owner(&pod.metadata),
             extended,
-            names_extended_claim: pod.status.extended_resource_claim_status.is_some(),
-        }
+            names_extended_claim: false,
+        };
+        view.set_status(&pod.status);
+        view
     }
 }
 
-fn owner(meta: &raw::Meta<'_>) -> Option<Box<Owner>> {
+fn owner(meta: &raw::Meta<'_>) -> Option<Arc<Owner>> {
     let reference = meta.owner_references.iter().find(|reference| reference.controller)?;
     let kind = match (reference.api_version.as_str(), reference.kind.as_str()) {
         ("v1", "ReplicationController") => OwnerKind::ReplicationController,
@@ -219,7 +279,7 @@ fn owner(meta: &raw::Meta<'_>) -> Option<Box<Owner>> {
         ("apps/v1", "StatefulSet") => OwnerKind::StatefulSet,
         _ => return None,
     };
-    Some(Box::new(Owner { kind, name: reference.name.as_str().into() }))
+    Some(Arc::new(Owner { kind, name: reference.name.as_str().into() }))
 }
 
 fn requests(container: &raw::Container<'_>) -> ContainerRequests {
@@ -355,9 +415,38 @@ impl From<raw::Node<'_>> for NodeView {
 
 #[cfg(test)]
 mod tests {
+    use kelson_kube::schema::{self, Extreme, sample};
     use kelson_sched::{Disk, Operator, PodResourceClaim, PodVolume};
+    use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_pod_is_the_same_if_it_is_decoded_from_its_siblings() {
+        let base = json!({
+            "metadata": {"name": "web-1", "namespace": "n", "uid": "u", "resourceVersion": "7", "ownerReferences": [
+                {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "controller": true}]},
+            "spec": {
+                "containers": [{"name": "c", "resources": {"requests": {"a.b/gpu": "1"}}, "volumeMounts": [{}]}],
+                "volumes": [{"name": "token", "projected": {}}, {"persistentVolumeClaim": {"claimName": "data"}}],
+            },
+            "status": {"phase": "Failed", "startTime": "2026-01-02T03:04:05Z", "conditions": [
+                {"type": "PodScheduled", "status": "False", "message": "\"m\""}]},
+        });
+        assert!(PodView::from_siblings(&base.to_string()).is_some());
+        for extreme in Extreme::ALL {
+            let extremes = sample(schema::kind("", "v1", "Pod").unwrap(), extreme);
+            for part in ["metadata", "spec", "status"] {
+                for (field, value) in extremes[part].as_object().unwrap() {
+                    let mut pod = base.clone();
+                    pod[part][field] = value.clone();
+                    let text = pod.to_string();
+                    let whole: PodView = serde_json::from_str(&text).unwrap();
+                    assert_eq!(format!("{:?}", PodView::decode(&text).unwrap()), format!("{whole:?}"), "{field}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_pod_is_read_in_full() {

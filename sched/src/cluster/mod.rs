@@ -182,6 +182,14 @@ impl Cluster {
         self.classes.get(template, make)
     }
 
+    /// Like [`Cluster::class`], but faster if the pod is placed with this very template.
+    pub fn class_of_pod(&mut self, id: PodId, template: &Arc<PodTemplate>) -> Arc<PodClass> {
+        match self.pods.get(id) {
+            Some(placed) if Arc::ptr_eq(&placed.class.template, template) => placed.class.clone(),
+            _ => self.class(template),
+        }
+    }
+
     fn remove_unused_classes(&mut self) {
         let mut alive = FxHashSet::default();
         let state = &mut self.state;
@@ -205,7 +213,7 @@ impl Cluster {
         template: &Arc<PodTemplate>,
         pod_state: PodState,
     ) -> NodeId {
-        let class = self.class(template);
+        let class = self.class_of_pod(id, template);
         let node = self.state.find_or_insert(node_name);
         if let Some(placed) = self.pods.get_mut(id)
             && placed.node == node

@@ -82,6 +82,8 @@ pub struct Model {
     next_id: u64,
     /// The pod whose scheduling attempt began last.
     last_attempted: Option<PodId>,
+    /// The latest pod of the current batch to whose template the profile has added settings, and its class.
+    last_classified: Option<(Arc<PodView>, Arc<PodClass>)>,
     /// Pods with scheduling gates.
     gated: FxHashSet<PodId>,
     /// Bound pods that the watch has not shown yet, oldest first, each with the time of the next check.
@@ -121,6 +123,7 @@ impl Model {
             by_uid: FxHashMap::default(),
             next_id: 0,
             last_attempted: None,
+            last_classified: None,
             gated: FxHashSet::default(),
             unconfirmed: VecDeque::new(),
             reports: FxHashMap::default(),
@@ -223,7 +226,7 @@ impl Model {
                 events |= ClusterEvents::POD_REMOVED;
             }
             if before != Some(node) || view.meta().is_terminating() {
-                let class = self.cluster.class(&template);
+                let class = self.cluster.class_of_pod(id, &template);
                 events |=
                     if self.cluster.is_counted(&class) { ClusterEvents::POD_COUNTED } else { ClusterEvents::default() };
             }
@@ -341,6 +344,7 @@ impl Model {
     /// Schedules up to `limit` pods, highest priority first. A large batch takes a long time.
     pub fn schedule(&mut self, limit: usize, now: u64) -> BatchResult {
         let pods = self.queue.pop(limit, now);
+        self.last_classified = None;
         let mut batch = BatchResult::default();
         let mut alone = Vec::with_capacity(pods.len());
         for pod in pods {
@@ -365,20 +369,16 @@ impl Model {
         if !view.template.claims.is_empty() {
             self.exclude_failed_claims(&view);
         }
-        // Default constraints and device classes may have changed since the pod was queued.
-        let profile_template = self.profile_template(&view);
+        // Default constraints and device classes may have changed since the pod was queued, but not within a batch.
+        let of_profile = match &self.last_classified {
+            Some((last, class)) if last.is_sibling_of(&view) => Some(class.clone()),
+            _ => self.profile_template(&view).map(|template| self.cluster.class(&template)),
+        };
+        self.last_classified = of_profile.clone().map(|class| (view.clone(), class));
         let tracked = self.pods.get_mut(&id)?;
         tracked.attempts = tracked.attempts.saturating_add(1);
-        tracked.profile_template = profile_template;
-        let class = match (&mut tracked.profile_template, queued) {
-            (Some(template), _) => {
-                let class = self.cluster.class(template);
-                *template = class.template().clone();
-                class
-            }
-            (None, Some(class)) => class,
-            (None, None) => self.cluster.class(&tracked.view.template),
-        };
+        tracked.profile_template = of_profile.as_ref().map(|class| class.template().clone());
+        let class = of_profile.or(queued).unwrap_or_else(|| self.cluster.class(&view.template));
         Some(Pod { id, class, priority: tracked.view.priority })
     }
 

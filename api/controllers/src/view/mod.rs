@@ -12,6 +12,7 @@ mod job;
 mod node;
 mod partial_object;
 mod pod;
+mod pod_decoding;
 mod replicaset;
 mod service;
 mod statefulset;
@@ -72,7 +73,6 @@ keyed!(
     Lease,
     Namespace,
     Node,
-    Pod,
     ReplicaSet,
     Service,
     StatefulSet,

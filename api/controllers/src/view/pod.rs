@@ -1,24 +1,16 @@
 //! Pods reduced to about half a kilobyte. Pods of one owner share equal parts.
 
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use kelson_wire::kube::meta::{StringMap, null_default};
-use kelson_wire::kube::{Affinity, Interner, ObjectMeta, OwnerReference, Toleration};
+use kelson_wire::kube::meta::StringMap;
+use kelson_wire::kube::{ObjectMeta, OwnerReference, Toleration};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
-use super::fields::{Condition, Port, Seconds, condition, seconds};
-
-static LABELS: LazyLock<Interner<StringMap>> = LazyLock::new(Interner::new);
-static OWNERS: LazyLock<Interner<Owners>> = LazyLock::new(Interner::new);
-static PORTS: LazyLock<Interner<Vec<NamedPort>>> = LazyLock::new(Interner::new);
-static TOLERATIONS: LazyLock<Interner<Vec<Toleration>>> = LazyLock::new(Interner::new);
-static NAMES: LazyLock<Interner<String>> = LazyLock::new(Interner::new);
+use super::fields::{Port, Seconds};
 
 /// `status.phase`. Unknown values count as `Unknown`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(from = "String")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     #[default]
     Pending,
@@ -28,9 +20,9 @@ pub(crate) enum Phase {
     Failed,
 }
 
-impl From<String> for Phase {
-    fn from(text: String) -> Phase {
-        match text.as_str() {
+impl From<&str> for Phase {
+    fn from(text: &str) -> Phase {
+        match text {
             "" | "Pending" => Phase::Pending,
             "Running" => Phase::Running,
             "Succeeded" => Phase::Succeeded,
@@ -63,8 +55,7 @@ pub(crate) struct NamedPort {
 }
 
 /// A pod. Its labels and owner references are separate fields; those in `metadata` are empty.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(from = "Raw")]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Pod {
     pub metadata: ObjectMeta,
     pub labels: Arc<StringMap>,
@@ -173,231 +164,6 @@ impl Pod {
         let (namespace, name) = (&self.metadata.namespace, &self.metadata.name);
         let own = volumes.ephemeral.iter().map(|volume| format!("{namespace}/{name}-{volume}").into());
         volumes.claims.iter().map(|claim| format!("{namespace}/{claim}").into()).chain(own).collect()
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(default)]
-#[derive(Default)]
-struct Raw {
-    metadata: ObjectMeta,
-    spec: Spec,
-    status: Status,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Spec {
-    node_name: String,
-    hostname: String,
-    subdomain: String,
-    restart_policy: String,
-    #[serde(deserialize_with = "null_default")]
-    containers: Vec<Container>,
-    #[serde(deserialize_with = "null_default")]
-    init_containers: Vec<Container>,
-    #[serde(deserialize_with = "null_default")]
-    tolerations: Vec<Toleration>,
-    #[serde(deserialize_with = "null_default")]
-    affinity: Affinity,
-    #[serde(deserialize_with = "null_default")]
-    volumes: Vec<PodVolume>,
-    #[serde(deserialize_with = "null_default")]
-    resource_claims: Vec<ResourceClaimName>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct ResourceClaimName {
-    resource_claim_name: Option<Box<str>>,
-}
-
-/// Volume of a pod, in the part that says whether it is persistent.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct PodVolume {
-    name: Box<str>,
-    persistent_volume_claim: Option<ClaimSource>,
-    ephemeral: Option<IgnoredAny>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct ClaimSource {
-    claim_name: Box<str>,
-}
-
-fn persistent_volumes(volumes: Vec<PodVolume>) -> Option<Box<PodVolumes>> {
-    if volumes.iter().all(|volume| volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none()) {
-        return None;
-    }
-    let mut persistent = PodVolumes::default();
-    for volume in volumes {
-        match volume.persistent_volume_claim {
-            Some(source) => persistent.claims.push(source.claim_name),
-            None if volume.ephemeral.is_some() => persistent.ephemeral.push(volume.name),
-            None => {}
-        }
-    }
-    Some(Box::new(persistent))
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Container {
-    #[serde(deserialize_with = "null_default")]
-    name: Box<str>,
-    restart_policy: Option<Box<str>>,
-    #[serde(deserialize_with = "null_default")]
-    ports: Vec<NamedPort>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Status {
-    phase: Phase,
-    reason: Option<Box<str>>,
-    start_time: Option<String>,
-    observed_generation: Option<i64>,
-    #[serde(rename = "podIP")]
-    pod_ip: String,
-    #[serde(rename = "podIPs", deserialize_with = "null_default")]
-    pod_ips: Vec<PodIp>,
-    #[serde(deserialize_with = "null_default")]
-    conditions: Vec<Condition>,
-    #[serde(deserialize_with = "null_default")]
-    resource_claim_statuses: Vec<ResourceClaimName>,
-    extended_resource_claim_status: Option<ResourceClaimName>,
-    #[serde(deserialize_with = "null_default")]
-    init_container_statuses: Vec<ContainerStatus>,
-    #[serde(deserialize_with = "null_default")]
-    container_statuses: Vec<ContainerStatus>,
-    #[serde(deserialize_with = "null_default")]
-    ephemeral_container_statuses: Vec<ContainerStatus>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PodIp {
-    ip: Box<str>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct ContainerStatus {
-    name: Box<str>,
-    restart_count: i64,
-    state: ContainerState,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ContainerState {
-    terminated: Option<Terminated>,
-    waiting: Option<IgnoredAny>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Terminated {
-    exit_code: i64,
-    finished_at: Option<String>,
-}
-
-fn failed_containers(status: &Status) -> Vec<(Box<str>, i64)> {
-    let containers = status.container_statuses.iter().chain(&status.init_container_statuses);
-    let exit_codes = containers.filter_map(|one| Some((one.name.clone(), one.state.terminated.as_ref()?.exit_code)));
-    exit_codes.filter(|(_, code)| *code != 0).collect()
-}
-
-/// Returns the time at which the last of these containers finished. 0 if one has not.
-fn finish_time<'a>(mut containers: impl Iterator<Item = &'a ContainerStatus>) -> Seconds {
-    let later = |latest: Seconds, container: &ContainerStatus| {
-        let at = seconds(container.state.terminated.as_ref()?.finished_at.as_deref());
-        (at != 0).then_some(latest.max(at))
-    };
-    containers.try_fold(0, later).unwrap_or(0)
-}
-
-impl From<Raw> for Pod {
-    fn from(raw: Raw) -> Pod {
-        let Raw { mut metadata, spec, status } = raw;
-        let annotations = std::mem::take(&mut metadata.annotations);
-        let annotation = |name: &str| annotations.get(name).map(String::as_str);
-        let ready = condition(&status.conditions, "Ready");
-        let containers = || status.init_container_statuses.iter().chain(&status.container_statuses);
-        let mut sidecars = spec.init_containers;
-        sidecars.retain(|container| container.restart_policy.as_deref() == Some("Always"));
-        let is_sidecar = |one: &&ContainerStatus| sidecars.iter().any(|sidecar| sidecar.name == one.name);
-        let long_running =
-            || status.init_container_statuses.iter().filter(&is_sidecar).chain(&status.container_statuses);
-        let finished = finish_time(long_running());
-        let most_restarts = long_running().map(|container| container.restart_count).max().unwrap_or(0);
-        let disruption = condition(&status.conditions, "DisruptionTarget")
-            .filter(|target| target.status == "True" && target.reason != "TerminationByKubelet");
-        let claims = spec.resource_claims.iter().chain(&status.resource_claim_statuses);
-        let claims = claims.chain(&status.extended_resource_claim_status);
-        let resource_claims: Box<[Box<str>]> = claims.filter_map(|claim| claim.resource_claim_name.clone()).collect();
-        let mut ips: Vec<Box<str>> = status.pod_ips.iter().map(|entry| entry.ip.clone()).collect();
-        if ips.is_empty() && !status.pod_ip.is_empty() {
-            ips.push(status.pod_ip.as_str().into());
-        }
-        let mut ports: Vec<NamedPort> =
-            spec.containers.into_iter().chain(sidecars).flat_map(|container| container.ports).collect();
-        ports.retain(|port| !port.name.is_empty());
-        let of_job =
-            metadata.owner_references.iter().any(|owner| owner.controller == Some(true) && owner.kind == "Job");
-        let is_failing = status.phase == Phase::Failed || metadata.deletion_timestamp.is_some();
-        let failure = (of_job && is_failing).then(|| {
-            let count = |name: &str| annotation(name).and_then(|count| count.parse().ok()).unwrap_or(0);
-            Box::new(JobPodFailure {
-                exit_codes: failed_containers(&status),
-                conditions: status
-                    .conditions
-                    .iter()
-                    .map(|one| (one.kind.as_str().into(), one.status.as_str().into()))
-                    .collect(),
-                index_failures: count("batch.kubernetes.io/job-index-failure-count"),
-                ignored_index_failures: count("batch.kubernetes.io/job-index-ignored-failure-count"),
-            })
-        });
-        Pod {
-            labels: LABELS.share(std::mem::take(&mut metadata.labels)),
-            owners: OWNERS.share(Owners(std::mem::take(&mut metadata.owner_references))),
-            deletion_cost: annotation("controller.kubernetes.io/pod-deletion-cost")
-                .and_then(|cost| cost.parse().ok())
-                .unwrap_or(0),
-            completion_index: annotation("batch.kubernetes.io/job-completion-index").and_then(|at| at.parse().ok()),
-            created: seconds(metadata.creation_timestamp.as_deref()),
-            started: seconds(status.start_time.as_deref()),
-            deleted: metadata.deletion_timestamp.as_deref().map_or(0, |at| seconds(Some(at)).max(1)),
-            node: NAMES.share(spec.node_name),
-            affinity_node: NAMES.share(spec.affinity.node_name().unwrap_or_default().to_string()),
-            hostname: NAMES.share(spec.hostname),
-            subdomain: NAMES.share(spec.subdomain),
-            phase: status.phase,
-            ready: ready.is_some_and(|ready| ready.status == "True"),
-            ready_since: ready.map_or(0, |ready| seconds(ready.last_transition_time.as_deref())),
-            ips: ips.into(),
-            ports: PORTS.share(ports),
-            tolerations: TOLERATIONS.share(spec.tolerations),
-            restarts_on_failure: spec.restart_policy == "OnFailure",
-            restarts: containers().map(|container| container.restart_count).sum(),
-            most_restarts,
-            finished,
-            disrupted_since: disruption.map_or(0, |target| seconds(target.last_transition_time.as_deref()).max(1)),
-            has_running_containers: containers()
-                .chain(&status.ephemeral_container_statuses)
-                .any(|container| container.state.terminated.is_none() && container.state.waiting.is_none()),
-            is_changing: status.observed_generation < metadata.generation
-                || status.conditions.iter().any(|one| one.kind.starts_with("PodResize") && one.reason != "Infeasible"),
-            is_evicted: status.reason.as_deref() == Some("Evicted"),
-            failure,
-            has_resource_claims: !spec.resource_claims.is_empty() || !resource_claims.is_empty(),
-            resource_claims,
-            volumes: persistent_volumes(spec.volumes),
-            metadata,
-        }
     }
 }
 

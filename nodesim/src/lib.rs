@@ -29,6 +29,7 @@ mod logs;
 mod node;
 mod plan;
 mod pod;
+mod pod_update;
 mod shell;
 mod sources;
 mod surplus;

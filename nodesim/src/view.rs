@@ -21,7 +21,13 @@ macro_rules! view {
 
 view! {
     /// A Pod.
-    Pod { metadata: ObjectMeta, spec: PodSpec, status: PodStatus, }
+    Pod {
+        metadata: ObjectMeta,
+        spec: PodSpec,
+        status: PodStatus,
+        /// Hash of the labels, annotations and finalizers, and of all fields of the spec that can change.
+        #[serde(skip)] digest: Option<u64>,
+    }
     /// `spec` of a pod.
     PodSpec {
         node_name: String,
@@ -155,21 +161,26 @@ view! {
 }
 
 /// Object on its way from a watch to the state machine. The content can be taken once, and the reflector's cache keeps
-/// only the name and versions, so that pods are not stored twice.
+/// only the name and versions, so that objects are not stored twice.
 pub(crate) struct TakeOnce<T> {
     meta: ObjectMeta,
     object: Mutex<Option<Box<T>>>,
 }
 
+/// Returns the metadata that a reflector's cache needs.
+pub(crate) fn identity(full: &ObjectMeta) -> ObjectMeta {
+    ObjectMeta {
+        name: full.name.clone(),
+        namespace: full.namespace.clone(),
+        uid: full.uid.clone(),
+        resource_version: full.resource_version.clone(),
+        ..ObjectMeta::default()
+    }
+}
+
 /// Object with metadata.
 pub(crate) trait Named {
     fn metadata(&self) -> &ObjectMeta;
-}
-
-impl Named for Pod {
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
 }
 
 impl Named for Node {
@@ -188,15 +199,7 @@ impl<T> TakeOnce<T> {
 impl<'de, T: Named + Deserialize<'de>> Deserialize<'de> for TakeOnce<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let object = Box::new(T::deserialize(deserializer)?);
-        let full = object.metadata();
-        let meta = ObjectMeta {
-            name: full.name.clone(),
-            namespace: full.namespace.clone(),
-            uid: full.uid.clone(),
-            resource_version: full.resource_version.clone(),
-            ..ObjectMeta::default()
-        };
-        Ok(TakeOnce { meta, object: Mutex::new(Some(object)) })
+        Ok(TakeOnce { meta: identity(object.metadata()), object: Mutex::new(Some(object)) })
     }
 }
 
@@ -240,7 +243,7 @@ mod tests {
     fn views_accept_extreme_values_of_the_api_types() {
         for extreme in Extreme::ALL {
             let object = |name| sample(kind("", "v1", name).unwrap(), extreme).to_string();
-            serde_json::from_str::<TakeOnce<Pod>>(&object("Pod")).unwrap();
+            serde_json::from_str::<Pod>(&object("Pod")).unwrap();
             serde_json::from_str::<TakeOnce<Node>>(&object("Node")).unwrap();
         }
     }

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use kelson_wire::kube::{Keyed, ObjectMeta};
+
 use super::{Agents, Timer};
 use crate::Millis;
 use crate::agents::queue::{Job, Slot};
@@ -12,10 +14,40 @@ use crate::pod::admission;
 use crate::pod::events::EventObject;
 use crate::pod::status;
 use crate::pod::{Phase, Pod, StepContext};
+use crate::pod_update::{PodContent, PodUpdate};
 use crate::sources::SourceKind;
 use crate::view;
 
 impl Agents {
+    /// Applies an event of the watch.
+    pub fn pod_received(&mut self, now: Millis, update: &PodUpdate) {
+        let (text, node, digest) = match update.take() {
+            Some(PodContent::Text { text, node, digest }) => (text, node, digest),
+            Some(PodContent::Decoded(pod)) => return self.pod_updated(now, pod),
+            None => return,
+        };
+        let Some(&node) = self.names.get(&*node) else { return };
+        let meta = update.meta();
+        // Readiness gates are the only part of a known pod's status that its agent reads.
+        let is_unchanged = |pod: &Pod| {
+            (pod.digest, &pod.uid, pod.generation) == (Some(digest), &meta.uid, meta.generation.unwrap_or(0))
+                && pod.plan.readiness_gates.is_empty()
+        };
+        if let Some(&slot) = self.keys.get(meta.key().as_str())
+            && self.pods.get(slot).is_some_and(|pod| is_unchanged(pod))
+            && self.nodes.get(node).is_some_and(|node| node.mode == Mode::Up)
+        {
+            return self.sync_deletion(slot, now, meta);
+        }
+        match serde_json::from_str::<Box<view::Pod>>(&text) {
+            Ok(mut pod) => {
+                pod.digest = Some(digest);
+                self.pod_updated(now, pod);
+            }
+            Err(error) => tracing::warn!(pod = meta.key(), %error, "pod skipped: it cannot be decoded"),
+        }
+    }
+
     /// Applies an update of a Pod.
     pub fn pod_updated(&mut self, now: Millis, pod: Box<view::Pod>) {
         let Some(&node) = self.names.get(pod.spec.node_name.as_str()) else { return };
@@ -61,6 +93,8 @@ impl Agents {
         pod.annotated = is_annotated(object);
         pod.gates_met = gates_met(&plan, object);
         let Some(node) = self.nodes.get_mut(node_slot) else { return };
+        // The plan has the durations of other nodes.
+        pod.digest = object.digest.filter(|_| !node.health.is_slow());
         let known = pod.adopt(object, node, &mut self.runtime.images, &self.runtime.timings, now);
         if !known {
             if let Some(failure) = admission::check(&object.spec, &plan, node, &self.settings) {
@@ -97,10 +131,12 @@ impl Agents {
         let Some(pod) = self.pods.get_mut(slot) else { return };
         let Some(node) = self.nodes.at_mut(pod.node) else { return };
         let mut context = self.runtime.context(now, node);
+        let is_planned = object.digest.is_some() && object.digest == pod.digest;
+        pod.digest = object.digest;
         let annotated = is_annotated(object);
         let generation = object.metadata.generation.unwrap_or(0);
         let has_new_spec = generation != pod.generation || !same_images(pod, object);
-        if has_new_spec || pod.annotated || annotated || pod.plan.uses_metadata {
+        if has_new_spec || !is_planned && (pod.annotated || annotated || pod.plan.uses_metadata) {
             pod.annotated = annotated;
             apply_plan(&mut self.plans, pod, Plan::of(object, context.timings), &mut context);
         }
@@ -112,10 +148,18 @@ impl Agents {
             }
         }
         pod.needs_final_status = status::needs_final_status(pod.plan.restart, !object.metadata.finalizers.is_empty());
-        if object.metadata.is_terminating() {
+        self.sync_deletion(slot, now, &object.metadata);
+    }
+
+    /// Stops a pod if it is being deleted, and advances it.
+    fn sync_deletion(&mut self, slot: Slot, now: Millis, meta: &ObjectMeta) {
+        if meta.is_terminating()
+            && let Some(pod) = self.pods.get_mut(slot)
+            && let Some(node) = self.nodes.at_mut(pod.node)
+        {
             pod.deleting = true;
-            let grace = object.metadata.deletion_grace_period_seconds.map_or(pod.plan.grace, milliseconds);
-            pod.stop(grace, &mut context);
+            let grace = meta.deletion_grace_period_seconds.map_or(pod.plan.grace, milliseconds);
+            pod.stop(grace, &mut self.runtime.context(now, node));
         }
         self.sync_pod(slot, now);
     }

@@ -18,7 +18,8 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::inline_volume::InlineDriver;
 use crate::kubelet::KubeletListener;
-use crate::view::{Node, Pod, TakeOnce};
+use crate::pod_update::PodUpdate;
+use crate::view::{Node, TakeOnce};
 
 /// Time that calls in flight can take after a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -126,14 +127,12 @@ impl Simulator {
                 let scheduled = ListParams { field_selector: "spec.nodeName!=".into(), ..ListParams::default() };
                 let reflector = Reflector { params: scheduled, ..Reflector::all(shared.client.clone(), Gvr::PODS) };
                 let shared = shared.clone();
-                let changed = move |deltas: Vec<kelson_wire::kube::Delta<TakeOnce<Pod>>>| {
+                let changed = move |deltas: Vec<kelson_wire::kube::Delta<PodUpdate>>| {
                     shared.update_agents(|agents, now| {
                         for delta in deltas {
                             match (&delta.new, &delta.old) {
                                 (Some(pod), _) => {
-                                    if let Some(pod) = pod.take() {
-                                        contain(|| agents.pod_updated(now, pod));
-                                    }
+                                    contain(|| agents.pod_received(now, pod));
                                 }
                                 (None, Some(old)) => {
                                     let meta = kelson_wire::kube::Keyed::meta(&**old);

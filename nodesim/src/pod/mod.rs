@@ -80,6 +80,8 @@ pub(crate) struct Pod {
     pub node: u32,
     pub plan: Arc<Plan>,
     pub generation: i64,
+    /// The digest of the version that was applied last.
+    pub digest: Option<u64>,
     pub ip: Option<Ipv4Addr>,
     pub phase: Phase,
     /// Time at which the agent first observed the pod: `status.startTime`.
@@ -143,6 +145,7 @@ impl Pod {
             uid,
             node,
             generation: 0,
+            digest: None,
             ip: None,
             phase: Phase::Pending,
             started: now,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use kelson_wire::kube::Keyed;
 use serde_json::{Map, Value, json};
 
 use crate::Millis;
@@ -14,6 +15,7 @@ use crate::config::{Config, Timings};
 use crate::logs::reader::LogNext;
 use crate::logs::tail::{LogOptions, Tail};
 use crate::node::{Mode, format_time};
+use crate::pod_update::PodUpdate;
 use crate::sources::{Source, SourceKind};
 use crate::view::Written;
 
@@ -70,8 +72,8 @@ impl Simulation {
     }
 
     fn update_pod(&mut self, key: &str) {
-        let view = serde_json::from_value(self.pods[key].clone()).unwrap();
-        self.agents.pod_updated(self.now, view);
+        let update = PodUpdate::decode(&self.pods[key].to_string()).unwrap();
+        self.agents.pod_received(self.now, &update);
     }
 
     /// Runs until nothing is due before `until`.

@@ -1,28 +1,38 @@
-//! Slow start of write batches: one request first, then twice as many concurrent ones after each round without failure.
+//! Slow start of write batches: a few requests first, then twice as many after each round without failure.
 
 use std::future::Future;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use kelson_wire::kube::work_queue::WorkQueue;
 
 use crate::error::Error;
 
 /// Maximum number of concurrent writes of one batch.
 pub(crate) const MAX_IN_FLIGHT: usize = 128;
 
-/// Makes `count` calls in rounds of 1, 2, 4 and so on, up to `limit` at a time. No further calls are started after a
+/// Number of writes that start at once if nothing is known to fail. Most workloads then take one round, whose pods are
+/// stored, watched and scheduled together.
+const FIRST_ROUND: usize = 8;
+
+/// Returns the size of the first round for an object: 1 while its runs fail.
+pub(crate) fn first_round(queue: &WorkQueue, key: &str) -> usize {
+    if queue.has_failed(key) { 1 } else { FIRST_ROUND }
+}
+
+/// Makes `count` calls in rounds that double from `first` up to [`MAX_IN_FLIGHT`]. No further calls are started after a
 /// failure, so that an exceeded quota or a rejecting admission plugin costs few requests. Calls in flight are awaited,
 /// because they may still take effect. Returns the number of successful calls and the first failure.
-pub(crate) async fn slow_start<F>(count: usize, limit: usize, call: impl Fn(usize) -> F) -> (usize, Result<(), Error>)
+pub(crate) async fn slow_start<F>(count: usize, first: usize, call: impl Fn(usize) -> F) -> (usize, Result<(), Error>)
 where
     F: Future<Output = Result<(), Error>>,
 {
-    let (mut next, mut succeeded, mut width) = (0, 0, 1usize);
+    let (mut next, mut succeeded, mut width) = (0, 0, first.clamp(1, MAX_IN_FLIGHT));
     let mut failure = None;
     let mut flight = FuturesUnordered::new();
     while next < count && failure.is_none() {
         // At full width there is no need to wait for the end of a round.
-        let end = if width >= limit { count } else { count.min(next + width) };
+        let end = if width >= MAX_IN_FLIGHT { count } else { count.min(next + width) };
         loop {
             while failure.is_none() && next < end && flight.len() < width {
                 flight.push(call(next));
@@ -36,7 +46,7 @@ where
                 }
             }
         }
-        width = (width * 2).min(limit);
+        width = (width * 2).min(MAX_IN_FLIGHT);
     }
     (succeeded, failure.map_or(Ok(()), Err))
 }
@@ -50,7 +60,7 @@ mod tests {
     #[tokio::test]
     async fn width_doubles_up_to_the_limit() {
         let (flight, most, calls) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicUsize::new(0));
-        let (done, outcome) = slow_start(1000, 16, async |_| {
+        let (done, outcome) = slow_start(1000, 1, async |_| {
             let now = flight.fetch_add(1, Ordering::Relaxed) + 1;
             most.fetch_max(now, Ordering::Relaxed);
             let call = calls.fetch_add(1, Ordering::Relaxed);
@@ -61,13 +71,32 @@ mod tests {
         })
         .await;
         assert!(outcome.is_ok());
-        assert_eq!((done, most.into_inner()), (1000, 16));
+        assert_eq!((done, most.into_inner()), (1000, MAX_IN_FLIGHT));
+    }
+
+    #[tokio::test]
+    async fn a_workload_whose_last_run_failed_starts_with_one_request() {
+        let (queue, key) = (WorkQueue::new(std::time::Duration::ZERO), "n/a".into());
+        let refused = async || {
+            let calls = AtomicUsize::new(0);
+            let refuse = async |_| {
+                calls.fetch_add(1, Ordering::Relaxed);
+                Err(Error::Invalid("quota".into()))
+            };
+            assert!(slow_start(100, first_round(&queue, "n/a"), refuse).await.1.is_err());
+            calls.into_inner()
+        };
+        assert_eq!(refused().await, FIRST_ROUND);
+        queue.retry(&key);
+        assert_eq!(refused().await, 1);
+        queue.forget(&key);
+        assert_eq!(refused().await, FIRST_ROUND);
     }
 
     #[tokio::test]
     async fn a_failure_stops_the_batch_early() {
         let calls = AtomicUsize::new(0);
-        let (done, outcome) = slow_start(1000, 64, async |at| {
+        let (done, outcome) = slow_start(1000, 1, async |at| {
             calls.fetch_add(1, Ordering::Relaxed);
             if at >= 5 { Err(Error::Invalid("quota".into())) } else { Ok(()) }
         })

@@ -24,6 +24,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
+use crate::slow_start::{first_round, slow_start};
 use crate::view::{Endpoint, EndpointPort, EndpointSlice, EndpointSubset, Node, Pod, Service, digest};
 pub(crate) use mirroring::EndpointMirror;
 use routes::{Group, ZONE};
@@ -212,6 +213,7 @@ impl EndpointWriter {
                 update.push(SliceUpdate::new(slice, endpoints));
             }
         }
+        let mut patches = Vec::with_capacity(update.len());
         for SliceUpdate { slice, ports, endpoints } in update {
             let meta = &slice.metadata;
             let mut labels_patch = json!(labels);
@@ -219,8 +221,14 @@ impl EndpointWriter {
                 labels_patch[gone] = Value::Null;
             }
             let metadata = json!({"uid": meta.uid, "resourceVersion": meta.resource_version, "labels": labels_patch});
-            control::patch(client, &Gvr::ENDPOINT_SLICES, meta, &SlicePatch { endpoints, metadata, ports }).await?;
+            patches.push((slice, SlicePatch { endpoints, metadata, ports }));
         }
+        let (_, patched) = slow_start(patches.len(), first_round(&self.queue, key), async |at| {
+            let (slice, patch) = &patches[at];
+            control::patch(client, &Gvr::ENDPOINT_SLICES, &slice.metadata, patch).await
+        })
+        .await;
+        patched?;
         // New slices would hold up a deletion in the foreground.
         if !service.metadata.finalizers.iter().any(|finalizer| finalizer == "foregroundDeletion") {
             self.create_slices(client, key, service, &labels, create).await?;
@@ -351,14 +359,17 @@ impl Controller for EndpointWriter {
             return Ok(None);
         }
         let pods = self.selection.pods_of(&service);
-        let slices = match &self.slices {
-            Some(client) => self.write_slices(client, key, &service, &pods).await,
-            None => Ok(()),
+        let slices = async {
+            let Some(client) = &self.slices else { return Ok(()) };
+            self.write_slices(client, key, &service, &pods).await
         };
-        if let Some(client) = &self.endpoints {
-            self.write_endpoints(client, key, &service, &pods).await?;
-        }
-        slices.map(|()| None)
+        let endpoints = async {
+            let Some(client) = &self.endpoints else { return Ok(()) };
+            self.write_endpoints(client, key, &service, &pods).await
+        };
+        // Concurrent writes share a round trip and a sync.
+        let (slices, endpoints) = tokio::join!(slices, endpoints);
+        endpoints.and(slices).map(|()| None)
     }
 }
 

@@ -25,7 +25,7 @@ use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::kinds::{STATEFUL_SETS, VOLUME_CLAIMS};
 use crate::ownership;
-use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::slow_start::slow_start;
 use crate::view::{ControllerRevision, Pod, StatefulSet, StatefulSetStatus, Template, since_epoch};
 use history::UpdateRevision;
 use plan::{NewPod, Plan, RevisionNames};
@@ -357,11 +357,11 @@ impl StatefulSets {
         }
         let meta = &set.metadata;
         self.expectations.expect(key, plan.create.len(), plan.delete.iter().map(|pod| pod.metadata.uid.clone()));
+        // The first round has one pod, so that a quota leaves the lowest ordinal.
         let (created, outcome) =
-            slow_start(plan.create.len(), MAX_IN_FLIGHT, async |at| self.create(set, revisions, plan.create[at]).await)
-                .await;
+            slow_start(plan.create.len(), 1, async |at| self.create(set, revisions, plan.create[at]).await).await;
         self.expectations.created(key, plan.create.len() - created);
-        let (_, deleted) = slow_start(plan.delete.len(), MAX_IN_FLIGHT, async |at| {
+        let (_, deleted) = slow_start(plan.delete.len(), 1, async |at| {
             let pod = &plan.delete[at].metadata;
             control::delete(&self.context.client, &Gvr::PODS, pod).await?;
             let message = format!("Delete Pod {} in StatefulSet {} successful", pod.name, meta.name);

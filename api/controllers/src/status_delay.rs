@@ -14,13 +14,11 @@ use tokio::time::Instant;
 /// Longest delay of an intermediate status.
 const MAX_DELAY: Duration = Duration::from_millis(250);
 
-/// The status writes of one controller, with at most two entries for each existing object.
+/// The delayed statuses of one controller, with at most one entry for each existing object.
 #[derive(Default)]
 pub(crate) struct StatusDelay {
     /// Times at which delayed statuses are due.
     delayed: Mutex<FxHashMap<Key, Instant>>,
-    /// The resource version that the last write has replaced, and the end of the wait for its event.
-    replaced: Mutex<FxHashMap<Key, (Arc<str>, Instant)>>,
 }
 
 impl StatusDelay {
@@ -39,30 +37,43 @@ impl StatusDelay {
         })
     }
 
-    /// Records that the status of this version of an object was written.
-    pub(crate) fn written(&self, key: &Key, version: &Arc<str>) {
-        self.replaced.lock().insert(key.clone(), (version.clone(), Instant::now() + MAX_DELAY));
+    /// Removes a deleted object.
+    pub(crate) fn forget(&self, key: &str) {
+        self.delayed.lock().remove(key);
+    }
+}
+
+/// The last write of one kind for each object, until the cache shows it.
+#[derive(Default)]
+pub(crate) struct UnobservedWrites {
+    /// What the write was based on, and the end of the wait for its event.
+    writes: Mutex<FxHashMap<Key, (Arc<str>, Instant)>>,
+}
+
+impl UnobservedWrites {
+    /// Records a write. `basis` is what a run with an outdated cache finds again, such as a resource version.
+    pub(crate) fn written(&self, key: &Key, basis: &Arc<str>) {
+        self.writes.lock().insert(key.clone(), (basis.clone(), Instant::now() + MAX_DELAY));
     }
 
-    /// Returns the time to wait if the cached version precedes the last write, which a run would only repeat. The event
-    /// of that write normally starts the next run earlier; a write that changed nothing has none.
+    /// Returns the time to wait if the cache precedes the last write, which a run would only repeat. The event of that
+    /// write normally starts the next run earlier; a write that changed nothing has none.
     pub(crate) fn until_observed(&self, key: &Key, cached: &str) -> Option<Duration> {
         self.until_observed_at(key, cached, Instant::now())
     }
 
     fn until_observed_at(&self, key: &Key, cached: &str, now: Instant) -> Option<Duration> {
-        let mut replaced = self.replaced.lock();
-        let (version, until) = replaced.remove(key)?;
-        (*version == *cached && until > now).then(|| {
-            replaced.insert(key.clone(), (version, until));
+        let mut writes = self.writes.lock();
+        let (basis, until) = writes.remove(key)?;
+        (*basis == *cached && until > now).then(|| {
+            writes.insert(key.clone(), (basis, until));
             until - now
         })
     }
 
     /// Removes a deleted object.
     pub(crate) fn forget(&self, key: &str) {
-        self.delayed.lock().remove(key);
-        self.replaced.lock().remove(key);
+        self.writes.lock().remove(key);
     }
 }
 
@@ -72,13 +83,13 @@ mod tests {
 
     #[test]
     fn a_run_waits_for_the_last_write_but_not_for_ever() {
-        let (delay, key, before) = (StatusDelay::default(), Key::from("n/a"), Instant::now());
+        let (delay, key, before) = (UnobservedWrites::default(), Key::from("n/a"), Instant::now());
         let waits = |cached, now| delay.until_observed_at(&key, cached, now).is_some();
         delay.written(&key, &"1".into());
         assert!(waits("1", before) && waits("1", before) && !waits("2", before));
         delay.written(&key, &"2".into());
         assert!(!waits("2", Instant::now() + MAX_DELAY));
-        assert!(delay.replaced.lock().is_empty());
+        assert!(delay.writes.lock().is_empty());
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::error::Error;
 use crate::events::Events;
 use crate::ownership;
 use crate::replicaset::deployment_key;
-use crate::status_delay::StatusDelay;
+use crate::status_delay::{StatusDelay, UnobservedWrites};
 use crate::view::{Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
 use plan::Plan;
 use planner::{NewSet, ReplicaSetPlan};
@@ -39,6 +39,10 @@ pub(crate) struct Deployments {
     context: Arc<ControllerContext>,
     queue: WorkQueue,
     status_delay: StatusDelay,
+    /// Statuses by the resource version that they have replaced.
+    statuses: UnobservedWrites,
+    /// Created ReplicaSets by their name.
+    creations: UnobservedWrites,
     events: Events,
 }
 
@@ -49,6 +53,8 @@ impl Deployments {
             context: context.clone(),
             queue: WorkQueue::new(INTERVAL),
             status_delay: StatusDelay::default(),
+            statuses: UnobservedWrites::default(),
+            creations: UnobservedWrites::default(),
             events: Events::new(&context.client, "deployment-controller"),
         });
         let that = this.clone();
@@ -183,7 +189,10 @@ impl Deployments {
         let body = set_body(deployment, new);
         let created = client.create::<IgnoredAny>(&Gvr::REPLICA_SETS, &meta.namespace, &body).await;
         let error = match created {
-            Ok(_) => return Ok(()),
+            Ok(_) => {
+                self.creations.written(&meta.key().into(), &new.name.as_str().into());
+                return Ok(());
+            }
             Err(error) if error.is_already_exists() => {
                 let found: Result<ReplicaSet, _> = client.get(&Gvr::REPLICA_SETS, &meta.namespace, &new.name).await;
                 match found {
@@ -238,7 +247,7 @@ impl Deployments {
         }
         let meta = &deployment.metadata;
         control::patch_status(&self.context.client, &Gvr::DEPLOYMENTS, meta, &patch).await?;
-        self.status_delay.written(&meta.key().into(), &meta.resource_version);
+        self.statuses.written(&meta.key().into(), &meta.resource_version);
         Ok(())
     }
 }
@@ -253,9 +262,11 @@ impl Controller for Deployments {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(mut deployment) = self.context.deployments.get(key) else {
             self.status_delay.forget(key);
+            self.statuses.forget(key);
+            self.creations.forget(key);
             return Ok(None);
         };
-        if let Some(delay) = self.status_delay.until_observed(key, &deployment.metadata.resource_version) {
+        if let Some(delay) = self.statuses.until_observed(key, &deployment.metadata.resource_version) {
             return Ok(Some(delay));
         }
         if deployment.spec.selector.is_empty() {
@@ -271,6 +282,9 @@ impl Controller for Deployments {
             |set: &ReplicaSet| self.context.pods_by_owner.get(&set.metadata.uid).iter().any(|pod| !pod.is_finished());
         let now = since_epoch(SystemTime::now());
         let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, now);
+        if let Some(delay) = self.creations.until_observed(key, plan.create.as_ref().map_or("", |new| &new.name)) {
+            return Ok(Some(delay));
+        }
         if plan.is_new_template
             && let Some((current, sets)) = gone(self.with_defaults(&deployment, &sets).await)?
         {

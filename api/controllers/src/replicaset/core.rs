@@ -15,6 +15,13 @@ pub(super) fn missing(set: &ReplicaSet, pods: &[Arc<Pod>]) -> isize {
     wanted - isize::try_from(pods.len()).unwrap_or(isize::MAX)
 }
 
+/// Whether two versions of a pod have the same effect on the number of replicas and on the status. Equal labels and
+/// owners are shared.
+pub(super) fn counts_the_same(old: &Pod, new: &Pod) -> bool {
+    let state = |pod: &Pod| (pod.is_finished(), pod.deleted, pod.ready.then_some(pod.ready_since));
+    Arc::ptr_eq(&old.labels, &new.labels) && Arc::ptr_eq(&old.owners, &new.owners) && state(old) == state(new)
+}
+
 /// Returns the status for these pods. `failure` is the error that prevented the last scaling.
 pub(super) fn status(
     set: &ReplicaSet,
@@ -94,6 +101,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::view::Phase;
 
     fn set(replicas: i64) -> ReplicaSet {
         serde_json::from_str(
@@ -123,6 +131,21 @@ mod tests {
         assert_eq!(status.observed_generation, 3);
         assert_eq!(next_available(&set(4), &pods, 100), Some(Duration::from_secs(1)));
         assert_eq!(next_available(&set(4), &pods, 101), None);
+    }
+
+    #[test]
+    fn a_binding_or_a_start_changes_no_count() {
+        let old = pod("web", None);
+        let same = |change: fn(&mut Pod)| {
+            let mut new = Pod::clone(&old);
+            change(&mut new);
+            counts_the_same(&old, &new)
+        };
+        assert!(same(|pod| pod.node = Arc::new("node".into())) && same(|pod| pod.phase = Phase::Running));
+        assert!(
+            !same(|pod| pod.ready = true) && !same(|pod| pod.deleted = 1) && !same(|pod| pod.phase = Phase::Failed)
+        );
+        assert!(!same(|pod| pod.labels = Arc::default()) && !same(|pod| pod.owners = Arc::default()));
     }
 
     #[test]

@@ -97,6 +97,11 @@ impl ReplicaSets {
     }
 
     fn pod_changed(&self, delta: &Delta<Pod>) {
+        if let (Some(old), Some(new)) = (&delta.old, &delta.new)
+            && core::counts_the_same(old, new)
+        {
+            return;
+        }
         let owner = |pod: &Arc<Pod>| {
             let owner = pod.controller().filter(|owner| owner.kind == self.gvr.kind)?;
             Some(join(&pod.metadata.namespace, &owner.name))
@@ -116,7 +121,8 @@ impl ReplicaSets {
             self.queue.add(key);
         }
         match (after, &delta.new) {
-            (Some(key), _) => self.queue.add(key),
+            // A ReplicaSet that the cache does not have yet runs after its own event.
+            (Some(key), _) if self.sets.get(&key).is_some() => self.queue.add(key),
             (None, Some(pod)) if pod.controller().is_none() && pod.is_active() => {
                 let candidates = self.sets_by_namespace.get(&pod.metadata.namespace);
                 for set in candidates.iter().filter(|set| set.spec.selector.matches(&pod.labels)) {

@@ -23,6 +23,7 @@ pub(crate) struct Template(Arc<TemplateText>);
 struct TemplateText {
     text: Box<RawValue>,
     canonical: OnceLock<Canonical>,
+    labels: OnceLock<StringMap>,
 }
 
 impl PartialEq for TemplateText {
@@ -73,12 +74,13 @@ impl From<&Value> for Template {
 
 impl Template {
     fn new(text: Box<RawValue>) -> Template {
-        Template(TEMPLATES.share(TemplateText { text, canonical: OnceLock::new() }))
+        Template(TEMPLATES.share(TemplateText { text, canonical: OnceLock::new(), labels: OnceLock::new() }))
     }
 
     /// Returns the labels of the pods.
-    pub(crate) fn labels(&self) -> StringMap {
-        serde_json::from_str::<LabeledTemplate>(self.0.text.get()).unwrap_or_default().metadata.labels
+    pub(crate) fn labels(&self) -> &StringMap {
+        let parse = || serde_json::from_str::<LabeledTemplate>(self.0.text.get()).unwrap_or_default().metadata.labels;
+        self.0.labels.get_or_init(parse)
     }
 
     /// Returns the parsed template, or `null` if it is nested too deeply.

@@ -145,14 +145,13 @@ impl LeastPrivilege {
         let patch = std::str::from_utf8(body)?;
         let metadata: Value = fields(patch)?.get("metadata").map_or(Ok(Value::Null), |text| text.get().parse())?;
         let version = metadata["resourceVersion"].as_str();
-        let patched = |object: &str| merge(merge(object, WITHOUT_MANAGED_FIELDS)?.get(), patch);
         if target.is_whole_object() {
             self.recent.follow(&target.resource);
             let recent = self.recent.get(&target.resource, target.namespace, target.name);
             if let Some(recent) =
                 recent.filter(|one| version.is_none_or(|text| text.parse() == Ok(one.resource_version)))
             {
-                let response = self.put(parts, target, &patched(&recent.text)?).await?;
+                let response = self.put(parts, target, &merge(&recent.text, patch)?).await?;
                 if response.status() != StatusCode::CONFLICT || version.is_some() {
                     return Ok(response);
                 }
@@ -167,7 +166,10 @@ impl LeastPrivilege {
                 _ => self.find(parts, target).await?,
             };
             let response = match current {
-                Ok(object) => self.put(parts, target, &patched(&object.to_string())?).await?,
+                Ok(object) => {
+                    let patched = merge(merge(&object.to_string(), WITHOUT_MANAGED_FIELDS)?.get(), patch)?;
+                    self.put(parts, target, &patched).await?
+                }
                 Err(refusal) => return Ok(refusal),
             };
             attempts -= 1;

@@ -3,14 +3,13 @@
 //! Informers keep only some fields. A controller mostly writes an object just after a watch has shown it, or after its
 //! own last write, so a small cache has most of them. An outdated entry causes a conflict, never a lost write.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use http_body_util::BodyExt;
+use kelson_common::json::{Cursor, Retention};
 use kelson_wire::kube::Body;
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde::Deserialize;
 
 /// Size at which a generation is complete, in bytes. There are two of them.
 const GENERATION_BYTES: usize = 2 << 20;
@@ -21,6 +20,7 @@ const MAX_RESOURCES: usize = 64;
 #[derive(Clone)]
 pub(super) struct RecentObject {
     pub resource_version: u64,
+    /// Without `managedFields`, which are about half of an object. An update without them keeps them.
     pub text: Arc<str>,
 }
 
@@ -42,20 +42,23 @@ impl Generations {
     }
 }
 
-#[derive(Deserialize)]
-struct Identified<'a> {
-    #[serde(borrow)]
-    metadata: Identity<'a>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Identity<'a> {
-    #[serde(borrow, default)]
-    namespace: Cow<'a, str>,
-    #[serde(borrow)]
-    name: Cow<'a, str>,
-    resource_version: &'a str,
+/// Returns the key of an object and its state. `None` for text that API servers do not usually send.
+fn parse(resource: &str, text: &str) -> Option<(String, RecentObject)> {
+    let (mut namespace, mut name, mut version) = ("", "", "");
+    let mut cursor = Cursor::new(text);
+    cursor.enter("metadata")?;
+    cursor.members(|field, cursor| {
+        match field {
+            "namespace" => namespace = cursor.plain_string()?,
+            "name" => name = cursor.plain_string()?,
+            "resourceVersion" => version = cursor.plain_string()?,
+            "managedFields" => return cursor.skip(Retention::Omit),
+            _ => return cursor.skip(Retention::Keep),
+        }
+        Some(Retention::Keep)
+    })?;
+    let object = RecentObject { resource_version: version.parse().ok()?, text: cursor.into_kept().into() };
+    Some((key(resource, namespace, name), object))
 }
 
 fn key(resource: &str, namespace: &str, name: &str) -> String {
@@ -77,20 +80,18 @@ impl RecentObjects {
 
     /// Keeps an object, unless a later state is known.
     pub(super) fn add(&self, resource: &str, text: &str) {
-        let Ok(Identified { metadata }) = serde_json::from_str(text) else { return };
-        let Ok(resource_version) = metadata.resource_version.parse() else { return };
-        let key = key(resource, &metadata.namespace, &metadata.name);
+        let Some((key, object)) = parse(resource, text) else { return };
         let mut state = self.0.lock();
-        if text.len() > GENERATION_BYTES / 8
-            || state.get(&key).is_some_and(|one| one.resource_version >= resource_version)
+        if object.text.len() > GENERATION_BYTES / 8
+            || state.get(&key).is_some_and(|one| one.resource_version >= object.resource_version)
         {
             return;
         }
         if state.young_bytes >= GENERATION_BYTES {
             (state.old, state.young_bytes) = (std::mem::take(&mut state.young), 0);
         }
-        state.young_bytes += text.len();
-        if let Some(replaced) = state.young.insert(key, RecentObject { resource_version, text: text.into() }) {
+        state.young_bytes += object.text.len();
+        if let Some(replaced) = state.young.insert(key, object) {
             state.young_bytes -= replaced.text.len();
         }
     }
@@ -145,6 +146,13 @@ mod tests {
         }
         assert_eq!(*recent.get("sets", "n", "a").unwrap().text, object("a", 5, 0));
         assert_eq!(recent.0.lock().young.len(), 1);
+    }
+
+    #[test]
+    fn managed_fields_are_not_kept() {
+        let (recent, plain) = (RecentObjects::default(), object("a", 1, 3));
+        recent.add("sets", &plain.replace(r#""name":"#, r#""managedFields":[{"manager":"m"}],"name":"#));
+        assert_eq!(*recent.get("sets", "n", "a").unwrap().text, plain);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::control;
 use crate::error::Error;
-use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::slow_start::slow_start;
 use crate::view::{Node, PartialObject, Pod};
 
 use super::health;
@@ -98,7 +98,7 @@ impl PodGarbageCollector {
     }
 
     async fn reap(&self, pods: &[Arc<Pod>]) -> Result<(), Error> {
-        slow_start(pods.len(), MAX_IN_FLIGHT, async |at| self.remove(&pods[at]).await).await.1
+        slow_start(pods.len(), 1, async |at| self.remove(&pods[at]).await).await.1
     }
 
     /// Marks a pod as failed, so that its owner can count it, and deletes it without a grace period.

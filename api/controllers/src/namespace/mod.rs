@@ -15,7 +15,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::discovery::{ApiResource, ApiResources};
 use crate::error::Error;
-use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::slow_start::slow_start;
 use crate::view::{Namespace, PartialObject, seconds, since_epoch};
 use conditions::{Remains, discovery_failure, update};
 
@@ -78,7 +78,7 @@ impl Namespaces {
             left.iter().map(|object| &object.metadata).filter(|object| !object.is_terminating()).collect();
         if !doomed.is_empty() {
             let delete = async |at: usize| self.delete(gvr, namespace, Some(doomed[at])).await;
-            slow_start(doomed.len(), MAX_IN_FLIGHT, delete).await.1?;
+            slow_start(doomed.len(), 1, delete).await.1?;
             left = self.list(gvr, namespace).await?;
         }
         remains.add(gvr, left.iter().map(|object| &object.metadata));

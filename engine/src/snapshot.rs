@@ -12,6 +12,7 @@ use crate::lease::LeaseTable;
 use crate::read::pinned_revisions::PinnedRevisions;
 use crate::record::blocks::{RecordBlock, RecordBlocks};
 use crate::record::cache::Cache;
+use crate::record::sweep;
 use crate::sync::ArcSwap;
 use crate::tree::Published;
 use crate::watch::event_batch::BatchCache;
@@ -66,8 +67,12 @@ impl SharedState {
     /// reads find many of them.
     fn fetch(&self, at: &[Revision]) -> Result<Vec<Option<Bytes>>, Error> {
         let published = self.snapshot.load().revision;
-        let (mut found, mut uncached) = (Vec::with_capacity(at.len()), Vec::new());
-        for neighbours in at.chunk_by(|one, next| RecordBlock::number(*one) == RecordBlock::number(*next)) {
+        let mut found = match sweep::is_scattered(at) {
+            true => sweep::read(&*self.backend, at)?,
+            false => Vec::with_capacity(at.len()),
+        };
+        let (rest, mut uncached) = (&at[found.len()..], Vec::new());
+        for neighbours in rest.chunk_by(|one, next| RecordBlock::number(*one) == RecordBlock::number(*next)) {
             match self.record_blocks.get(&*self.backend, neighbours, published)? {
                 Some(block) => found.extend(block.records(neighbours)),
                 None => {

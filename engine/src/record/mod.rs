@@ -5,6 +5,7 @@
 
 pub(crate) mod blocks;
 pub(crate) mod cache;
+pub(crate) mod sweep;
 
 use bytes::Bytes;
 

@@ -129,7 +129,8 @@ impl<T> Default for DecodedTexts<T> {
 
 impl<T> DecodedTexts<T> {
     pub const fn new() -> DecodedTexts<T> {
-        let (young, old) = (FxHashMap::with_hasher(FxBuildHasher), FxHashMap::with_hasher(FxBuildHasher));
+        let young = FxHashMap::with_hasher(FxBuildHasher);
+        let old = FxHashMap::with_hasher(FxBuildHasher);
         DecodedTexts(Mutex::new(Generations { young, young_bytes: 0, old }))
     }
 

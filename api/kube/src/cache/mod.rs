@@ -12,6 +12,7 @@
 
 mod entry;
 mod inbox;
+mod pace;
 mod packed;
 mod packing;
 mod pod_models;
@@ -34,6 +35,7 @@ use tokio::sync::watch;
 
 pub use entry::{Entry, EventKind};
 use inbox::Inbox;
+pub use pace::Pace;
 use packed::Dictionaries;
 pub use pod_models::{PodModel, PodModels};
 pub use reflector::run;

@@ -140,6 +140,11 @@ impl Watcher {
         }
     }
 
+    /// Number of open watches of the whole resource.
+    pub fn ring_watchers(&self) -> usize {
+        self.cache.state.read().ring.watchers
+    }
+
     /// Waits until there may be something to pull.
     pub async fn changed(&mut self) {
         match &mut self.source {

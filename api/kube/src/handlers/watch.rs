@@ -11,14 +11,13 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use kelson_schema::features::{self, Feature};
 use kelson_wire::kube::{Body, BoxError, OMIT_MANAGED_FIELDS, full};
-use kelson_wire::pacer::Pacer;
 use rand::Rng;
 use serde_json::{Value, json};
 use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::encode::{Rows, append_metadata};
-use crate::cache::{Entry, Event, EventKind, PullResult, Scope, Start, Watcher};
+use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Start, Watcher};
 use crate::protobuf;
 use crate::registry::{ObjectType, Served};
 use crate::request::negotiation::{Encoding, Form};
@@ -36,11 +35,8 @@ const INITIAL_BATCH: usize = 4_096;
 const FRAME: usize = 256 << 10;
 /// Most bytes that are reserved for a frame before its events are known.
 const RESERVED: usize = 64 << 10;
-/// Changes per second above which a watch of a whole resource gets them in batches. Its client then also sends its
-/// requests together, and those share their way through the store.
-const QUIET_RATE: u16 = 5;
-/// Time between two batches, and so the longest delay.
-const PERIOD: Duration = Duration::from_millis(25);
+/// The users of controller manager and scheduler.
+const CONTROL_PLANE: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
 /// Longest life of a watch.
 const MAX_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
 
@@ -69,7 +65,8 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         namespace => namespace,
     };
     let scope = selector.scope(resource, namespace);
-    let pacer = (scope == Scope::All).then(|| Pacer::new(QUIET_RATE, Instant::now()));
+    let is_control_plane = request.internal || CONTROL_PLANE.contains(&request.user.name.as_str());
+    let pace = (scope == Scope::All).then(|| Pace::new(is_control_plane, Instant::now()));
     let mut stored = None;
     let start = match (initial_events, version) {
         (None | Some(true), None)
@@ -120,7 +117,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let closing = request.parts.extensions.get::<CancellationToken>().cloned().unwrap_or_default();
     let open = Box::new(Open {
         watcher,
-        pacer,
+        pace,
         served: request.target.served.clone(),
         namespace: namespace.to_string(),
         selector,
@@ -187,7 +184,7 @@ fn initial_events(request: &ApiRequest<'_>) -> Option<bool> {
 struct Open {
     watcher: Watcher,
     /// `None` for a narrower scope, whose inbox has little room for waiting changes.
-    pacer: Option<Pacer>,
+    pace: Option<Pace>,
     served: Arc<Served>,
     /// Empty for all; the scope may be another one (the pods of a node).
     namespace: String,
@@ -244,7 +241,9 @@ impl Open {
             }
             let reached = match self.watcher.pull(BATCH) {
                 PullResult::Events(events) => {
-                    self.pacer.iter_mut().for_each(|pacer| pacer.count(events.len(), now));
+                    if let Some(pace) = &mut self.pace {
+                        pace.count(events.len(), self.watcher.ring_watchers(), now);
+                    }
                     if self.served.needs_webhook() {
                         let entries = self.to_convert(&events)?;
                         Box::pin(self.served.prepare(&entries)).await?;
@@ -275,17 +274,15 @@ impl Open {
                 () = &mut self.closing => return Ok(None),
                 () = self.served.replaced() => return Ok(None),
             }
-            if let Some(tick) = self.next_tick() {
-                Box::pin(tokio::time::sleep_until(tick)).await;
+            if let Some(until) =
+                self.pace.as_ref().and_then(|pace| pace.delay(Instant::now(), self.deadline.deadline()))
+            {
+                if Box::pin(tokio::time::timeout_at(until, &mut self.closing)).await.is_ok() {
+                    return Ok(None);
+                }
                 has_waiting_changes = true;
             }
         }
-    }
-
-    /// The time until which new changes wait for more. Just before the deadline none do, for the last bookmark's sake.
-    fn next_tick(&self) -> Option<Instant> {
-        let tick = self.pacer.as_ref()?.next_tick(PERIOD, Instant::now())?;
-        (tick + PERIOD < self.deadline.deadline()).then_some(tick)
     }
 
     /// Whether events have the objects as they are cached.

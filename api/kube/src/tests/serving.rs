@@ -263,7 +263,7 @@ async fn a_request_for_logs_waits_for_a_kubelet_that_starts_at_another_port() {
     node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"] = address.port().into();
     cluster.put("/api/v1/nodes/n1/status", node).await.ok();
     started.cancel();
-    assert!(log.await.text.contains("GET /containerLogs/default/p/c"));
+    assert!(log.await.text.starts_with(b"kube-apiserver-kubelet-client GET /containerLogs/default/p/c"));
 }
 
 #[tokio::test]

@@ -1,8 +1,9 @@
 //! Decides which daemon pods to create and delete, from the nodes and the existing pods.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+use rustc_hash::FxHashMap;
 
 use super::node_requirements::{DaemonDecision, NodeRequirements};
 use crate::control::REVISION_LABEL;
@@ -63,28 +64,33 @@ pub(super) fn plan(
     plan
 }
 
-/// Groups pods by node. Returns pods without an existing node separately.
+/// Groups pods by node, in the order of the names. Returns pods without an existing node separately.
 fn node_daemons(
     requirements: &NodeRequirements,
     nodes: &[Arc<Node>],
     pods: &[Arc<Pod>],
 ) -> (Vec<NodeDaemons>, Vec<Arc<Pod>>) {
-    let mut node_daemons: BTreeMap<&str, NodeDaemons> = BTreeMap::new();
+    // Comparisons read these adjacent copies, because the nodes of a large cluster do not fit into the CPU caches.
+    let names: String = nodes.iter().map(|node| &*node.metadata.name).collect();
+    let (mut sites, mut rest) = (Vec::with_capacity(nodes.len()), names.as_str());
     for node in nodes {
-        let name = node.metadata.name.clone();
-        node_daemons
-            .insert(&node.metadata.name, NodeDaemons { name, place: requirements.place(node), pods: Vec::new() });
+        let (name, later) = rest.split_at(node.metadata.name.len());
+        let site = NodeDaemons { name: node.metadata.name.clone(), place: requirements.place(node), pods: Vec::new() };
+        sites.push((name, site));
+        rest = later;
     }
+    sites.sort_unstable_by_key(|(name, _)| *name);
+    let mut by_name: FxHashMap<&str, &mut NodeDaemons> = sites.iter_mut().map(|(name, site)| (*name, site)).collect();
     let mut without_node = Vec::new();
     for pod in pods.iter().filter(|pod| pod.deleted == 0 || !pod.is_finished()) {
         let at = if pod.node.is_empty() { pod.affinity_node.as_str() } else { pod.node.as_str() };
-        match node_daemons.get_mut(at) {
+        match by_name.get_mut(at) {
             Some(site) => site.pods.push(pod.clone()),
             None if pod.deleted == 0 && !at.is_empty() => without_node.push(pod.clone()),
             None => {}
         }
     }
-    let mut node_daemons: Vec<NodeDaemons> = node_daemons.into_values().collect();
+    let mut node_daemons: Vec<NodeDaemons> = sites.into_iter().map(|(_, site)| site).collect();
     for site in &mut node_daemons {
         site.pods.sort_by_key(|pod| (pod.node.is_empty(), pod.created, pod.metadata.name.clone()));
     }
@@ -115,6 +121,7 @@ fn manage(
     match site.place {
         DaemonDecision::Leave => plan.delete.extend(live().cloned()),
         DaemonDecision::Run if site.pods.is_empty() => plan.create.push(site.name.clone()),
+        _ if surge == 0 && matches!(site.pods.as_slice(), [pod] if !pod.is_finished()) => {}
         DaemonDecision::Run | DaemonDecision::Stay => {
             let (mut finished, running): (Vec<_>, Vec<_>) = live().cloned().partition(|pod| pod.is_finished());
             // A failed pod stays during the backoff, so that its status can be read.

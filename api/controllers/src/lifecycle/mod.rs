@@ -32,7 +32,7 @@ use health::{Eviction, Heartbeat};
 use node_ttl::NodeTtl;
 use pod_gc::PodGarbageCollector;
 use taint_eviction::TaintEviction;
-use zones::{EvictionQueue, zone_of};
+use zones::EvictionQueue;
 
 /// Namespace of the leases that kubelets renew.
 const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -40,9 +40,6 @@ const LEASE_NAMESPACE: &str = "kube-node-lease";
 const WORKERS: usize = 8;
 /// Number of pods of an unhealthy node that are updated at a time.
 const IN_FLIGHT: usize = 32;
-
-/// Label of nodes that do not count in the health of their zone.
-const EXCLUDE_DISRUPTION: &str = "node.kubernetes.io/exclude-disruption";
 
 /// Creates the selected controllers of the node lifecycle.
 pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
@@ -101,7 +98,7 @@ impl Nodes {
                 let mut known = that.known.lock();
                 known.heartbeats.remove(name);
                 known.allowed.remove(name);
-                known.eviction_queue.leave(&zone_of(node), name);
+                known.eviction_queue.leave(&node.zone, name);
                 return;
             }
             // Most updates are heartbeats, which do not affect taints.
@@ -139,7 +136,7 @@ impl Nodes {
         let mut known = self.known.lock();
         let known = &mut *known;
         let mut work = Vec::new();
-        let mut counts: BTreeMap<String, (usize, usize)> = BTreeMap::new();
+        let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
         let mut lost = Vec::new();
         for node in &nodes {
             let name = &node.metadata.name;
@@ -148,18 +145,19 @@ impl Nodes {
             if heartbeat.is_lost(node, &self.config, now) && !health::unknown_conditions(node, now).is_empty() {
                 work.push(name.clone());
             }
-            let (zone, is_ready) = (zone_of(node), health::readiness(node) == "True");
+            let is_ready = health::readiness(node) == "True";
             if is_ready {
                 known.allowed.remove(name);
-                known.eviction_queue.leave(&zone, name);
+                known.eviction_queue.leave(&node.zone, name);
             } else {
                 lost.push(node);
             }
-            let count = counts.entry(zone).or_default();
-            if !node.metadata.labels.contains_key(EXCLUDE_DISRUPTION) {
+            let count = counts.entry(&*node.zone).or_default();
+            if node.counts_for_zone {
                 *if is_ready { &mut count.0 } else { &mut count.1 } += 1;
             }
         }
+        let counts = counts.into_iter().map(|(zone, count)| (zone.to_string(), count)).collect();
         let was_suspended = known.eviction_queue.suspended;
         let elapsed = self.started.elapsed().as_secs_f64();
         known.eviction_queue.assess(&counts, &self.config, elapsed);
@@ -173,7 +171,7 @@ impl Nodes {
         }
         let waits = |node: &Node| !known.allowed.contains_key(&node.metadata.name) && !health::is_evicted(node);
         for node in lost.iter().filter(|node| waits(node)) {
-            known.eviction_queue.wait(&zone_of(node), &node.metadata.name);
+            known.eviction_queue.wait(&node.zone, &node.metadata.name);
         }
         for name in known.eviction_queue.take(elapsed) {
             // The taints of a node that has recovered in the meantime follow its condition.

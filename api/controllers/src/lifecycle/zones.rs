@@ -6,7 +6,6 @@ use std::sync::Arc;
 use rustc_hash::FxHashSet;
 
 use crate::config::Config;
-use crate::view::Node;
 
 /// State of a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,14 +26,6 @@ pub(super) fn state(ready: usize, not_ready: usize, threshold: f64) -> State {
         (_, 3..) if share >= threshold => State::Partial,
         _ => State::Normal,
     }
-}
-
-/// Returns a key from the region and zone of a node.
-pub(super) fn zone_of(node: &Node) -> String {
-    let label =
-        |names: [&str; 2]| names.iter().find_map(|name| node.metadata.labels.get(*name)).map_or("", String::as_str);
-    let region = label(["failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"]);
-    format!("{region}:{}", label(["failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"]))
 }
 
 /// Unhealthy nodes that wait for eviction, by zone. Each node is contained once.

@@ -12,6 +12,7 @@ use super::fields::Condition;
 
 /// Nodes that reported in the same second have equal conditions.
 static CONDITIONS: LazyLock<Interner<Vec<Condition>>> = LazyLock::new(Interner::new);
+static ZONES: LazyLock<Interner<str>> = LazyLock::new(Interner::new);
 
 /// A Node.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -29,6 +30,10 @@ pub(crate) struct Node {
     pub cpu: i64,
     /// Value of the annotation [`Node::TTL`].
     pub ttl: Option<u32>,
+    /// Region and zone, as one key.
+    pub zone: Arc<str>,
+    /// Whether the node counts in the health of its zone.
+    pub counts_for_zone: bool,
 }
 
 impl Node {
@@ -63,6 +68,13 @@ struct RawStatus {
     volumes_in_use: Vec<String>,
 }
 
+fn zone(labels: &StringMap) -> Arc<str> {
+    let label = |names: [&str; 2]| names.iter().find_map(|name| labels.get(*name)).map_or("", String::as_str);
+    let region = label(["failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"]);
+    let zone = label(["failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"]);
+    ZONES.share(format!("{region}:{zone}"))
+}
+
 impl From<RawNode> for Node {
     fn from(raw: RawNode) -> Node {
         let mut metadata = raw.metadata;
@@ -73,6 +85,8 @@ impl From<RawNode> for Node {
             (condition.reason, condition.message) = Default::default();
         }
         Node {
+            zone: zone(&metadata.labels),
+            counts_for_zone: !metadata.labels.contains_key("node.kubernetes.io/exclude-disruption"),
             metadata,
             spec: raw.spec,
             conditions: CONDITIONS.share(conditions),

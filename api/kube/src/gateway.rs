@@ -68,10 +68,10 @@ impl Gateway {
         let audit = AuditRecorder::open(&cluster)?.map(Arc::new);
         let mut background = maintenance(&cluster, &access);
         // Reports a store that cannot be read, which the caches would wait for.
-        for backend in cluster.stores.all() {
+        for backend in Vec::from_iter(cluster.stores.all()) {
             backend.store.get(Bytes::from_static(b"/registry/.revision")).await?;
         }
-        for storage in catalog.storages() {
+        for storage in Vec::from_iter(catalog.storages()) {
             storage.cache.wait_ready().await;
         }
         if let Some(client) = &config.kubelet_client {

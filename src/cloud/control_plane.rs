@@ -184,6 +184,7 @@ pub async fn run() -> Result<()> {
         Err(error) => Err(error),
     };
     orphans::end_soon_without(region);
+    kelson_wire::kube::flush_events().await;
     let stopped = clients.stop().await.and(gateways.stop().await).and(recorder.stop().await);
     // It hands the lead over before the others lose contact.
     let closed = node.shutdown().await.context("store");

@@ -104,6 +104,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
             failure = tasks.failed() => break Err(failure.into()),
         }
     };
+    kelson_wire::kube::flush_events().await;
     ended.and(tasks.stop().await.map_err(Into::into))
 }
 

@@ -152,7 +152,8 @@ async fn start(
         Some(members) => members,
         none => none.insert(Members::open(folder, wanted.port, ranges).await?),
     };
-    if processes.nodes.is_none() && processes.node_start.is_none() {
+    // Kubelets keep their addresses while running members are replaced.
+    if !members.are_running() && processes.nodes.is_none() && processes.node_start.is_none() {
         processes.node_start = Some(NodeStart::begin(folder)?);
     }
     *running.clients.lock() = Arc::downgrade(members.balancer().clients());

@@ -194,6 +194,11 @@ impl Members {
         self.list.save(&self.folder)
     }
 
+    /// Whether any member has a process.
+    pub fn are_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     /// The cluster's ports.
     pub fn balancer(&self) -> &Balancer {
         &self.balancer

@@ -92,8 +92,9 @@ pub(crate) async fn run(
                 deliver(replies, outcomes);
                 sole_commits.report_if_due().await;
                 if queue.len() > 0 {
-                    // Nothing else in this loop would wait, so timers and other tasks get their turn here.
-                    tokio::task::yield_now().await;
+                    // Nothing else in this loop would wait, so timers and other tasks get their turn here. The task
+                    // runs on the node's runtime: a yield on a caller's thread would wait for that caller's runtime.
+                    let _ = task::spawn(tokio::task::yield_now()).await;
                 }
                 continue;
             }

@@ -39,6 +39,23 @@ async fn a_single_command_runs_on_its_callers_thread() {
     node.shutdown().await.unwrap();
 }
 
+#[tokio::test]
+async fn commands_that_a_caller_leaves_behind_do_not_wait_for_its_runtime() {
+    let node = Node::open(crate::Config { max_batch_commands: 1, ..config() }).await.unwrap();
+    let revision = write(&node, "first", "0").await;
+    let (driver, inbox) = (drive(&node), Arc::new(Inbox::default()));
+    (0..3).for_each(|number| node.submit(put("key", "value"), &inbox, number).unwrap());
+    driver.run(&inbox);
+    drop(driver);
+    // The runtime of this thread gets no turn meanwhile.
+    let deadline = Instant::now() + DEADLINE;
+    while node.reader().revision() < revision + 3 {
+        assert!(Instant::now() < deadline, "the node waits for its caller");
+        thread::yield_now();
+    }
+    node.shutdown().await.unwrap();
+}
+
 /// Calls [`Node::try_drive`] as if this were the only client. The node refuses it while several clients write.
 fn try_drive(node: &Node) -> Option<Driver> {
     node.inner.handles.queue.set_idle(true);

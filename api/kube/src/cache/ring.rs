@@ -36,6 +36,9 @@ pub struct Ring {
     /// Open watchers.
     pub watchers: usize,
     wake: watch::Sender<()>,
+    /// Notified whenever a quarter of the ring's capacity has been appended, and the events and bytes since then.
+    turnover: watch::Sender<()>,
+    appended: (usize, usize),
 }
 
 impl Ring {
@@ -47,12 +50,19 @@ impl Ring {
             packed: AtomicU64::new(0),
             watchers: 0,
             wake: watch::Sender::new(()),
+            turnover: watch::Sender::new(()),
+            appended: (0, 0),
         }
     }
 
     /// Appends an event, and moves those that had to go to `dropped`.
     pub fn push(&mut self, event: Arc<Event>, dropped: &mut Vec<Arc<Event>>) {
         self.bytes += event.entry.size();
+        self.appended = (self.appended.0 + 1, self.appended.1 + event.entry.size());
+        if self.appended.0 >= MAX_EVENTS / 4 || self.appended.1 >= MAX_BYTES / 4 {
+            self.appended = (0, 0);
+            self.turnover.send_replace(());
+        }
         self.events.push_back(event);
         while self.events.len() > MAX_EVENTS || (self.bytes > MAX_BYTES && self.events.len() > 1) {
             let Some(event) = self.events.pop_front() else { break };
@@ -115,6 +125,11 @@ impl Ring {
         if self.watchers > 0 {
             self.wake.send_replace(());
         }
+    }
+
+    /// A receiver that is notified of each appended quarter of the capacity.
+    pub fn turnover(&self) -> watch::Receiver<()> {
+        self.turnover.subscribe()
     }
 
     /// A receiver that is notified of each wake.

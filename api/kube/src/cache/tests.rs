@@ -223,3 +223,17 @@ async fn a_feed_lists_and_then_follows() {
     assert_eq!(cache.len(), 2);
     feed.abort();
 }
+
+#[tokio::test]
+async fn a_waiting_watcher_is_warned_before_large_changes_leave_the_ring() {
+    use futures_util::FutureExt;
+
+    let (cache, node) = (cache(), "n".repeat(ring::MAX_BYTES / 16));
+    let mut watcher = cache.watch_all();
+    for revision in 2..6 {
+        assert!(watcher.falls_behind().now_or_never().is_none());
+        cache.apply(vec![put("a", "default", &node, revision, 2)]);
+    }
+    assert!(watcher.falls_behind().now_or_never().is_some());
+    assert_eq!(revisions(&mut watcher), [2, 3, 4, 5]);
+}

@@ -40,6 +40,7 @@ enum Source {
         life: u64,
         cursor: u64,
         wake: watch::Receiver<()>,
+        turnover: watch::Receiver<()>,
     },
     Inbox {
         scope: Scope,
@@ -59,7 +60,12 @@ impl Cache {
     pub fn watch_all(self: &Arc<Cache>) -> Watcher {
         let mut state = self.state.write();
         state.ring.watchers += 1;
-        let source = Source::Ring { life: state.life, cursor: state.ring.end(), wake: state.ring.subscribe() };
+        let source = Source::Ring {
+            life: state.life,
+            cursor: state.ring.end(),
+            wake: state.ring.subscribe(),
+            turnover: state.ring.turnover(),
+        };
         Watcher { cache: self.clone(), source }
     }
 
@@ -101,7 +107,7 @@ impl Cache {
         let source = match scope.channel() {
             None => {
                 state.ring.watchers += 1;
-                Source::Ring { life: state.life, cursor, wake: state.ring.subscribe() }
+                Source::Ring { life: state.life, cursor, wake: state.ring.subscribe(), turnover: state.ring.turnover() }
             }
             Some((map, key)) => {
                 let inbox = Arc::new(Inbox::default());
@@ -120,8 +126,9 @@ impl Watcher {
         // No event arrives between the search and the reading of the revision.
         let state = self.cache.state.read();
         let events = match &mut self.source {
-            Source::Ring { life, cursor, wake } => {
+            Source::Ring { life, cursor, wake, turnover } => {
                 wake.borrow_and_update();
+                turnover.borrow_and_update();
                 let events = state.ring.read(*cursor, limit).filter(|_| state.life == *life);
                 events
                     .map(|events| events.cloned().collect::<Vec<_>>())
@@ -143,6 +150,14 @@ impl Watcher {
     /// Number of open watches of the whole resource.
     pub fn ring_watchers(&self) -> usize {
         self.cache.state.read().ring.watchers
+    }
+
+    /// Waits until the changes must be pulled so that none is lost: at most a quarter of the ring after the last pull.
+    pub async fn falls_behind(&mut self) {
+        if let Source::Ring { turnover, .. } = &mut self.source {
+            // The sender lives in the cache.
+            let _ = turnover.changed().await;
+        }
     }
 
     /// Waits until there may be something to pull.

@@ -29,6 +29,8 @@ use crate::subresources::connect::messages;
 
 /// Changes taken from the ring at a time.
 const BATCH: usize = 512;
+/// Enough batches for a whole ring.
+const PULLS_AFTER_PAUSE: u8 = 32;
 /// Existing objects that are looked at before other tasks get a turn.
 const INITIAL_BATCH: usize = 4_096;
 /// Bytes of events put into one frame.
@@ -118,6 +120,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let open = Box::new(Open {
         watcher,
         pace,
+        owed_pulls: 0,
         served: request.target.served.clone(),
         namespace: namespace.to_string(),
         selector,
@@ -185,6 +188,8 @@ struct Open {
     watcher: Watcher,
     /// `None` for a narrower scope, whose inbox has little room for waiting changes.
     pace: Option<Pace>,
+    /// Pulls that may still follow a pause before the end of the watch is checked.
+    owed_pulls: u8,
     served: Arc<Served>,
     /// Empty for all; the scope may be another one (the pods of a node).
     namespace: String,
@@ -231,27 +236,25 @@ impl Open {
         if let Some(revision) = self.initial_end.take() {
             return Ok(Some(self.bookmark(revision, true)));
         }
-        let mut has_waiting_changes = false;
         loop {
             // A watch that always has events never reaches the wait below.
             let now = Instant::now();
-            let is_over = now >= self.deadline.deadline() || self.served.is_replaced();
-            if !std::mem::take(&mut has_waiting_changes) && is_over {
+            if self.owed_pulls > 0 {
+                self.owed_pulls -= 1;
+            } else if now >= self.deadline.deadline() || self.served.is_replaced() {
                 return Ok(None);
             }
             let reached = match self.watcher.pull(BATCH) {
                 PullResult::Events(events) => {
-                    if let Some(pace) = &mut self.pace {
-                        pace.count(events.len(), self.watcher.ring_watchers(), now);
-                    }
                     if self.served.needs_webhook() {
                         let entries = self.to_convert(&events)?;
                         Box::pin(self.served.prepare(&entries)).await?;
                     }
-                    match self.encode(&events)? {
-                        Some(chunk) => return Ok(Some(chunk)),
-                        None => continue,
+                    let Some(chunk) = self.encode(&events)? else { continue };
+                    if let Some(pace) = &mut self.pace {
+                        pace.count(events.len(), self.watcher.ring_watchers(), now);
                     }
+                    return Ok(Some(chunk));
                 }
                 PullResult::Lost => {
                     let message = "too old resource version: the watch fell behind the changes that are kept";
@@ -259,6 +262,7 @@ impl Open {
                 }
                 PullResult::Idle(reached) => reached,
             };
+            self.owed_pulls = 0;
             let bookmark = async {
                 match &mut self.bookmarks {
                     Some(interval) => interval.tick().await,
@@ -274,15 +278,22 @@ impl Open {
                 () = &mut self.closing => return Ok(None),
                 () = self.served.replaced() => return Ok(None),
             }
-            if let Some(until) =
-                self.pace.as_ref().and_then(|pace| pace.delay(Instant::now(), self.deadline.deadline()))
-            {
-                if Box::pin(tokio::time::timeout_at(until, &mut self.closing)).await.is_ok() {
-                    return Ok(None);
-                }
-                has_waiting_changes = true;
+            let deadline = self.deadline.deadline();
+            if let Some(until) = self.pace.as_ref().and_then(|pace| pace.delay(Instant::now(), deadline)) {
+                Box::pin(self.pause(until)).await;
             }
         }
+    }
+
+    /// Lets changes collect. They are sent afterwards also if the watch has to end by then.
+    async fn pause(&mut self, until: Instant) {
+        tokio::select! {
+            () = tokio::time::sleep_until(until) => {}
+            () = self.watcher.falls_behind() => {}
+            () = &mut self.closing => {}
+            () = self.served.replaced() => {}
+        }
+        self.owed_pulls = PULLS_AFTER_PAUSE;
     }
 
     /// Whether events have the objects as they are cached.

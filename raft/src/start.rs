@@ -250,7 +250,7 @@ async fn start_raft(
         read_index: Arc::new(ReadIndex::new(config.max_inflight)),
         renewals: Arc::new(Renewals::new(config.max_inflight)),
         defrag: Defrag::new(reader.clone(), log.clone()),
-        sole_commits: SoleCommits::new(raft.clone(), log.clone(), applier),
+        sole_commits: SoleCommits::new(raft.clone(), log.clone(), transport.clone(), applier),
         raft,
         transport,
         forwarder,

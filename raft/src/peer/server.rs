@@ -128,7 +128,11 @@ impl PeerServer {
         let answer = |kind, body| {
             caller.record_call();
             let peer_server = self.clone();
-            async move { peer_server.answer(handshake.from, kind, body).await }
+            async move {
+                // The task of a call can outlive its stream.
+                let _pause = peer_server.handles.sole_commits.pause().await;
+                peer_server.answer(handshake.from, kind, body).await
+            }
         };
         calls::serve(frames, answer).await
     }

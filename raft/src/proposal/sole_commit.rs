@@ -16,14 +16,17 @@ use std::{
     },
 };
 
-use openraft::{EntryPayload, RaftState, ServerState, async_runtime::WatchReceiver};
+use openraft::{EntryPayload, RaftState, ServerState, async_runtime::WatchReceiver, raft::ClientWriteResult};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::{
+    Error,
     log::LogStore,
+    peer::Transport,
     proposal::batch::Batch,
     state::{Applier, Raft},
-    types::{LogEntry, LogId, Replies, Types},
+    types::{Callback, LogEntry, LogId, Replies, Types},
 };
 
 /// Number of entries, and their bytes, at which raft learns of them. They stay in the log's cache until then.
@@ -34,14 +37,17 @@ const MAX_UNREPORTED_BYTES: usize = 128 << 10;
 pub(crate) struct SoleCommits {
     raft: Raft,
     log: LogStore,
+    transport: Arc<Transport>,
     /// Ends with raft.
     applier: Weak<Mutex<Applier>>,
-    /// Locked during a commit. Only tasks of the node's executor use it, so none of them waits.
+    /// Locked during a commit, so a pause begins after it.
     state: Mutex<State>,
     /// Held while placeholders are sent.
     reporting: tokio::sync::Mutex<()>,
     /// Index of the newest entry that was committed here; 0 for none.
     newest: AtomicU64,
+    /// Set when raft has refused a placeholder. It cannot catch up then, and the node stops.
+    is_refused: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -66,9 +72,23 @@ impl Drop for Pause<'_> {
 }
 
 impl SoleCommits {
-    pub(crate) fn new(raft: Raft, log: LogStore, applier: Weak<Mutex<Applier>>) -> Arc<Self> {
+    pub(crate) fn new(
+        raft: Raft,
+        log: LogStore,
+        transport: Arc<Transport>,
+        applier: Weak<Mutex<Applier>>,
+    ) -> Arc<Self> {
         let (state, reporting, newest) = Default::default();
-        Arc::new(SoleCommits { raft, log, applier, state, reporting, newest })
+        Arc::new(SoleCommits {
+            raft,
+            log,
+            transport,
+            applier,
+            state,
+            reporting,
+            newest,
+            is_refused: watch::Sender::new(false),
+        })
     }
 
     /// Index of the newest entry that was committed here; 0 for none. raft's metrics may be behind it.
@@ -154,26 +174,43 @@ impl SoleCommits {
             state.unreported_bytes = 0;
             state.unreported_entries
         };
-        for _ in 0..entries {
+        for left in (0..entries).rev() {
+            let check = (left == 0).then(|| self.stop_if_refused());
             // An error means that raft has stopped, which ends the node.
-            if self.raft.client_write_ff(Batch::placeholder(), None).await.is_err() {
+            if self.raft.client_write_ff(Batch::placeholder(), check).await.is_err() {
                 return;
             }
             self.state.lock().unreported_entries -= 1;
         }
     }
 
-    /// Returns when raft counts all entries that were committed before the call as applied, or has stopped.
+    /// raft refuses entries while it transfers the leadership, even if the successor was removed meanwhile.
+    fn stop_if_refused(&self) -> Callback<ClientWriteResult<Types>> {
+        let (transport, is_refused) = (self.transport.clone(), self.is_refused.clone());
+        Callback::new(move |result: ClientWriteResult<Types>| {
+            if let Err(error) = result {
+                let why = format!("raft has refused committed entries ({error}): start it again, no write is lost");
+                transport.end(Error::Storage(why));
+                is_refused.send_replace(true);
+            }
+        })
+    }
+
+    /// Returns when raft counts all entries that were committed before the call as applied, or the node stops.
     pub(crate) async fn catch_up(&self) {
         let newest = self.newest();
         if newest == 0 {
             return;
         }
         self.report().await;
-        let mut metrics = self.raft.metrics();
+        let (mut metrics, mut is_refused) = (self.raft.metrics(), self.is_refused.subscribe());
         while metrics.borrow_watched().last_applied.is_none_or(|applied| applied.index < newest) {
-            if metrics.changed().await.is_err() {
-                return;
+            tokio::select! {
+                biased;
+                _ = is_refused.wait_for(|is_refused| *is_refused) => return,
+                changed = metrics.changed() => if changed.is_err() {
+                    return;
+                },
             }
         }
     }

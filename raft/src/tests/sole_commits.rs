@@ -104,3 +104,14 @@ async fn an_entry_in_a_place_that_is_taken_stops_the_node_and_loses_nothing() {
     assert_eq!(dump(&again), expected);
     again.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn refused_placeholders_stop_the_node() {
+    let node = Node::open(config()).await.unwrap();
+    write_ahead(&node).await;
+    let handles = &node.inner.handles;
+    handles.raft.trigger().transfer_leader(node.status().member_id + 1).await.unwrap();
+    tokio::time::timeout(DEADLINE, handles.sole_commits.catch_up()).await.expect("the wait ends");
+    let ended = tokio::time::timeout(DEADLINE, node.stopped()).await.expect("the node stops");
+    assert!(ended.unwrap_err().to_string().contains("refused committed entries"));
+}

@@ -1,28 +1,20 @@
-//! Slow start of write batches: a few requests first, then twice as many after each round without failure.
+//! Slow start of write batches: twice as many concurrent requests after each round without failure.
 
 use std::future::Future;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use kelson_wire::kube::work_queue::WorkQueue;
 
 use crate::error::Error;
 
 /// Maximum number of concurrent writes of one batch.
 pub(crate) const MAX_IN_FLIGHT: usize = 128;
 
-/// Number of writes that start at once if nothing is known to fail. Most workloads then take one round, whose pods are
-/// stored, watched and scheduled together.
-const FIRST_ROUND: usize = 8;
-
-/// Returns the size of the first round for an object: 1 while its runs fail.
-pub(crate) fn first_round(queue: &WorkQueue, key: &str) -> usize {
-    if queue.has_failed(key) { 1 } else { FIRST_ROUND }
-}
-
 /// Makes `count` calls in rounds that double from `first` up to [`MAX_IN_FLIGHT`]. No further calls are started after a
 /// failure, so that an exceeded quota or a rejecting admission plugin costs few requests. Calls in flight are awaited,
 /// because they may still take effect. Returns the number of successful calls and the first failure.
+///
+/// Creations start with 1, as in Kubernetes: quotas and webhooks show which pod is first.
 pub(crate) async fn slow_start<F>(count: usize, first: usize, call: impl Fn(usize) -> F) -> (usize, Result<(), Error>)
 where
     F: Future<Output = Result<(), Error>>,
@@ -72,25 +64,6 @@ mod tests {
         .await;
         assert!(outcome.is_ok());
         assert_eq!((done, most.into_inner()), (1000, MAX_IN_FLIGHT));
-    }
-
-    #[tokio::test]
-    async fn a_workload_whose_last_run_failed_starts_with_one_request() {
-        let (queue, key) = (WorkQueue::new(std::time::Duration::ZERO), "n/a".into());
-        let refused = async || {
-            let calls = AtomicUsize::new(0);
-            let refuse = async |_| {
-                calls.fetch_add(1, Ordering::Relaxed);
-                Err(Error::Invalid("quota".into()))
-            };
-            assert!(slow_start(100, first_round(&queue, "n/a"), refuse).await.1.is_err());
-            calls.into_inner()
-        };
-        assert_eq!(refused().await, FIRST_ROUND);
-        queue.retry(&key);
-        assert_eq!(refused().await, 1);
-        queue.forget(&key);
-        assert_eq!(refused().await, FIRST_ROUND);
     }
 
     #[tokio::test]

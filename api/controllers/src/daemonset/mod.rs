@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::ownership;
-use crate::slow_start::{MAX_IN_FLIGHT, first_round, slow_start};
+use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::view::{ControllerRevision, DaemonSet, DaemonSetStatus, Node, Phase, Pod, seconds, since_epoch};
 use history::History;
 use node_requirements::NodeRequirements;
@@ -289,7 +289,7 @@ impl DaemonSets {
         }
         self.expectations.expect(key, plan.create.len(), plan.delete.iter().map(|pod| pod.metadata.uid.clone()));
         let body = pod_body(set, hash);
-        let (created, outcome) = slow_start(plan.create.len(), first_round(&self.queue, key), async |at| {
+        let (created, outcome) = slow_start(plan.create.len(), 1, async |at| {
             let mut pod = body.clone();
             node_requirements::assign_node(&mut pod, &plan.create[at]);
             let pod: Created = self.context.client.create(&Gvr::PODS, &meta.namespace, &pod).await?;

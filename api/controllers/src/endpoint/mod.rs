@@ -24,7 +24,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
-use crate::slow_start::{first_round, slow_start};
+use crate::slow_start::slow_start;
 use crate::view::{Endpoint, EndpointPort, EndpointSlice, EndpointSubset, Node, Pod, Service, digest};
 pub(crate) use mirroring::EndpointMirror;
 use routes::{Group, ZONE};
@@ -223,7 +223,7 @@ impl EndpointWriter {
             let metadata = json!({"uid": meta.uid, "resourceVersion": meta.resource_version, "labels": labels_patch});
             patches.push((slice, SlicePatch { endpoints, metadata, ports }));
         }
-        let (_, patched) = slow_start(patches.len(), first_round(&self.queue, key), async |at| {
+        let (_, patched) = slow_start(patches.len(), 1, async |at| {
             let (slice, patch) = &patches[at];
             control::patch(client, &Gvr::ENDPOINT_SLICES, &slice.metadata, patch).await
         })

@@ -28,7 +28,7 @@ use crate::dependents::Candidates;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
-use crate::slow_start::{MAX_IN_FLIGHT, first_round, slow_start};
+use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::view::{Job, JobStatus, Pod, since_epoch};
 use backoff::Backoff;
 use plan::{NewPod, TRACKING, is_indexed};
@@ -162,7 +162,7 @@ impl Jobs {
         let meta = &job.metadata;
         let template = pod_template(job);
         let plain = control::pod_of(&template, &Gvr::JOBS, meta, &control::pod_prefix(&meta.name));
-        let (created, outcome) = slow_start(pods.len(), first_round(&self.queue, key), async |at| {
+        let (created, outcome) = slow_start(pods.len(), 1, async |at| {
             let pod: Created = match pods[at].index {
                 None => self.context.client.create(&Gvr::PODS, &meta.namespace, &plain).await?,
                 Some(index) => {

@@ -22,7 +22,7 @@ use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::kinds::REPLICATION_CONTROLLERS;
 use crate::ownership::{self, OwnershipChanges};
-use crate::slow_start::{MAX_IN_FLIGHT, first_round, slow_start};
+use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::status_delay::StatusDelay;
 use crate::view::{Pod, ReplicaSet, since_epoch};
 
@@ -147,7 +147,7 @@ impl ReplicaSets {
         let template = set.spec.template.value();
         let body = control::encode(&control::pod_of(&template, &self.gvr, meta, &prefix))?;
         let skipped = AtomicUsize::new(0);
-        let (created, outcome) = slow_start(count, first_round(&self.queue, key), async |_| {
+        let (created, outcome) = slow_start(count, 1, async |_| {
             // A large number of pods takes seconds, and may not be wanted any more.
             if self.sets.get(key).is_none_or(|now| now.replicas() < set.replicas()) {
                 skipped.fetch_add(1, Ordering::Relaxed);

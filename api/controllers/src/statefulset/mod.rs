@@ -357,7 +357,6 @@ impl StatefulSets {
         }
         let meta = &set.metadata;
         self.expectations.expect(key, plan.create.len(), plan.delete.iter().map(|pod| pod.metadata.uid.clone()));
-        // The first round has one pod, so that a quota leaves the lowest ordinal.
         let (created, outcome) =
             slow_start(plan.create.len(), 1, async |at| self.create(set, revisions, plan.create[at]).await).await;
         self.expectations.created(key, plan.create.len() - created);

@@ -16,10 +16,13 @@ pub(super) fn missing(set: &ReplicaSet, pods: &[Arc<Pod>]) -> isize {
 }
 
 /// Whether two versions of a pod have the same effect on the number of replicas and on the status. Equal labels and
-/// owners are shared.
+/// owners are shared. Each event of a terminating pod counts, because it can meet an expected deletion.
 pub(super) fn counts_the_same(old: &Pod, new: &Pod) -> bool {
-    let state = |pod: &Pod| (pod.is_finished(), pod.deleted, pod.ready.then_some(pod.ready_since));
-    Arc::ptr_eq(&old.labels, &new.labels) && Arc::ptr_eq(&old.owners, &new.owners) && state(old) == state(new)
+    let state = |pod: &Pod| (pod.is_finished(), pod.ready.then_some(pod.ready_since));
+    (old.deleted, new.deleted) == (0, 0)
+        && Arc::ptr_eq(&old.labels, &new.labels)
+        && Arc::ptr_eq(&old.owners, &new.owners)
+        && state(old) == state(new)
 }
 
 /// Returns the status for these pods. `failure` is the error that prevented the last scaling.
@@ -146,6 +149,8 @@ mod tests {
             !same(|pod| pod.ready = true) && !same(|pod| pod.deleted = 1) && !same(|pod| pod.phase = Phase::Failed)
         );
         assert!(!same(|pod| pod.labels = Arc::default()) && !same(|pod| pod.owners = Arc::default()));
+        let terminating = Pod { deleted: 1, ..Pod::clone(&old) };
+        assert!(!counts_the_same(&terminating, &terminating));
     }
 
     #[test]

@@ -182,11 +182,6 @@ impl WorkQueue {
         QueueStatistics { depth: state.dirty.len(), ..state.statistics.clone() }
     }
 
-    /// Whether the last run of a key has failed.
-    pub fn has_failed(&self, key: &str) -> bool {
-        self.state.lock().failures.contains_key(key)
-    }
-
     /// Resets the failures of a key.
     pub fn forget(&self, key: &Key) {
         self.state.lock().failures.remove(key);

@@ -140,10 +140,12 @@ def upgrade(region: Region, address: str) -> None:
     assert pages(address) == expected, "the volumes have followed their pods"
 
     say("KQL finds what the containers have printed on each VM")
-    query = 'ContainerLogV2 | where PodName == "shop-0" | summarize by Text=tostring(LogMessage), Computer'
+    query = 'ContainerLogV2 | where PodName startswith "shop-" | summarize by Text=tostring(LogMessage), Computer'
     request = f"rest --method post --url {URL}/v1/workspaces/c1/query --resource {URL} --body"
     rows = region.az(request, json.dumps({"query": query}))["tables"][0]["rows"]
-    assert len(rows) == 2 and all(row[0].removeprefix("serving ") in expected for row in rows), rows
+    assert {text.removeprefix("serving ") for text, _ in rows} == set(expected), rows
+    # The first VM, that of the scaling, and the surge VM. The pod that moves last may leave that before it starts.
+    assert len({computer for _, computer in rows}) == 3, rows
 
 
 @contextlib.contextmanager

@@ -115,6 +115,7 @@ pub async fn run(options: &ClusterBench) -> Result<Scheduling> {
     bar.finish_and_clear();
     stop.cancel();
     scheduling.await?;
+    kelson_wire::kube::flush_events().await;
     drop(gateway);
     node.shutdown().await?;
     Ok(Scheduling {

@@ -12,7 +12,7 @@ left_out=(
   Corrupt 'TestCtlV3DefragOffline' 'TestBreakConsistentIndex' 'TestForceNewCluster_MemberCount' 'TestHTTPLivezReadyzHandler/corrupt'
   # These wait for the exact words of etcd's log, or for the debug output of Go's HTTP/2.
   'TestAuthority' 'TestEtcdPeer(Multi)?CNAuth' 'TestEtcdPeerNameAuth' 'TestEtcdPeerLocalAddr' 'Deprecat' 'TestConnectionRejectMessage'
-  'TestSnapshotCatchupEntriesFlag'
+  'TestSnapshotCatchupEntriesFlag' 'TestBootstrapDefragFlag'
   # The commands `etcd gateway` and `etcd grpc-proxy`, and --discovery-insecure-skip-tls-verify, which is refused.
   'TestGateway' 'TestGrpcProxy' 'TestClusterOf3UsingV3Discovery'
   # After a compaction etcd returns the hash from before it, until it restarts.

@@ -3,6 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
@@ -19,6 +20,28 @@ pub(crate) fn spawn(command: &mut Command, folder: &Path, log: &str) -> Result<C
     let log = std::fs::File::create(folder.join(log))?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     command.spawn().with_context(|| format!("starting {}", command.get_program().display()))
+}
+
+/// Sends SIGTERM to a child that has not been waited for.
+pub(crate) fn ask_to_end(child: &Child) -> Result<()> {
+    let pid = i32::try_from(child.id())?;
+    // SAFETY: kill(2) has no memory effects, and the child has not been waited for, so the id is still its own.
+    unsafe { libc::kill(pid, libc::SIGTERM) };
+    Ok(())
+}
+
+/// Ends a child with SIGTERM, or with SIGKILL after `grace`. An instrumented program writes its profile only if it ends
+/// by itself.
+pub(crate) fn end(child: &mut Child, grace: Duration) {
+    let deadline = Instant::now() + grace;
+    if matches!(child.try_wait(), Ok(None)) && ask_to_end(child).is_ok() {
+        while matches!(child.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+    // A process that has ended cannot be killed.
+    let _ = child.kill();
+    let _ = child.wait();
 }
 
 /// Returns the last line of a log file.

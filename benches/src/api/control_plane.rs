@@ -127,9 +127,7 @@ impl Programs {
     /// If one does not end.
     pub async fn end(mut self) -> Result<()> {
         for child in [&mut self.api, &mut self.store] {
-            let pid = i32::try_from(child.id())?;
-            // SAFETY: kill(2) has no memory effects, and the child has not been waited for, so the id is still its own.
-            unsafe { libc::kill(pid, libc::SIGTERM) };
+            child::ask_to_end(child)?;
             let began = Instant::now();
             while child.try_wait()?.is_none() {
                 if began.elapsed() > TIMEOUT {

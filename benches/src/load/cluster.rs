@@ -42,7 +42,7 @@ pub struct ClusterSettings<'a> {
     pub credentials: IssueCredentials,
 }
 
-/// Running processes. They are killed, and their data is removed, when this is dropped.
+/// Running processes. They are ended, and their data is removed, when this is dropped.
 pub struct Cluster {
     processes: Vec<(&'static str, Child)>,
     pub kubeconfig: Kubeconfig,
@@ -52,9 +52,7 @@ pub struct Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for (_, child) in self.processes.iter_mut().rev() {
-            // A process that has ended cannot be killed.
-            let _ = child.kill();
-            let _ = child.wait();
+            child::end(child, Duration::from_secs(10));
         }
     }
 }

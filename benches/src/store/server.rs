@@ -298,10 +298,7 @@ impl Server {
 
 impl Running {
     fn ask_to_end(&self) -> Result<()> {
-        let pid = i32::try_from(self.child.id())?;
-        // SAFETY: kill(2) has no memory effects, and the child has not been waited for, so the id is still its own.
-        unsafe { libc::kill(pid, libc::SIGTERM) };
-        Ok(())
+        crate::child::ask_to_end(&self.child)
     }
 
     fn wait_for_end(&mut self, side: &Side, limit: Instant) -> Result<()> {

@@ -60,64 +60,99 @@ fn list_of(layout: Layout) -> Option<usize> {
     }
 }
 
-/// Free blocks, each of which begins with the address of the next.
+/// A stack of the addresses of free blocks. The blocks themselves are not accessed: most have left the processor's
+/// cache, and a link in them would stall each allocation.
 struct FreeList {
-    first: Cell<*mut u8>,
-    /// Blocks that can be added: none before the thread's first release, and none after its end.
-    room: Cell<usize>,
+    /// Room for `capacity` addresses, of which the first `len` are set.
+    slots: Cell<*mut *mut u8>,
+    len: Cell<u32>,
+    /// 0 before the thread's first release, and after its end.
+    capacity: Cell<u32>,
 }
 
 impl FreeList {
+    const fn new() -> Self {
+        FreeList { slots: Cell::new(ptr::null_mut()), len: Cell::new(0), capacity: Cell::new(0) }
+    }
+
     #[inline]
     fn pop(&self) -> Option<*mut u8> {
-        let block = Some(self.first.get()).filter(|block| !block.is_null())?;
-        // SAFETY: `dealloc` has written an address to the block, which only this list owns.
-        self.first.set(unsafe { block.cast::<*mut u8>().read() });
-        self.room.set(self.room.get() + 1);
-        Some(block)
+        let top = self.len.get().checked_sub(1)?;
+        self.len.set(top);
+        // SAFETY: the slot is below the previous length, so it is set.
+        Some(unsafe { self.slots.get().add(top as usize).read() })
+    }
+
+    /// Returns false if the list is full.
+    #[inline]
+    fn push(&self, block: *mut u8) -> bool {
+        let top = self.len.get();
+        if top == self.capacity.get() {
+            return false;
+        }
+        // SAFETY: the slot is below the capacity.
+        unsafe { self.slots.get().add(top as usize).write(block) };
+        self.len.set(top + 1);
+        true
     }
 }
 
-/// Returns the blocks of a thread to mimalloc when the thread ends.
+/// Returns the blocks and the slots of a thread to mimalloc when the thread ends.
 struct Cleanup;
 
 impl Drop for Cleanup {
     fn drop(&mut self) {
         LISTS.with(|lists| {
+            let all_slots = lists[0].slots.get();
             for list in lists {
                 while let Some(block) = list.pop() {
                     // SAFETY: the block is from mimalloc and has no other owner.
                     unsafe { mi_free(block.cast()) };
                 }
-                list.room.set(0);
+                list.capacity.set(0);
+                list.slots.set(ptr::null_mut());
             }
+            // SAFETY: the address is null or that of the allocation in `begin`, to which no list refers any more.
+            unsafe { mi_free(all_slots.cast()) };
         });
     }
 }
 
 thread_local! {
     // The first two have no destructor, so they can be used until the thread is gone.
-    static LISTS: [FreeList; 2 * CLASSES] =
-        const { [const { FreeList { first: Cell::new(ptr::null_mut()), room: Cell::new(0) } }; 2 * CLASSES] };
+    static LISTS: [FreeList; 2 * CLASSES] = const { [const { FreeList::new() }; 2 * CLASSES] };
     static HAS_BEGUN: Cell<bool> = const { Cell::new(false) };
     static CLEANUP: Cleanup = const { Cleanup };
 }
 
-/// Gives the lists of this thread room, once their cleanup is certain.
+/// Gives the lists of this thread their slots, in one allocation, once their cleanup is certain.
 #[cold]
 fn begin() {
     HAS_BEGUN.set(true);
-    if CLEANUP.try_with(|_| ()).is_ok() {
-        LISTS.with(|lists| lists.iter().enumerate().for_each(|(index, list)| list.room.set(capacity(index))));
+    if CLEANUP.try_with(|_| ()).is_err() {
+        return;
     }
+    let count: usize = (0..2 * CLASSES).map(capacity).sum();
+    // SAFETY: the function takes any size, and aligns the block for addresses.
+    let mut slots = unsafe { mi_malloc(count * size_of::<*mut u8>()) }.cast::<*mut u8>();
+    if slots.is_null() {
+        return;
+    }
+    LISTS.with(|lists| {
+        for (index, list) in lists.iter().enumerate() {
+            list.slots.set(slots);
+            list.capacity.set(capacity(index) as u32);
+            slots = slots.wrapping_add(capacity(index));
+        }
+    });
 }
 
 /// mimalloc behind the lists.
 pub struct ThreadCache;
 
 // SAFETY: each block whose layout has a list was allocated by mimalloc with the size and alignment of that list, so it
-// fits every layout of the list and holds an aligned address. A block is in at most one list, and only after its
-// release. Any thread may return a block to mimalloc. Nothing here unwinds or allocates through this allocator.
+// fits every layout of the list. A block is in at most one list, and only after its release. Any thread may return a
+// block to mimalloc. Nothing here unwinds or allocates through this allocator.
 unsafe impl GlobalAlloc for ThreadCache {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -134,16 +169,7 @@ unsafe impl GlobalAlloc for ThreadCache {
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        let is_kept = list_of(layout).is_some_and(|list| {
-            LISTS.with(|lists| {
-                let list = &lists[list];
-                let Some(room) = list.room.get().checked_sub(1) else { return false };
-                // SAFETY: the caller gives up the block, which has room and alignment for an address.
-                unsafe { block.cast::<*mut u8>().write(list.first.replace(block)) };
-                list.room.set(room);
-                true
-            })
-        });
+        let is_kept = list_of(layout).is_some_and(|list| LISTS.with(|lists| lists[list].push(block)));
         if !is_kept {
             // SAFETY: the block is from mimalloc, and the caller gives it up.
             unsafe { mi_free(block.cast()) };
@@ -243,6 +269,24 @@ mod tests {
     }
 
     #[test]
+    fn a_full_list_leaves_the_next_one_intact() {
+        let (small, next) = (Layout::new::<[u8; 16]>(), Layout::new::<[u8; 32]>());
+        // SAFETY: each block is released once, with its layout.
+        let work = move || unsafe {
+            let mut blocks = [ptr::null_mut(); 600];
+            ThreadCache.dealloc(ThreadCache.alloc(next), next);
+            let neighbour = ThreadCache.alloc(next);
+            ThreadCache.dealloc(neighbour, next);
+            blocks.fill_with(|| ThreadCache.alloc(small));
+            blocks.iter().for_each(|block| ThreadCache.dealloc(*block, small));
+            assert_eq!(LISTS.with(|lists| lists[size_class(16)].len.get()), 256);
+            assert_eq!(ThreadCache.alloc(next), neighbour);
+            ThreadCache.dealloc(neighbour, next);
+        };
+        std::thread::spawn(work).join().unwrap();
+    }
+
+    #[test]
     fn the_last_freed_block_is_reused_until_the_cleanup() {
         let layout = Layout::new::<[u8; 100]>();
         // SAFETY: each block is released once, with its layout.
@@ -253,7 +297,7 @@ mod tests {
             assert_eq!(again, blocks[2]);
             drop(Cleanup);
             ThreadCache.dealloc(again, layout);
-            assert!(LISTS.with(|lists| lists.iter().all(|list| list.first.get().is_null())));
+            assert!(LISTS.with(|lists| lists.iter().all(|list| list.len.get() == 0)));
         };
         std::thread::spawn(work).join().unwrap();
     }

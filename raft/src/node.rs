@@ -228,12 +228,14 @@ impl Node {
         &self.inner.handles.reader
     }
 
-    /// Current status of this member and its cluster.
+    /// Current status of this member and its cluster. Its indexes include every entry whose keys or events were
+    /// visible before the call.
     pub fn status(&self) -> Status {
         let inner = &*self.inner;
         let failure = inner.failure.get().map(ToString::to_string).or_else(|| inner.handles.reader.failure());
+        // raft's metrics follow the state, in a member without others by many entries.
+        let newest = inner.handles.reader.applied().map_or(0, |applied| applied.index);
         let metrics = inner.metrics.borrow_watched();
-        let newest = inner.handles.sole_commits.newest();
         let index = |id: &Option<crate::types::LogId>| id.map_or(0, |id| id.index).max(newest);
         let mut status = Status {
             member_id: inner.config.node_id,

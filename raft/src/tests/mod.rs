@@ -23,6 +23,7 @@ mod renewals;
 #[cfg(feature = "rocksdb")]
 mod rocks;
 mod sole_commits;
+mod status;
 mod suite;
 
 use std::{

@@ -102,7 +102,7 @@ fn a_read_overtaken_by_a_compaction_is_never_partial() {
         let stop = &stop;
         let readers = scope.spawn(move || {
             let mut read = 0;
-            while !stop.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) || read == 0 {
                 let (_, now) = reader.range(&request(all())).unwrap();
                 assert_eq!((now.count, now.kvs.len()), (50, 50));
                 let revision = reader.revision() - 20;

@@ -147,7 +147,7 @@ fn listings_are_complete_during_compactions() {
         let (reader, stop) = (store.engine.reader(), &stop);
         let reads = scope.spawn(move || {
             let mut reads = 0;
-            while !stop.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) || reads == 0 {
                 let listing = reader.listing(&request(all()), 0, &size).unwrap().unwrap();
                 let (mut keys, mut newest) = (0, 0);
                 listing

@@ -342,7 +342,7 @@ fn history_that_is_compacted_while_it_is_read_never_leaves_a_gap() {
         let (reader, stop) = (store.engine.reader(), &stop);
         let watching = scope.spawn(move || {
             let mut ends = 0;
-            while !stop.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) || ends == 0 {
                 // Close to the compacted revision, so that compactions often overtake the watch.
                 let start = (reader.compacted_revision() - 1).max(1);
                 let mut watcher = reader.watch(spec(all(), start));

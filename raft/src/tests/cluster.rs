@@ -192,9 +192,8 @@ async fn a_member_too_far_behind_goes_on_from_another_ones_state() {
     cluster.net.heal();
     node.joined().await.unwrap();
     assert_eq!(read(&node, "key49").await.as_deref(), Some("199"));
-    write(&node, "after", "1").await;
-    let revision = cluster.node(leader).reader().revision();
-    eventually("the same revision", || node.reader().revision() == revision).await;
+    let revision = write(&node, "after", "1").await;
+    eventually("the same revision", || cluster.node(leader).reader().revision() == revision).await;
     assert_eq!(dump(&node), dump(&cluster.node(leader)));
     eventually("who sent it knows", || cluster.node(leader).status().states_sent == [(late, 1)]).await;
     // The member is complete: it can lead and restart.

@@ -1,6 +1,6 @@
 //! Leases expire by the leader's clock, through the log, and in small batches.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use kelson_engine::{Command, MemoryBackend, command::Put};
 
@@ -16,7 +16,8 @@ async fn grant(node: &Node, id: i64, ttl: i64) {
 
 fn with_clock() -> (Config, Arc<HandClock>) {
     let clock = Arc::new(HandClock::default());
-    (Config { clock: clock.clone(), ..config() }, clock)
+    // A node that stands still for an election timeout of real time restarts all deadlines.
+    (Config { clock: clock.clone(), election: Duration::from_secs(3600), ..config() }, clock)
 }
 
 async fn left(node: &Node, id: i64) -> Option<i64> {
@@ -89,8 +90,7 @@ async fn a_restart_gives_long_leases_what_is_noted_and_never_less() {
     let each = [left(&node, 1).await.unwrap(), left(&node, 2).await.unwrap(), left(&node, 3).await.unwrap()];
     assert_eq!(each, [2600, 3600, 2600], "no less than at the stop, and not all of it again");
     clock.turn_to(1_500_000);
-    eventually("1 and 3 are noted again", || noted(&node, 1) == 2300 && noted(&node, 3) == 2300).await;
-    assert_eq!(noted(&node, 2), 3300);
+    eventually("all are noted again", || [1, 2, 3].map(|id| noted(&node, id)) == [2300, 3300, 2300]).await;
     clock.turn_to(1_200_000 + 2_599_999);
     assert_eq!(left(&node, 1).await, Some(0));
     clock.turn_to(1_200_000 + 2_600_000);
@@ -118,6 +118,13 @@ async fn a_renewal_is_not_promised_before_the_checkpoint_is_taken_back() {
     node.shutdown().await.unwrap();
 }
 
+/// Number of entries after the index `before`. The table of leases changes before its entry counts as applied, so a
+/// write waits for that.
+async fn entries_after(node: &Node, before: u64) -> u64 {
+    write(node, "last", "value").await;
+    node.status().index - before - 1
+}
+
 #[tokio::test]
 async fn checkpoints_come_in_bounded_batches() {
     let (config, clock) = with_clock();
@@ -129,7 +136,7 @@ async fn checkpoints_come_in_bounded_batches() {
     let before = node.status().index;
     clock.turn_to(400_000);
     eventually("all are noted", || node.reader().leases().all(|lease| lease.remaining == 600)).await;
-    assert_eq!(node.status().index - before, 10, "100 leases, 10 at a time, each once");
+    assert_eq!(entries_after(&node, before).await, 10, "100 leases, 10 at a time, each once");
     node.shutdown().await.unwrap();
 }
 
@@ -146,6 +153,6 @@ async fn mass_expiry_comes_in_bounded_batches() {
     let before = node.status().index;
     clock.turn_to(5_000);
     eventually("all leases are gone", || node.reader().lease_count() == 0).await;
-    assert!(node.status().index - before >= 10, "100 revocations, 10 at a time");
+    assert!(entries_after(&node, before).await >= 10, "100 revocations, 10 at a time");
     node.shutdown().await.unwrap();
 }

@@ -139,7 +139,12 @@ async fn an_answer_that_does_not_come_is_a_timeout() {
     let settings = Config { request_timeout: Duration::from_millis(20), ..config() };
     let node = open(settings, &disk, &Arc::new(MemoryBackend::new())).await.unwrap();
     disk.hold();
-    assert_eq!(node.propose(put("key", "value")).await, Err(Error::Timeout));
+    // A command that times out before the node takes it from the queue is dropped.
+    let reach_the_disk = async || {
+        assert_eq!(node.propose(put("key", "value")).await, Err(Error::Timeout));
+        if disk.stuck() == 1 { Ok(()) } else { Err(()) }
+    };
+    super::poll::insist("a command reaches the disk", (), reach_the_disk).await.unwrap();
     disk.let_go();
     eventually("it took effect all the same", || keys(&node) == ["key"]).await;
     node.shutdown().await.unwrap();

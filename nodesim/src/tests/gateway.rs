@@ -178,8 +178,12 @@ async fn a_pod_lives_and_ends_on_the_gateway() {
         if !node.is_null() && is_owner { Ok(()) } else { Err(lease.to_string()) }
     };
     poll::until("the lease follows its node", follows).await;
-    let events = cluster.client.list::<Value>(&Gvr::EVENTS, "default", &ListParams::default()).await.unwrap().items;
-    assert!(events.iter().any(|event| event["reason"] == "Started" && event["source"]["host"] == "node-00001"));
+    poll::until("the event of the start", async || {
+        let events = cluster.client.list::<Value>(&Gvr::EVENTS, "default", &ListParams::default()).await.unwrap().items;
+        let is_start = |event: &Value| event["reason"] == "Started" && event["source"]["host"] == "node-00001";
+        if events.iter().any(is_start) { Ok(()) } else { Err(format!("{events:?}")) }
+    })
+    .await;
     assert_eq!(metric(&handle, "nodesim_api_refused_total"), 0);
     stop().await;
 }

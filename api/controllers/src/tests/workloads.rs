@@ -78,6 +78,8 @@ async fn a_job_adopts_and_releases() {
     cluster.create(&Gvr::JOBS, json!({"metadata": {"name": "work"}, "spec": {"template": template}})).await;
     let pods = cluster.until_list(&Gvr::PODS, |pods| pods.len() == 1).await;
     let name = pods[0]["metadata"]["name"].as_str().unwrap().to_string();
+    // The simulation counts a pod before it runs it.
+    cluster.until(&Gvr::PODS, &name, |pod| pod["status"]["phase"] == "Running").await;
     cluster.patch(&Gvr::PODS, &name, json!({"metadata": {"ownerReferences": null}})).await;
     let adopted = cluster.until(&Gvr::PODS, &name, |pod| pod["metadata"]["ownerReferences"][0]["name"] == "work").await;
     assert_eq!(adopted["metadata"]["finalizers"], json!(["batch.kubernetes.io/job-tracking"]));

@@ -162,7 +162,7 @@ async fn patches_retry_unless_they_name_a_version() {
 
 #[tokio::test]
 async fn dry_run_stores_nothing() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::new().await.settled().await;
     let before = cluster.store.revision();
     let created = cluster.post(&format!("{MAPS}?dryRun=All"), config_map("a")).await;
     assert_eq!(created.code, 201);

@@ -163,7 +163,7 @@ async fn too_old_a_version_is_expired() {
 #[tokio::test]
 async fn a_watch_ends_at_its_timeout_and_bookmarks_on_its_way() {
     let config = Config { bookmark_interval: Duration::from_millis(20), ..Config::without_controllers() };
-    let cluster = Cluster::with(config).await;
+    let cluster = Cluster::with(config).await.settled().await;
     let from = version(&cluster.get(MAPS).await.ok());
     let mut events = cluster
         .watch(&format!("{MAPS}?watch=true&resourceVersion={from}&timeoutSeconds=1&allowWatchBookmarks=true"))

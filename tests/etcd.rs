@@ -62,7 +62,11 @@ fn etcdctl_works_on_a_running_cluster() {
     let etcdctl = Etcdctl { program, endpoint: cluster.etcd.clone() };
 
     // Kubernetes objects have the same keys as with kube-apiserver.
-    let keys = etcdctl.ok(&["get", "--prefix", "/registry/", "--keys-only"]);
+    // A node can be Ready before it has its Lease.
+    let keys = crate::poll::until("a node has its Lease", crate::cluster::START, || {
+        let keys = etcdctl.ok(&["get", "--prefix", "/registry/", "--keys-only"]);
+        if keys.contains("/registry/leases/kube-node-lease/") { Ok(keys) } else { Err(keys) }
+    });
     for key in [
         "/registry/namespaces/default",
         "/registry/namespaces/kube-system",

@@ -21,21 +21,31 @@ fn a_chart_is_installed_upgraded_rolled_back_and_removed() {
         assert!(output.status.success(), "helm {}:\n{text}", arguments.join(" "));
         text
     };
-    let replicas =
-        || kubectl.ok(&["get", "deployment", "web", "-o", "jsonpath={.spec.replicas}/{.status.readyReplicas}"]);
+    // Helm may wait for the ReplicaSet only. The status of the Deployment follows it.
+    let has_replicas = |expected| {
+        assert_eq!(
+            kubectl.until(
+                &["get", "deployment", "web", "-o", "jsonpath={.spec.replicas}/{.status.readyReplicas}"],
+                expected
+            ),
+            expected
+        )
+    };
     let revision = || kubectl.ok(&["get", "configmap", "web-done", "-o", "jsonpath={.data.revision}"]);
 
     helm(&["install", "web", CHART, "--wait", "--timeout", "60s"]);
-    assert_eq!((replicas().as_str(), revision().as_str()), ("1/1", "1"));
+    has_replicas("1/1");
+    assert_eq!(revision(), "1");
     assert_eq!(kubectl.ok(&["get", "site", "web", "-o", "jsonpath={.spec.pages}"]), "3");
     let reader = "--as=system:serviceaccount:default:web";
     kubectl.ok(&["auth", "can-i", "list", "sites.example.com", reader]);
     kubectl.fails(&["auth", "can-i", "delete", "sites.example.com", reader], "no");
 
     helm(&["upgrade", "web", CHART, "--set", "replicas=3", "--wait", "--timeout", "60s"]);
-    assert_eq!((replicas().as_str(), revision().as_str()), ("3/3", "2"));
+    has_replicas("3/3");
+    assert_eq!(revision(), "2");
     helm(&["rollback", "web", "1", "--wait", "--timeout", "60s"]);
-    assert_eq!(replicas(), "1/1");
+    has_replicas("1/1");
     assert!(helm(&["history", "web"]).contains("Rollback to 1"));
 
     helm(&["uninstall", "web", "--wait", "--timeout", "60s"]);

@@ -153,15 +153,22 @@ fn a_go_client_works_on_through_a_rolling_restart() {
 fn members_are_added_promoted_moved_and_removed() {
     let Some(etcdctl) = etcdctl() else { return };
     let mut members = Members::new(&etcdctl, &["a", "b", "c"]);
+    let begun = Instant::now();
     members.start_all();
     members.at(&members.endpoints(0..3), &["put", "key", "before"]);
     members.members.push(Member::on_loopback("d"));
     let first = members.members[0].client();
     let peer_url = members.members[3].peer();
     let add = ["member", "add", "d", "--learner", &format!("--peer-urls={peer_url}"), "-w", "json"];
-    let refused = members.try_at(&first, &add).unwrap_err();
-    assert!(refused.contains("etcdserver: unhealthy cluster"), "just started: {refused}");
-    let added = poll::until("the members count as healthy", PATIENCE, || members.try_at(&first, &add));
+    let mut first_refusal = None;
+    let added = poll::until("the members count as healthy", PATIENCE, || {
+        members.try_at(&first, &add).inspect_err(|refused| _ = first_refusal.get_or_insert_with(|| refused.clone()))
+    });
+    // Members count as healthy after five seconds. On a busy machine the first attempt can be later than that.
+    assert!(begun.elapsed() >= Duration::from_secs(5), "members that have just started count as healthy");
+    if let Some(refused) = first_refusal {
+        assert!(refused.contains("etcdserver: unhealthy cluster"), "just started: {refused}");
+    }
     let added: Json = serde_json::from_str(&added).expect("JSON");
     let id = format!("{:x}", added["member"]["ID"].as_u64().expect("an id"));
     let again = members.try_at(&first, &["member", "add", "e", &format!("--peer-urls={peer_url}")]).unwrap_err();

@@ -107,8 +107,8 @@ fn killing_the_scheduler_loses_and_doubles_nothing() {
     let mut random = StdRng::seed_from_u64(seed);
     // Number of pods before the last kill.
     let amid = pods - pods / 4;
-    let mut moments: Vec<usize> = (0..kills).map(|_| random.random_range(0..amid)).collect();
-    moments.sort_unstable();
+    // Each kill has its own part of the burst. Kills that all fall near its end could come too late.
+    let moments: Vec<usize> = (0..kills).map(|kill| (kill * amid + random.random_range(0..amid)) / kills).collect();
 
     let world = World::start();
     let (client, runtime) = (world.client.clone(), &world.runtime);

@@ -101,7 +101,10 @@ fn logs_are_written_where_and_how_they_are_asked_for() {
     let ours = link(folder.path());
     let mut program = Program::start("etcd", &mut command(&ours, folder.path(), &[ANYWHERE, &more].concat()));
     program.wait_for("it isn't recommended to use default name", START);
-    let file = std::fs::read_to_string(folder.path().join("logs.txt")).expect("a log");
+    let file = crate::poll::until("the warning is in the file too", START, || {
+        let file = std::fs::read_to_string(folder.path().join("logs.txt")).expect("a log");
+        if file.contains("it isn't recommended") { Ok(file) } else { Err(file) }
+    });
     let line = file.lines().find(|line| line.contains("it isn't recommended")).expect("the warning");
     assert_eq!(line.split('\t').nth(1), Some("warn"), "{line}");
     assert!(!file.contains(READY) && !file.starts_with('{'), "{file}");

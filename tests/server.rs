@@ -78,6 +78,8 @@ impl Server {
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
         command.args(["--initial-cluster", &format!("default={peer}"), "--advertise-client-urls", &client]);
         command.arg("--data-dir").arg(self.path("data")).args(["--listen-client-urls", &client]);
+        // Each call of etcdctl with a user checks its password, which takes 64 times as long at the default cost.
+        command.arg("--bcrypt-cost=4");
         let mut program = Program::start(self.kind.name(), &mut command);
         program.wait_for("ready to serve client requests", START);
         self.program = Some(program);

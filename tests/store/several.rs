@@ -31,17 +31,22 @@ pub struct Several {
 
 /// Runs `tell` on our store, and on a real etcd if available, and compares the results with `file`, which was recorded
 /// from a real etcd (`KELSON_UPDATE_SCENARIOS=1`).
-pub fn compare(file: &str, tell: impl Fn(&Path) -> String) {
+pub fn compare(file: &str, tell: impl Fn(&Path) -> String + Sync) {
     let path = Path::new("tests/data/etcd").join(file);
-    if let Some(etcd) = peer("KELSON_TEST_ETCD", "the same on a real etcd") {
-        let told = tell(&etcd);
+    let etcd = peer("KELSON_TEST_ETCD", "the same on a real etcd");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    // Both mostly wait for timeouts, so they run at the same time.
+    let (ours, real) = std::thread::scope(|scope| {
+        let real = scope.spawn(|| etcd.as_deref().map(&tell));
+        (tell(&link(folder.path())), real.join().expect("the run on a real etcd"))
+    });
+    if let Some(told) = real {
         match std::env::var_os("KELSON_UPDATE_SCENARIOS") {
             Some(_) => std::fs::write(&path, told).expect("a written file"),
             None => assert_eq!(told, std::fs::read_to_string(&path).expect("a file"), "{file} is not a real etcd's"),
         }
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (ours, etcds) = (tell(&link(folder.path())), std::fs::read_to_string(&path).expect("a file"));
+    let etcds = std::fs::read_to_string(&path).expect("a file");
     let differs = ours.lines().zip(etcds.lines()).enumerate().find(|(_, (ours, etcds))| ours != etcds);
     assert_eq!(differs, None, "{file} is etcd's; this is the first line that we have otherwise");
     assert_eq!(ours.lines().count(), etcds.lines().count(), "{ours}");

@@ -144,10 +144,13 @@ fn leases(etcdctl: &Etcdctl) {
     etcdctl.ok(&["lease", "revoke", &id]);
     assert_eq!(etcdctl.ok(&["get", "held/a"]), "");
     etcdctl.fails(&["put", "--lease", &id, "held/a", "1"], "requested lease not found");
-    // This lease expires.
-    let granted = etcdctl.ok(&["lease", "grant", "2"]);
-    let id = granted.split_whitespace().nth(1).expect("an id").to_string();
-    etcdctl.ok(&["put", "--lease", &id, "held/b", "1"]);
+    // This lease expires, on a busy machine before it has its key.
+    crate::poll::until("a short lease has a key", 30, || {
+        let granted = etcdctl.ok(&["lease", "grant", "2"]);
+        let id = granted.split_whitespace().nth(1).expect("an id");
+        let put = etcdctl.command(&["put", "--lease", id, "held/b", "1"]).output().expect("etcdctl starts");
+        if put.status.success() { Ok(()) } else { Err(put) }
+    });
     crate::poll::until("the lease runs out", 30, || {
         let left = etcdctl.ok(&["get", "held/b"]);
         if left.is_empty() { Ok(()) } else { Err(left) }

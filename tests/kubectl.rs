@@ -218,7 +218,9 @@ fn reads_it_in_every_form(kubectl: &Kubectl) {
         &kubectl.ok(&["get", "pods", "--sort-by=.metadata.name", "-o", "custom-columns=N:.metadata.name"]),
         &["frontend-"],
     );
-    shows(&kubectl.ok(&["get", "events"]), &["LAST SEEN", "ScalingReplicaSet", "Scheduled"]);
+    for part in ["LAST SEEN", "ScalingReplicaSet", "Scheduled"] {
+        kubectl.until(&["get", "events"], part);
+    }
     shows(&kubectl.ok(&["get", "--raw", "/readyz"]), &["ok"]);
 }
 

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use super::member::{Member, command, link};
-use crate::cluster::peer;
+use super::member::{ANYWHERE, Member, command, link};
+use super::several::post;
+use crate::cluster::{START, peer};
 use crate::poll;
 
 /// A start that must fail: arguments, variables, configuration file, and the expected result.
@@ -214,4 +215,12 @@ fn environment_and_file_start_a_member() {
     let said = member.program.output();
     assert!(said.contains("by-file.etcd") && !said.contains("ignored.etcd"), "{said}");
     assert!(said.contains(r#""msg":"configuration file has unknown keys","keys":["news"]"#), "{said}");
+}
+
+#[test]
+fn a_slow_request_is_logged_with_the_message_of_etcd() {
+    let mut member = Member::ours(&[ANYWHERE, &["--warning-unary-request-duration", "1us"]].concat());
+    post(&member.client(), "/v3/kv/put", &serde_json::json!({"key": "a2V5"}));
+    member.program.wait_for(r#""msg":"request stats""#, START);
+    member.program.wait_for(r#""response type":"/etcdserverpb.KV/Put""#, START);
 }

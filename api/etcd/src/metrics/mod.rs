@@ -277,11 +277,11 @@ impl CallMetrics {
         if took > limit && self.counters.slow.admits() {
             let (service, method, _) = METHODS[self.index];
             tracing::warn!(
-                "took" = ?took,
+                "time spent" = ?took,
                 "expected-duration" = ?limit,
-                "method" = format!("/{service}/{method}"),
+                "response type" = format!("/{service}/{method}"),
                 "code" = CODES[usize::from(self.code.load(Relaxed))],
-                "apply request took too long"
+                "request stats"
             );
         }
     }

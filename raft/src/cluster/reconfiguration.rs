@@ -96,7 +96,7 @@ impl Reconfigurator {
                 return Err(Error::Timeout);
             }
             let made = match self.leader() {
-                Some(leader) if leader == self.transport.me => self.lead(change).await,
+                Some(leader) if leader == self.transport.me => self.lead(change, leader).await,
                 Some(leader) => {
                     let link = self.transport.link(leader);
                     let left = until.saturating_duration_since(Instant::now());
@@ -124,8 +124,28 @@ impl Reconfigurator {
         self.raft.metrics().borrow_watched().current_leader
     }
 
-    /// Makes a change as the leader.
-    pub(crate) async fn lead(&self, change: &Change) -> Result<u64, Error> {
+    /// Makes a change as the leader, for a client of the member `requester`.
+    pub(crate) async fn lead(&self, change: &Change, requester: u64) -> Result<u64, Error> {
+        let index = self.commit(change).await?;
+        // The requester has yet to answer its client. The recorded seeds of the simulation depend on every message.
+        if let Change::Remove { id } = *change
+            && ![requester, self.transport.me].contains(&id)
+            && !cfg!(feature = "sim")
+        {
+            self.notify_removed(id).await;
+        }
+        Ok(index)
+    }
+
+    /// Ends a removed member, if a stream to it is open. Its next probe would have the same effect, but only while a
+    /// leader runs, and a client may stop this member as soon as it has its response.
+    async fn notify_removed(&self, id: u64) {
+        let link = self.transport.link(id);
+        // The member may be down, or end before it responds.
+        let _ = link.call(&self.transport, Kind::Removed, self.transport.timing.connect, |_| ()).await;
+    }
+
+    async fn commit(&self, change: &Change) -> Result<u64, Error> {
         let until = Instant::now() + self.transport.timing.request;
         let _turn = timeout(self.transport.timing.request, self.turn.lock()).await.map_err(|_| Error::Timeout)?;
         if self.strict && matches!(change, Change::Add { .. } | Change::Remove { .. }) {

@@ -43,12 +43,14 @@ pub(crate) enum Kind {
     Renew = 7,
     Left = 8,
     Change = 9,
+    /// The called member's removal is committed. An earlier release closes the stream, and learns it from its probes.
+    Removed = 10,
 }
 
 impl Kind {
     pub(crate) fn of(byte: u8) -> Option<Kind> {
-        use Kind::{Append, Change, Left, PreVote, Propose, Read, Renew, Transfer, Vote};
-        let all = [Vote, PreVote, Append, Transfer, Read, Propose, Renew, Left, Change];
+        use Kind::{Append, Change, Left, PreVote, Propose, Read, Removed, Renew, Transfer, Vote};
+        let all = [Vote, PreVote, Append, Transfer, Read, Propose, Renew, Left, Change, Removed];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }
 }

@@ -141,14 +141,14 @@ impl PeerServer {
         if !matches!(kind, Kind::Append | Kind::Transfer) && self.is_removed(from) {
             return Err(Error::Removed);
         }
-        match self.carry_out(kind, body).await {
+        match self.carry_out(from, kind, body).await {
             // Another member has said this about this one. The caller must not relate it to itself.
             Err(Error::Removed) => Err(Error::NoLeader),
             answer => answer,
         }
     }
 
-    async fn carry_out(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, Error> {
+    async fn carry_out(&self, from: u64, kind: Kind, body: Bytes) -> Result<Vec<u8>, Error> {
         let wrong = |why: String| Error::Storage(format!("a member's call cannot be read: {why}"));
         match kind {
             Kind::Vote => {
@@ -198,7 +198,11 @@ impl PeerServer {
             Kind::Change => {
                 let change = message::change(body).map_err(wrong)?;
                 self.leads().ok_or(Error::NoLeader)?;
-                self.changes.lead(&change).await.map(message::encode_number)
+                self.changes.lead(&change, from).await.map(message::encode_number)
+            }
+            Kind::Removed => {
+                self.handles.transport.removed();
+                Ok(Vec::new())
             }
         }
     }

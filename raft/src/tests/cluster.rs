@@ -250,6 +250,21 @@ async fn members_come_and_go() {
     cluster.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_member_ends_although_the_leader_is_gone_right_after_the_removal() {
+    // No call times out, and the leader stays.
+    let mut cluster = Cluster::found(&[1], |config| Config { election: Duration::from_secs(60), ..config }).await;
+    let leader = cluster.node(1);
+    leader.change_members(Change::Add { id: 2, peer_urls: vec![url(2)], learner: true }).await.unwrap();
+    let removed = cluster.start(2).await.unwrap();
+    removed.joined().await.unwrap();
+    leader.change_members(Change::Remove { id: 2 }).await.unwrap();
+    cluster.stop(1).await.unwrap();
+    let gone = tokio::time::timeout(Duration::from_secs(20), removed.stopped()).await;
+    assert_eq!(gone, Ok(Err(Error::Removed)));
+    cluster.end().await;
+}
+
 /// The removed member does not know that the new leader is a voter, and so does not ask it for its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_down_when_it_was_removed_learns_that_from_a_new_leader() {

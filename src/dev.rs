@@ -114,8 +114,10 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let mut gateways = Tasks::default();
     let mut stores = Tasks::default();
 
-    let node =
-        Node::open(Config { client_urls: etcd_url.iter().cloned().collect(), ..Config::new("default", data) }).await?;
+    let client_urls = etcd_url.iter().cloned().collect();
+    // All components share the cores, so a busy cluster gains more from fewer syncs than from 2 ms of latency.
+    let max_batch_interval = std::time::Duration::from_millis(3);
+    let node = Node::open(Config { client_urls, max_batch_interval, ..Config::new("default", data) }).await?;
     // Zero is the default quota.
     let quota_bytes = if options.ephemeral { 0 } else { QUOTA_BYTES };
     let serving = ServerOptions { quota_bytes, ..ServerOptions::default() };

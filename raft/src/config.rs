@@ -74,6 +74,9 @@ pub struct Config {
     pub max_batch_bytes: usize,
     /// Most commands per log entry.
     pub max_batch_commands: usize,
+    /// Longest time between two log entries for which commands wait, while at least 4 of them arrive in that time. A
+    /// longer time saves syncs and wake-ups, and adds to the latency of a busy node. At most 100 ms.
+    pub max_batch_interval: Duration,
     /// Number of entries after which the state is flushed and the log before it is dropped.
     pub snapshot_entries: u64,
     /// Number of log bytes after which the state is flushed, if that comes first. Limits how much a restart replays.
@@ -131,6 +134,7 @@ impl Config {
             max_inflight_bytes: 256 << 20,
             max_batch_bytes: 1 << 20,
             max_batch_commands: 1024,
+            max_batch_interval: Duration::from_millis(1),
             snapshot_entries: 50_000,
             snapshot_bytes: 16 << 20,
             log_tail_bytes: 8 << 20,
@@ -152,6 +156,9 @@ impl Config {
         }
         if self.max_inflight == 0 || self.max_batch_commands == 0 {
             return wrong("max_inflight and max_batch_commands must not be 0");
+        }
+        if self.max_batch_interval > Duration::from_millis(100) {
+            return wrong("max_batch_interval must be at most 100 ms");
         }
         if self.lease_revokes == 0 || self.lease_checkpoints == 0 || self.lease_checkpoint.is_zero() {
             return wrong("lease_revokes, lease_checkpoints and lease_checkpoint must not be 0");
@@ -201,10 +208,11 @@ mod tests {
 
     #[test]
     fn nonsense_is_refused() {
-        let spoil: [fn(&mut Config); 6] = [
+        let spoil: [fn(&mut Config); 7] = [
             |c| c.node_id = 0,
             |c| c.max_inflight = 0,
             |c| c.max_batch_commands = 0,
+            |c| c.max_batch_interval = Duration::MAX,
             |c| c.snapshot_bytes = 0,
             |c| c.election = c.heartbeat,
             |c| c.lease_check = Duration::ZERO,

@@ -153,7 +153,7 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     tasks.extend(parts.dir.is_some().then(|| executor.spawn(parts.monitor())));
     tasks.push(executor.spawn(changes().run(requested_changes)));
     let limits = Limits { commands: config.max_batch_commands, bytes: config.max_batch_bytes };
-    let batch_delay = BatchDelay::new().map_err(Error::storage)?;
+    let batch_delay = BatchDelay::new().map_err(Error::storage)?.with_busy_delay(config.max_batch_interval);
     let Handles { raft, queue, forwarder, sole_commits, .. } = handles.clone();
     let proposer = executor.spawn(proposer::run(raft, queue, limits, forwarder, sole_commits, batch_delay));
 

@@ -15,19 +15,20 @@ const FULL_BATCH: usize = 64;
 /// this is very short.
 const DELAY_FACTOR: u32 = 5;
 
-/// Longest time between the start of the last entry and the end of the delay.
+/// Longest time between the start of the last entry and the end of the delay, unless the node is busy.
 const MAX_DELAY: Duration = Duration::from_millis(1);
 
 /// There is no delay if the interval between entries is at least this many times their duration, and fewer than
 /// [`MANY`] commands arrive. Another one would rarely arrive in time, and the disk is not busy.
 const IDLE_FACTOR: u32 = 2;
 
-/// If this many commands arrive within [`MAX_DELAY`], entries are that far apart, also on a fast disk. Thousands of
-/// small entries per second keep all cores awake, and a host with limited CPU time then stops them for several
-/// milliseconds.
+/// If this many commands arrive within the delay of a busy node, entries are that far apart, also on a fast disk.
+/// Thousands of small entries per second keep all cores awake, and a host with limited CPU time then stops them for
+/// several milliseconds.
 const MANY: f32 = 4.0;
 
-/// Longest interval between entries that is taken into account, so that an idle time is soon forgotten.
+/// Longest interval between entries that is taken into account, so that an idle time is soon forgotten. It grows
+/// with the delay of a busy node, so that rare entries never count as [`MANY`].
 const MAX_INTERVAL: Duration = Duration::from_millis(4);
 
 /// The same for the rate that decides whether one thread is enough. It includes the pauses between bursts of commands.
@@ -53,6 +54,8 @@ pub(crate) struct BatchDelay {
     mean_interval: Duration,
     /// The same with intervals of up to [`MAX_SPACING`].
     mean_spacing: Duration,
+    /// Longest time between the starts of two entries while [`MANY`] commands arrive in it.
+    busy_delay: Duration,
     timer: Timer,
 }
 
@@ -69,8 +72,20 @@ impl BatchDelay {
             mean_duration: Duration::ZERO,
             mean_interval: MAX_INTERVAL,
             mean_spacing: MAX_INTERVAL,
+            busy_delay: MAX_DELAY,
             timer: Timer::new()?,
         })
+    }
+
+    /// Sets the delay of a busy node, see [`Config::max_batch_interval`](crate::Config::max_batch_interval).
+    pub(crate) fn with_busy_delay(mut self, delay: Duration) -> Self {
+        self.busy_delay = delay;
+        self.mean_interval = self.max_interval();
+        self
+    }
+
+    fn max_interval(&self) -> Duration {
+        MAX_INTERVAL.max(self.busy_delay * MANY as u32)
     }
 
     /// Waits until the queue has the expected number of commands, or the delay is over. Must be called as soon as the
@@ -98,30 +113,31 @@ impl BatchDelay {
     /// longest delay of the next entry.
     fn record_end(&mut self, took: Duration) -> (bool, Duration) {
         self.mean_duration = moving_average(self.mean_duration, took);
-        let many = self.has_many(self.mean_interval);
+        let many = self.has_many(self.busy_delay, self.mean_interval);
         // The queue waits for a single command without a timer.
         let single = self.expected == 1 || !many && self.mean_interval >= self.mean_duration * IDLE_FACTOR;
         let delay = match (single, many) {
             (true, _) => Duration::ZERO,
-            (false, true) => MAX_DELAY.saturating_sub(took),
+            (false, true) => self.busy_delay.saturating_sub(took),
             (false, false) => remaining_delay(took),
         };
         (single && self.mean_duration < MAX_DRIVEN, delay)
     }
 
-    /// Whether at least [`MANY`] commands arrive within [`MAX_DELAY`] if entries are `interval` apart.
-    fn has_many(&self, interval: Duration) -> bool {
-        self.mean_commands * MAX_DELAY.as_secs_f32() >= MANY * interval.as_secs_f32()
+    /// Whether at least [`MANY`] commands arrive within `window` if entries are `interval` apart.
+    fn has_many(&self, window: Duration, interval: Duration) -> bool {
+        self.mean_commands * window.as_secs_f32() >= MANY * interval.as_secs_f32()
     }
 
     /// Whether one thread is enough to receive and carry out the commands, and is not blocked for long.
     fn is_calm(&self) -> bool {
-        (self.expected == 1 || !self.has_many(self.mean_spacing)) && self.mean_duration < MAX_DRIVEN_EXCLUSIVE
+        (self.expected == 1 || !self.has_many(MAX_DELAY, self.mean_spacing))
+            && self.mean_duration < MAX_DRIVEN_EXCLUSIVE
     }
 
     /// Records that an entry starts `interval` after the start of the last one.
     fn record_start(&mut self, interval: Duration, commands: usize) {
-        self.mean_interval = moving_average(self.mean_interval, interval.min(MAX_INTERVAL));
+        self.mean_interval = moving_average(self.mean_interval, interval.min(self.max_interval()));
         self.mean_spacing = moving_average(self.mean_spacing, interval.min(MAX_SPACING));
         self.mean_commands = self.mean_commands * 7.0 / 8.0 + commands as f32 / 8.0;
         // The expectation decreases by one per entry when clients leave.
@@ -190,6 +206,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_longer_delay_applies_only_while_many_commands_arrive_in_it() {
+        let delay = |entry| {
+            let mut batch_delay = BatchDelay::new().unwrap().with_busy_delay(Duration::from_millis(3));
+            after(&mut batch_delay, &[entry; 60]);
+            batch_delay.record_end(Duration::from_micros(100)).1.as_micros()
+        };
+        assert_eq!([(2, 100, 1_000), (6, 100, 3_000)].map(delay), [2_900; 2]);
+        assert_eq!([(1, 100, 200), (3, 100, 3_000), (10, 100, 50_000)].map(delay), [0; 3]);
+    }
+
+    #[tokio::test]
     async fn it_is_not_calm_where_the_disk_is_slow() {
         let mut batch_delay = BatchDelay::new().unwrap();
         assert_eq!(after(&mut batch_delay, &[(1, 200, 1000), (1, 100_000, 1000)]), [(true, false), (false, false)]);
@@ -211,7 +238,7 @@ mod tests {
     async fn bursts_of_one_connection_stay_on_its_thread_and_start_no_timer() {
         let (mut batch_delay, queue) = (BatchDelay::new().unwrap(), Queue::new(4, 1000));
         after(&mut batch_delay, &[(20, 200, 25_000), (5, 200, 500), (5, 200, 500)].repeat(20));
-        assert!(batch_delay.has_many(batch_delay.mean_interval) && batch_delay.is_calm());
+        assert!(batch_delay.has_many(MAX_DELAY, batch_delay.mean_interval) && batch_delay.is_calm());
         queue.note_exclusive();
         batch_delay.began = Instant::now() + Duration::from_secs(3600);
         assert!(futures_util::FutureExt::now_or_never(batch_delay.gather(&queue)).is_some());

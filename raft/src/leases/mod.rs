@@ -28,6 +28,7 @@ use crate::{
     Config, Error,
     clock::Clock,
     proposal::queue::Queue,
+    runtime::task::next_round,
     types::{Replies, Types},
 };
 
@@ -236,7 +237,7 @@ impl LeaseRevoker {
     /// Checks the quorum often enough to notice every time without one.
     async fn watch_quorum(&self) {
         loop {
-            tokio::time::sleep(self.expiry.every).await;
+            next_round(self.expiry.every).await;
             if let Some(term) = self.leads() {
                 // The result is checked where deadlines are used.
                 let _ = self.leases.prepare_term(term);
@@ -248,13 +249,17 @@ impl LeaseRevoker {
         let ExpirySettings { every, checkpoints, .. } = self.expiry;
         let (mut pause, mut noted) = (every, Instant::now());
         loop {
-            tokio::time::sleep(pause).await;
+            let is_regular = pause == every;
+            match is_regular {
+                true => next_round(every).await,
+                false => tokio::time::sleep(pause).await,
+            }
             pause = every;
             let Some(term) = self.leads() else { continue };
             if self.leases.prepare_term(term).is_err() {
                 continue;
             }
-            if noted.elapsed() >= every {
+            if is_regular || noted.elapsed() >= every {
                 noted = Instant::now();
                 // A lost checkpoint only lets a lease live longer.
                 if let Some(answer) = self.leases.checkpoint(checkpoints, &self.queue, term) {

@@ -13,6 +13,7 @@ mod real {
     use std::{
         io,
         panic::{AssertUnwindSafe, catch_unwind},
+        sync::LazyLock,
         time::{Duration, Instant},
     };
 
@@ -60,6 +61,19 @@ mod real {
         tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
     }
 
+    /// Waits for the next round of a periodic check: between half and one and a half periods. Checks with the same
+    /// period share their wake-ups, each of which costs more than the checks on an idle machine.
+    pub(crate) async fn next_round(period: Duration) {
+        static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+        tokio::time::sleep(until_round(ORIGIN.elapsed(), period)).await;
+    }
+
+    /// Time from `now` to the first multiple of `period` that is more than half a period away.
+    fn until_round(now: Duration, period: Duration) -> Duration {
+        let beyond = now.saturating_add(period / 2).as_nanos().checked_rem(period.as_nanos()).unwrap_or(0);
+        period.saturating_add(period / 2).saturating_sub(Duration::from_nanos(beyond as u64))
+    }
+
     /// A timer for durations below the resolution of the runtime's timers (1 ms).
     pub(crate) struct Timer(Delay);
 
@@ -79,17 +93,28 @@ mod real {
             let _ = (&mut self.0).await;
         }
     }
+
+    #[test]
+    fn rounds_end_at_multiples_of_their_period_and_never_at_once() {
+        let end = |now| now + until_round(Duration::from_millis(now), Duration::from_millis(200)).as_millis() as u64;
+        assert_eq!([0, 3, 99, 100, 199, 201].map(end), [200, 200, 200, 400, 400, 400]);
+        assert!(until_round(Duration::from_secs(1), Duration::MAX) > Duration::from_secs(1 << 40));
+    }
 }
 
 #[cfg(not(feature = "sim"))]
 pub(crate) use real::{
-    Chance, Driver, Executor, JoinError, JoinHandle, Timer, abort_on_panic, blocking, chance, run_to_end, spawn,
+    Chance, Driver, Executor, JoinError, JoinHandle, Timer, abort_on_panic, blocking, chance, next_round, run_to_end,
+    spawn,
 };
 
 #[cfg(feature = "sim")]
 pub(crate) use crate::sim::{Chance, Driver, Life as Executor, Timer, blocking, chance, run_to_end, spawn};
 #[cfg(feature = "sim")]
-pub(crate) use tokio::task::{JoinError, JoinHandle};
+pub(crate) use tokio::{
+    task::{JoinError, JoinHandle},
+    time::sleep as next_round,
+};
 
 /// The simulation reports each panic as a violation.
 #[cfg(feature = "sim")]

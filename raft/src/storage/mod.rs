@@ -17,11 +17,13 @@ use crate::{
     Config, Data, Error,
     log::{disk::Disk, memory::MemoryDisk},
     peer::{MemoryStaging, Staging},
+    runtime::task::next_round,
     storage::{dir::DataDir, start_checks::StoredData},
 };
 
-/// Interval at which the end of the log is recorded and the state is asked for failures.
-const MONITOR_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which the end of the log is recorded and the state is asked for failures. It is the default
+/// interval of the checks of leases, so that all of them share a wake-up.
+const MONITOR_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Storage of a node.
 pub(crate) struct NodeStorage {
@@ -66,7 +68,7 @@ impl NodeStorage {
         async move {
             let mut logged: Option<String> = None;
             loop {
-                tokio::time::sleep(MONITOR_INTERVAL).await;
+                next_round(MONITOR_INTERVAL).await;
                 disk.record_end();
                 let failure = backend.failure();
                 match &failure {

@@ -5,6 +5,8 @@ mod health;
 pub(crate) mod memory;
 #[cfg(feature = "rocksdb")]
 mod memtable_size;
+#[cfg(feature = "rocksdb")]
+mod page_cache;
 pub mod remedy;
 #[cfg(feature = "rocksdb")]
 mod rocksdb;
@@ -113,6 +115,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Makes all earlier writes durable.
     fn flush(&self) -> Result<(), Error>;
+
+    /// Advises that reads rarely need more than the newest `bytes` of the flushed data. No result changes.
+    fn advise_working_set(&self, _bytes: u64) {}
 
     /// Writes a durable copy with all earlier writes to the new directory `path`. Reads and writes continue.
     ///

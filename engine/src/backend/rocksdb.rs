@@ -20,6 +20,7 @@ use rocksdb::{
 
 use super::health::Health;
 use super::memtable_size::{MemtableSize, MemtableSizing};
+use super::page_cache::{CachedFiles, TableFile};
 use super::rocksdb_tail::check_tails;
 use super::write_pace::WritePace;
 use super::{Backend, Batch, Change, Space, SpaceKey, Visit, remedy};
@@ -68,6 +69,7 @@ pub struct RocksBackend {
     buffered: Mutex<BufferedWrites>,
     /// Whether `buffered` has any changes.
     has_buffered: AtomicBool,
+    cached_files: Mutex<CachedFiles>,
     health: Mutex<Health>,
     /// Number of failed flushes and compactions that `health` has seen.
     background_errors: AtomicU64,
@@ -154,6 +156,7 @@ impl RocksBackend {
             pace,
             buffered: Mutex::default(),
             has_buffered: AtomicBool::new(false),
+            cached_files: Mutex::default(),
             health: Mutex::default(),
             background_errors: AtomicU64::new(0),
             interrupted: AtomicBool::new(false),
@@ -409,6 +412,16 @@ impl Backend for RocksBackend {
         match self.db_with_all_writes()?.flush_cfs_opt(&families, &options) {
             Err(error) if error.as_ref().contains("No space left") => self.flush_by_polling(&families, &error),
             flushed => flushed.map_err(|error| self.storage_error(error)),
+        }
+    }
+
+    fn advise_working_set(&self, bytes: u64) {
+        let Ok(files) = self.db.live_files() else { return };
+        let is_busy = self.pace.as_ref().is_some_and(WritePace::is_busy);
+        let files = files.iter().filter_map(TableFile::of).collect();
+        for file in self.cached_files.lock().outdated(files, bytes, is_busy) {
+            // After an error the file stays cached.
+            let _ = file.release(&self.path);
         }
     }
 

@@ -109,6 +109,11 @@ impl WritePace {
         }
     }
 
+    /// Whether the memtables fill so fast that the lowest rate is not enough.
+    pub(super) fn is_busy(&self) -> bool {
+        self.state.lock().window.rate > LOWEST
+    }
+
     /// Runs an operation for which callers wait longer than for a sync, without a limit.
     pub(super) fn unlimited<T>(&self, operation: impl FnOnce() -> T) -> T {
         let change = |by: isize| {

@@ -255,6 +255,10 @@ impl Reader {
         let applied = self.applied();
         self.shared.backend.flush()?;
         self.measure_size();
+        // With updates of random keys, files of twice the size of the newest versions have 86 % of them.
+        let keys = self.shared.snapshot.load().tree.summary();
+        let record_bytes = self.shared.size.total().div_ceil((keys.live + keys.garbage).max(1));
+        self.shared.backend.advise_working_set(record_bytes.saturating_mul(2 * keys.live));
         Ok(applied)
     }
 }

@@ -199,7 +199,7 @@ fn environment_and_file_start_a_member() {
         ("ETCD_MAX_WALS", "9"),
     ]);
     let mut program = crate::program::Program::start("etcd", &mut by_environment);
-    program.wait_for(super::member::READY, crate::cluster::START);
+    program.wait_for(super::member::READY, START);
     let said = program.output();
     assert!(
         said.contains("recognized and used environment variable") && said.contains("by-environment.etcd"),

@@ -33,6 +33,9 @@ const PRUNE_FLOOR: usize = 1024;
 pub struct WorkQueue {
     state: Mutex<State>,
     wake: Notify,
+    /// Held by the one idle worker that waits for `wake` and the first timer. If all of them waited, each would keep
+    /// the timer that it saw last, and wake the process for it after its key has run.
+    waiting: tokio::sync::Mutex<()>,
     /// Minimum time between two runs of one key. It combines a burst of events into few runs.
     interval: Duration,
 }
@@ -47,7 +50,10 @@ struct State {
     timed: FxHashMap<Key, (Instant, u64)>,
     sequence: u64,
     failures: FxHashMap<Key, u32>,
+    /// Start of the last run, or the time at which it would have started without bursts.
     started: FxHashMap<Key, Instant>,
+    /// Time by which a run may precede the end of the interval.
+    tolerance: Duration,
     prune_at: usize,
     statistics: QueueStatistics,
 }
@@ -89,9 +95,17 @@ impl Durations {
 impl WorkQueue {
     /// Creates an empty queue. With an `interval` of zero a key runs as often as it is added.
     pub fn new(interval: Duration) -> WorkQueue {
+        WorkQueue::with_burst(interval, 1)
+    }
+
+    /// Like [`WorkQueue::new`], but a key that was idle may run `burst` times without a pause. The few events that
+    /// follow one change are then handled when they arrive, and not in further wake-ups by timers.
+    pub fn with_burst(interval: Duration, burst: u32) -> WorkQueue {
+        let tolerance = interval.saturating_mul(burst.saturating_sub(1)).min(MAX_DELAY);
         WorkQueue {
-            state: Mutex::new(State { prune_at: PRUNE_FLOOR, ..State::default() }),
+            state: Mutex::new(State { prune_at: PRUNE_FLOOR, tolerance, ..State::default() }),
             wake: Notify::new(),
+            waiting: tokio::sync::Mutex::new(()),
             interval,
         }
     }
@@ -99,6 +113,13 @@ impl WorkQueue {
     /// Adds a key if it is not queued yet. A key that has just run waits for the rest of the interval.
     pub fn add(&self, key: Key) {
         if self.state.lock().add(key, Instant::now(), self.interval) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Adds a key without regard to the interval.
+    pub fn add_now(&self, key: Key) {
+        if self.state.lock().push(key, Instant::now()) {
             self.wake.notify_one();
         }
     }
@@ -115,14 +136,16 @@ impl WorkQueue {
 
     /// Waits for a key. The key is reserved for the worker until [`WorkQueue::done`].
     pub async fn next(&self) -> Key {
+        let ready = self.state.lock().take(Instant::now(), self.interval);
+        if let Some(key) = ready {
+            return key;
+        }
+        let _waiting = self.waiting.lock().await;
         loop {
             let woken = self.wake.notified();
             let deadline = {
                 let mut state = self.state.lock();
                 if let Some(key) = state.take(Instant::now(), self.interval) {
-                    if !state.ready.is_empty() {
-                        self.wake.notify_one();
-                    }
                     return key;
                 }
                 state.timers.keys().next().map(|(at, _)| *at)
@@ -139,8 +162,12 @@ impl WorkQueue {
     /// Delays the next run of a key that is running: it begins this long after the present one, if that is longer than
     /// the interval. For runs whose cost grows with the object.
     pub fn hold(&self, key: &Key, pause: Duration) {
-        if let Some(started) = self.state.lock().started.get_mut(key) {
-            *started += pause.saturating_sub(self.interval);
+        if pause <= self.interval {
+            return;
+        }
+        let state = &mut *self.state.lock();
+        if let (Some(begun), Some(started)) = (state.active.get(key), state.started.get_mut(key)) {
+            *started = *begun + (pause - self.interval) + state.tolerance;
         }
     }
 
@@ -198,7 +225,7 @@ impl State {
         if self.dirty.contains_key(&key) {
             return false;
         }
-        match self.started.get(&key).map(|started| *started + interval) {
+        match self.started.get(&key).and_then(|started| (*started + interval).checked_sub(self.tolerance)) {
             Some(at) if at > now => self.arm(key, at),
             _ => self.push(key, now),
         }
@@ -274,7 +301,9 @@ impl State {
     }
 
     fn remember(&mut self, key: &Key, now: Instant, interval: Duration) {
-        self.started.insert(key.clone(), now);
+        let latest = now + self.tolerance;
+        let next = |started: &mut Instant| *started = (*started + interval).clamp(now, latest);
+        self.started.entry(key.clone()).and_modify(next).or_insert(now);
         if self.started.len() > self.prune_at {
             self.started.retain(|_, started| now.duration_since(*started) < interval);
             self.prune_at = (2 * self.started.len()).max(PRUNE_FLOOR);
@@ -350,9 +379,39 @@ mod tests {
         assert_eq!(runs, [0, 100, 200, 300, 400]);
     }
 
+    #[test]
+    fn a_burst_runs_at_once_and_returns_after_an_idle_time() {
+        let (interval, start) = (Duration::from_millis(100), Instant::now());
+        let mut state = WorkQueue::with_burst(interval, 3).state.into_inner();
+        let mut runs = Vec::new();
+        for millis in (0..=300).chain(1000..=1100) {
+            state.add(key("a"), after(start, millis), interval);
+            if state.take(after(start, millis), interval).is_some() {
+                runs.push(millis);
+                state.done(&key("a"));
+            }
+        }
+        assert_eq!(runs, [0, 1, 2, 100, 200, 300, 1000, 1001, 1002, 1100]);
+    }
+
+    #[tokio::test]
+    async fn each_ready_key_gets_one_of_the_idle_workers() {
+        let queue = WorkQueue::new(NO_INTERVAL);
+        let add = async {
+            queue.add_after(key("never"), MAX_DELAY);
+            queue.add(key("a"));
+            queue.add(key("b"));
+            queue.add_after(key("c"), Duration::from_millis(1));
+        };
+        let (one, two, three, ()) = tokio::join!(queue.next(), queue.next(), queue.next(), add);
+        let mut keys = [one, two, three];
+        keys.sort();
+        assert_eq!(keys, ["a", "b", "c"].map(key));
+    }
+
     #[tokio::test]
     async fn a_held_key_waits_longer_than_the_interval() {
-        let (queue, begun) = (WorkQueue::new(Duration::from_secs(1)), Instant::now());
+        let (queue, begun) = (WorkQueue::with_burst(Duration::from_secs(1), 4), Instant::now());
         queue.add(key("a"));
         let running = queue.next().await;
         queue.hold(&running, Duration::from_secs(60));

@@ -296,8 +296,7 @@ impl ResourceClaims {
             .await
             .map_err(|error| Error::Invalid(format!("resource claim template {template:?}: {error}")))?;
         let body = claim_body(pod, name, &found);
-        let created: control::Created = client.create(&RESOURCE_CLAIMS, &pod.namespace, &body).await?;
-        Ok(created.metadata.name)
+        Ok(client.create_named(&RESOURCE_CLAIMS, &pod.namespace, &body).await?)
     }
 
     async fn sync_claim(&self, claim: &ResourceClaim) -> Result<(), Error> {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::context::{ControllerContext, controller_key, join};
-use crate::control::{self, Created, REVISION_LABEL, or_null};
+use crate::control::{self, REVISION_LABEL, or_null};
 use crate::controller::Controller;
 use crate::dependents::Candidates;
 use crate::error::Error;
@@ -292,8 +292,8 @@ impl DaemonSets {
         let (created, outcome) = slow_start(plan.create.len(), 1, async |at| {
             let mut pod = body.clone();
             node_requirements::assign_node(&mut pod, &plan.create[at]);
-            let pod: Created = self.context.client.create(&Gvr::PODS, &meta.namespace, &pod).await?;
-            let message = format!("Created pod: {}", pod.metadata.name);
+            let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, &pod).await?;
+            let message = format!("Created pod: {name}");
             self.events.normal(&Gvr::DAEMON_SETS, meta, "SuccessfulCreate", &message);
             Ok(())
         })

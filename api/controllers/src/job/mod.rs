@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use crate::config::Config;
 use crate::context::ControllerContext;
-use crate::control::{self, Created, or_null};
+use crate::control::{self, or_null};
 use crate::controller::Controller;
 use crate::dependents::Candidates;
 use crate::error::Error;
@@ -163,14 +163,14 @@ impl Jobs {
         let template = pod_template(job);
         let plain = control::pod_of(&template, &Gvr::JOBS, meta, &control::pod_prefix(&meta.name));
         let (created, outcome) = slow_start(pods.len(), 1, async |at| {
-            let pod: Created = match pods[at].index {
-                None => self.context.client.create(&Gvr::PODS, &meta.namespace, &plain).await?,
+            let name = match pods[at].index {
+                None => self.context.client.create_named(&Gvr::PODS, &meta.namespace, &plain).await?,
                 Some(index) => {
                     let body = indexed(&plain, &meta.name, index, pods[at].failures);
-                    self.context.client.create(&Gvr::PODS, &meta.namespace, &body).await?
+                    self.context.client.create_named(&Gvr::PODS, &meta.namespace, &body).await?
                 }
             };
-            let message = format!("Created pod: {}", pod.metadata.name);
+            let message = format!("Created pod: {name}");
             self.events.normal(&Gvr::JOBS, meta, "SuccessfulCreate", &message);
             Ok(())
         })

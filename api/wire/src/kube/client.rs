@@ -290,6 +290,14 @@ impl Client {
         self.json(Method::POST, gvr.path(namespace, "", ""), JSON, body).await
     }
 
+    /// Like [`Client::create`], but returns only the name, for objects with `generateName`.
+    pub async fn create_named(&self, gvr: &Gvr, namespace: &str, object: &impl Serialize) -> Result<String, ApiError> {
+        let body = serde_json::to_vec(object)?.into();
+        let (status, body) = self.send(Method::POST, gvr.path(namespace, "", ""), JSON, JSON, body).await?;
+        let body = collect(body).await?;
+        if status.is_success() { Ok(name_of(&body)?) } else { Err(failure(status, &body)) }
+    }
+
     /// Posts to a subresource (`binding`, `eviction`).
     pub async fn create_sub<T: DeserializeOwned>(
         &self,
@@ -481,6 +489,25 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
     serde_json::from_slice(body)
 }
 
+/// Returns the name of an object. Compact text is read only up to there.
+fn name_of(body: &[u8]) -> serde_json::Result<String> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Named {
+        metadata: super::meta::ObjectMeta,
+    }
+    let scan = || {
+        let mut cursor = kelson_common::json::Cursor::new(std::str::from_utf8(body).ok()?);
+        cursor.enter("metadata")?;
+        cursor.enter("name")?;
+        cursor.plain_string()
+    };
+    match scan() {
+        Some(name) => Ok(name.to_string()),
+        None => Ok(serde_json::from_slice::<Named>(body)?.metadata.name.to_string()),
+    }
+}
+
 fn failure(status: StatusCode, body: &[u8]) -> ApiError {
     #[derive(Default, Deserialize)]
     #[serde(default)]
@@ -514,4 +541,18 @@ fn with_query(mut path: String, params: &ListParams, extra: &[(&str, &str)]) -> 
         separator = '&';
     }
     path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_created_object_is_read_from_any_form_of_json() {
+        let compact = r#"{"name":"x","metadata":{"labels":{"name":"y"},"name":"a-1"}}"#;
+        for text in [compact.to_string(), compact.replace(':', ": "), compact.replace('-', "\\u002d")] {
+            assert_eq!(name_of(text.as_bytes()).unwrap(), "a-1", "{text}");
+        }
+        assert!(name_of(b"<html>").is_err());
+    }
 }

@@ -79,6 +79,10 @@ impl Jobs {
                 return Ok(());
             }
         }
+        if pod.deleted != 0 {
+            // No Job adopts it any more, and a resource version would conflict with the last statuses of its node.
+            return self.release(&pod).await;
+        }
         // The resource version protects a pod that a Job has just adopted.
         control::remove_finalizer(&self.context.client, &Gvr::PODS, meta, TRACKING).await
     }

@@ -31,10 +31,15 @@ pub(super) fn selected(service: &Service, pods: Vec<Arc<Pod>>) -> Vec<Arc<Pod>> 
             _ => selects(service, &pod.labels),
         };
         last = Some((at, selected));
-        selected && !pod.is_finished() && !pod.ips.is_empty()
+        selected && is_addressable(pod)
     });
     chosen.sort_unstable_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
     chosen
+}
+
+/// Whether a Service that selects the pod has an endpoint for it.
+pub(super) fn is_addressable(pod: &Pod) -> bool {
+    !pod.is_finished() && !pod.ips.is_empty()
 }
 
 /// Whether the selector of the Service matches. An empty selector matches nothing.
@@ -54,13 +59,14 @@ pub(super) fn families(service: &Service) -> Vec<&'static str> {
 pub(super) fn groups(service: &Service, pods: &[Arc<Pod>], zone: &dyn Fn(&str) -> Option<Box<str>>) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     for family in families(service) {
-        for pod in pods {
-            let Some(address) = address(pod, family) else { continue };
-            let ports = ports(service, pod);
-            let endpoint = endpoint(service, pod, address, zone);
+        for siblings in pods.chunk_by(|one, next| Arc::ptr_eq(&one.ports, &next.ports)) {
+            let of_pod = |pod: &Arc<Pod>| Some(endpoint(service, pod, address(pod, family)?, zone));
+            let endpoints: Vec<Endpoint> = siblings.iter().filter_map(of_pod).collect();
+            let ports = ports(service, &siblings[0]);
             match groups.iter_mut().find(|group| group.family == family && group.ports == ports) {
-                Some(group) => group.endpoints.push(endpoint),
-                None => groups.push(Group { family, ports, endpoints: vec![endpoint] }),
+                Some(group) => group.endpoints.extend(endpoints),
+                None if endpoints.is_empty() => {}
+                None => groups.push(Group { family, ports, endpoints }),
             }
         }
     }

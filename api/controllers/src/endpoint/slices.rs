@@ -98,30 +98,28 @@ fn reuse_slices(changes: &mut Changes) {
     }
 }
 
+/// Returns for each slice the positions in `wanted` of the endpoints that stay.
+fn places(wanted: &[Endpoint], slices: &[Arc<EndpointSlice>]) -> Vec<Vec<usize>> {
+    fn key(endpoint: &Endpoint) -> (&str, &str) {
+        let uid = endpoint.target_ref.as_ref().map_or("", |target| &target.uid);
+        (uid, endpoint.addresses.first().map_or("", |address| address))
+    }
+    let positions: FxHashMap<_, usize> = wanted.iter().map(key).zip(0..).collect();
+    let position = |endpoint: &Endpoint| positions.get(&key(endpoint)).copied();
+    slices.iter().map(|slice| slice.endpoints.iter().filter_map(position).collect()).collect()
+}
+
 fn reconcile_group(group: Group, slices: Vec<Arc<EndpointSlice>>, capacity: usize, changes: &mut Changes) {
     let Group { family, ports, endpoints } = group;
-    let key = |endpoint: &Endpoint| {
-        let uid = endpoint.target_ref.as_ref().map(|target| target.uid.clone()).unwrap_or_default();
-        (uid, endpoint.addresses.first().cloned().unwrap_or_default())
-    };
-    let mut wanted: FxHashMap<_, Endpoint> = endpoints.iter().map(|each| (key(each), each.clone())).collect();
+    let places = places(&endpoints, &slices);
+    let mut wanted: Vec<Option<Endpoint>> = endpoints.into_iter().map(Some).collect();
     let mut drafts: Vec<Draft> = Vec::new();
-    for slice in slices {
-        let mut changed = false;
-        let mut kept = Vec::with_capacity(slice.endpoints.len());
-        for endpoint in &slice.endpoints {
-            match wanted.remove(&key(endpoint)) {
-                Some(now) => {
-                    changed |= now != *endpoint;
-                    kept.push(now);
-                }
-                None => changed = true,
-            }
-        }
-        drafts.push(Draft { slice, endpoints: kept, changed });
+    for (slice, places) in slices.into_iter().zip(places) {
+        let kept: Vec<Endpoint> = places.into_iter().filter_map(|at| wanted[at].take()).collect();
+        drafts.push(Draft { changed: kept != slice.endpoints, slice, endpoints: kept });
     }
     // New endpoints, in the order of the pods.
-    let mut added: Vec<Endpoint> = endpoints.into_iter().filter(|each| wanted.contains_key(&key(each))).collect();
+    let mut added: Vec<Endpoint> = wanted.into_iter().flatten().collect();
     fill(&mut drafts, &mut added, capacity);
     if !added.is_empty() && added.len() < capacity {
         // Updating the fullest slice with enough space is better than creating another slice.

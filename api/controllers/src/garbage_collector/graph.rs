@@ -295,12 +295,12 @@ impl Graph {
         for owner in &object.owners.0 {
             let found = self.objects.get(owner.uid.as_str());
             let is_real = || found.is_some_and(|found| found.is_named_by(&object.namespace, owner));
-            if is_real() || present.contains(&target(&object.namespace, owner)) {
+            if is_real() || !present.is_empty() && present.contains(&target(&object.namespace, owner)) {
                 match found {
                     Some(found) if found.awaits_dependents() => waiting.push(owner.uid.clone()),
                     _ => has_owner = true,
                 }
-            } else if ["", &*object.namespace].iter().any(|from| self.absent.contains(&target(from, owner))) {
+            } else if [&*object.namespace, ""].iter().any(|from| self.absent.contains(&target(from, owner))) {
                 dangling.push(owner.uid.clone());
             } else {
                 unknown.push(owner.clone());

@@ -66,42 +66,43 @@ pub(crate) struct EndpointPort {
     pub app_protocol: Option<String>,
 }
 
-/// Endpoint of a slice: the addresses of one pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Endpoint of a slice: the addresses of one pod. Its fields and those of its parts are in the API server's order,
+/// which then recognises unchanged endpoints by their text.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Endpoint {
     #[serde(deserialize_with = "null_default")]
     pub addresses: Vec<Box<str>>,
     pub conditions: EndpointConditions,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub hints: Option<Box<EndpointHints>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hostname: Option<Box<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_name: Option<Box<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub zone: Option<Box<str>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub target_ref: Option<TargetRef>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub hints: Option<Box<EndpointHints>>,
+    pub zone: Option<Box<str>>,
 }
 
 /// Zones and nodes whose clients prefer an endpoint.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct EndpointHints {
     #[serde(deserialize_with = "null_default", skip_serializing_if = "Vec::is_empty")]
-    pub for_zones: Vec<HintTarget>,
-    #[serde(deserialize_with = "null_default", skip_serializing_if = "Vec::is_empty")]
     pub for_nodes: Vec<HintTarget>,
+    #[serde(deserialize_with = "null_default", skip_serializing_if = "Vec::is_empty")]
+    pub for_zones: Vec<HintTarget>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HintTarget {
     pub name: Box<str>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct EndpointConditions {
     pub ready: bool,
@@ -114,8 +115,8 @@ pub(crate) struct EndpointConditions {
 #[serde(default)]
 pub(crate) struct TargetRef {
     pub kind: Box<str>,
-    pub namespace: Box<str>,
     pub name: Box<str>,
+    pub namespace: Box<str>,
     pub uid: Box<str>,
 }
 
@@ -174,4 +175,22 @@ pub(crate) struct SubsetPort {
     pub name: Option<String>,
     pub port: Option<Port>,
     pub protocol: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_written_with_sorted_keys() {
+        let sorted = json!({
+            "addresses": ["10.0.0.1"], "conditions": {"ready": true, "serving": true, "terminating": false},
+            "hints": {"forNodes": [{"name": "n"}], "forZones": [{"name": "z"}]}, "hostname": "h", "nodeName": "n",
+            "targetRef": {"kind": "Pod", "name": "p", "namespace": "s", "uid": "u"}, "zone": "z",
+        });
+        let endpoint = Endpoint::deserialize(&sorted).unwrap();
+        assert_eq!(serde_json::to_string(&endpoint).unwrap(), sorted.to_string());
+    }
 }

@@ -62,7 +62,9 @@ impl<'de> Deserialize<'de> for Template {
 
 impl Default for Template {
     fn default() -> Template {
-        Template::from(&Value::Null)
+        // Each decoding of a workload starts from this value.
+        static NULL: LazyLock<Template> = LazyLock::new(|| Template::from(&Value::Null));
+        NULL.clone()
     }
 }
 

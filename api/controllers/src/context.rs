@@ -18,6 +18,7 @@ use crate::kinds::{
     API_SERVICES, CLUSTER_ROLES, CRON_JOBS, CUSTOM_RESOURCE_DEFINITIONS, DISRUPTION_BUDGETS, REPLICATION_CONTROLLERS,
     STATEFUL_SETS, VOLUME_CLAIMS,
 };
+use crate::pod_labels::PodsByLabels;
 use crate::view::{
     ClusterRole, ConfigMap, ControllerRevision, CronJob, DaemonSet, Deployment, DisruptionBudget, EndpointSlice,
     Endpoints, Job, Lease, Namespace, Node, PartialObject, Pod, ReplicaSet, Service, StatefulSet, VolumeClaim,
@@ -37,7 +38,7 @@ pub(crate) struct ControllerContext {
     pub api_services: Arc<Informer<PartialObject>>,
     pub pods: Arc<Informer<Pod>>,
     pub pods_by_owner: ByOwner<Pod>,
-    pub pods_by_namespace: ByNamespace<Pod>,
+    pub pods_by_labels: Arc<PodsByLabels>,
     /// Pods by node name. Pods without a node have an empty name.
     pub pods_by_node: Arc<Index<Arc<String>, Pod>>,
     /// Finished pods, in a single group.
@@ -110,7 +111,7 @@ impl ControllerContext {
             definitions,
             api_services,
             pods_by_owner: DependentIndex::new(&pods, Pod::controller),
-            pods_by_namespace: pods.index(namespace),
+            pods_by_labels: PodsByLabels::new(&pods),
             pods_by_node: pods.index(|pod| Some(pod.node.clone())),
             finished_pods: pods.index(|pod| pod.is_finished().then_some(())),
             pods,

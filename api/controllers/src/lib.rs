@@ -35,6 +35,7 @@ mod namespace;
 mod namespace_objects;
 mod node_ipam;
 mod ownership;
+mod pod_labels;
 mod queue_metrics;
 mod replicaset;
 mod resource_claim;

@@ -413,7 +413,7 @@ impl Autoscalers {
             return None;
         };
 
-        let mut pods = self.context.pods_by_namespace.get(&meta.namespace);
+        let mut pods = self.context.pods_by_labels.in_namespace(&meta.namespace);
         pods.retain(|pod| selector.matches(&pod.labels));
         let controlling = self.controlling(meta, selector, &pods);
         if controlling.len() > 1 {

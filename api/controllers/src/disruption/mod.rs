@@ -90,7 +90,7 @@ impl Controller for Disruptions {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(budget) = self.context.disruption_budgets.get(key) else { return Ok(None) };
         let mut pods = match &budget.spec.selector {
-            Some(_) => self.context.pods_by_namespace.get(&budget.metadata.namespace),
+            Some(_) => self.context.pods_by_labels.in_namespace(&budget.metadata.namespace),
             None => Vec::new(),
         };
         pods.retain(|pod| budget.spec.selector.as_ref().is_some_and(|selector| selector.matches(&pod.labels)));

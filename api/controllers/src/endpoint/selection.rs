@@ -8,6 +8,7 @@ use rustc_hash::FxBuildHasher;
 
 use super::routes;
 use crate::context::ControllerContext;
+use crate::pod_labels::PodsByLabels;
 use crate::view::{Pod, Service};
 
 /// Hash of a namespace with one label. A collision only adds candidates, which are compared with the selector.
@@ -28,17 +29,15 @@ fn selector_hashes(service: &Service) -> impl Iterator<Item = LabelHash> {
 pub(super) struct Selection {
     /// Each Service under one label of its selector.
     services: Arc<Index<LabelHash, Service>>,
-    /// Each pod that has an address, under all its labels.
-    pods: Arc<Index<LabelHash, Pod>>,
+    pods: Arc<PodsByLabels>,
 }
 
 impl Selection {
     /// Must be called before handlers that use it are added.
     pub(super) fn new(context: &ControllerContext) -> Selection {
-        let groups = |pod: &Pod| if pod.ips.is_empty() { Vec::new() } else { label_hashes(pod).collect() };
         Selection {
             services: context.services.index(|service| selector_hashes(service).next()),
-            pods: context.pods.index_many(groups),
+            pods: context.pods_by_labels.clone(),
         }
     }
 
@@ -51,9 +50,6 @@ impl Selection {
 
     /// Returns the pods that the Service selects and that are or will be able to receive traffic.
     pub(super) fn pods_of(&self, service: &Service) -> Vec<Arc<Pod>> {
-        let rarest = selector_hashes(service).min_by_key(|label| self.pods.count(label));
-        let mut candidates = rarest.map(|label| self.pods.get(&label)).unwrap_or_default();
-        candidates.retain(|pod| pod.metadata.namespace == service.metadata.namespace);
-        routes::selected(service, candidates)
+        routes::selected(service, self.pods.matching(&service.metadata.namespace, &service.spec.selector))
     }
 }

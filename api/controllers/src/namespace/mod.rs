@@ -48,7 +48,7 @@ impl Namespaces {
         context.pods.on_change(move |delta| {
             // Pods take longest to terminate, so the end of the last one causes a run.
             let namespace = &delta.latest().metadata.namespace;
-            if delta.new.is_none() && that.context.pods_by_namespace.count(namespace) == 0 {
+            if delta.new.is_none() && !that.context.pods_by_labels.has_namespace(namespace) {
                 that.run_if_terminating(namespace, Duration::ZERO);
             }
         });

@@ -15,20 +15,6 @@ use crate::view::{rfc3339, since_epoch};
 /// Label of pods with the revision of their template.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
 
-/// Fields of a created object that controllers use.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Created {
-    pub metadata: CreatedMeta,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct CreatedMeta {
-    pub name: String,
-    pub uid: String,
-}
-
 /// Returns an owner reference that makes `owner` the controller.
 pub(crate) fn controller_ref(gvr: &Gvr, owner: &ObjectMeta) -> Value {
     json!({

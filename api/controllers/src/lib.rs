@@ -51,6 +51,7 @@ mod status_delay;
 mod storage;
 mod storage_migration;
 mod view;
+mod write_rounds;
 
 pub use config::{Config, PrivateKeyPem, SigningAuthority};
 pub use credentials::Credentials;

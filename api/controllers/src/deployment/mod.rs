@@ -28,33 +28,39 @@ use crate::ownership;
 use crate::replicaset::deployment_key;
 use crate::status_delay::{StatusDelay, UnobservedWrites};
 use crate::view::{Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
+use crate::write_rounds::DeferredKeys;
 use plan::Plan;
 use planner::{NewSet, ReplicaSetPlan};
 
-/// Minimum time between two runs for one Deployment.
+/// Average time between two runs for a Deployment that keeps changing.
 const INTERVAL: Duration = Duration::from_millis(20);
+/// Runs without a pause: for a new spec, and for the events of the writes that follow from it.
+const BURST_OF_RUNS: u32 = 4;
 
 /// The Deployment controller.
 pub(crate) struct Deployments {
     context: Arc<ControllerContext>,
-    queue: WorkQueue,
+    queue: Arc<WorkQueue>,
+    deferred: DeferredKeys,
     status_delay: StatusDelay,
     /// Statuses by the resource version that they have replaced.
     statuses: UnobservedWrites,
-    /// Created ReplicaSets by their name.
-    creations: UnobservedWrites,
+    /// Writes to ReplicaSets by [`Plan::basis`].
+    set_writes: UnobservedWrites,
     events: Events,
 }
 
 impl Deployments {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Deployments> {
+        let queue = Arc::new(WorkQueue::with_burst(INTERVAL, BURST_OF_RUNS));
         let this = Arc::new(Deployments {
             context: context.clone(),
-            queue: WorkQueue::new(INTERVAL),
+            deferred: DeferredKeys::new(&context.rounds, &queue),
+            queue,
             status_delay: StatusDelay::default(),
             statuses: UnobservedWrites::default(),
-            creations: UnobservedWrites::default(),
+            set_writes: UnobservedWrites::default(),
             events: Events::new(&context.client, "deployment-controller"),
         });
         let that = this.clone();
@@ -127,6 +133,10 @@ impl Deployments {
     }
 
     async fn carry_out(&self, key: &Key, deployment: &Deployment, plan: &mut Plan) -> Result<(), Error> {
+        let basis = plan.basis();
+        if basis.is_some() {
+            self.context.rounds.start();
+        }
         for member in plan.members.iter().filter(|member| member.is_changed()) {
             self.write_set(member).await?;
         }
@@ -136,6 +146,9 @@ impl Deployments {
             self.write_status(deployment, &plan.status, None).await?;
             return Err(error);
         }
+        if let Some(basis) = &basis {
+            self.set_writes.written(key, basis);
+        }
         for message in &plan.events {
             self.events.normal(&Gvr::DEPLOYMENTS, &deployment.metadata, "ScalingReplicaSet", message);
         }
@@ -143,7 +156,14 @@ impl Deployments {
             control::delete(&self.context.client, &Gvr::REPLICA_SETS, &plan.members[*at].set.metadata).await?;
         }
         let is_intermediate = plan.revision.is_none() && status::is_intermediate(deployment, &plan.status);
-        if let Some(delay) = self.status_delay.remaining(key, is_intermediate) {
+        let is_final = basis.is_none()
+            && plan.revision.is_none()
+            && plan.remove.is_empty()
+            && plan.status != deployment.status
+            && status::is_complete(deployment, &plan.status);
+        if let Some(delay) =
+            self.status_delay.remaining(key, is_intermediate).or(self.deferred.remaining(key, is_final))
+        {
             plan.recheck = Some(delay);
             return Ok(());
         }
@@ -189,10 +209,7 @@ impl Deployments {
         let body = set_body(deployment, new);
         let created = client.create::<IgnoredAny>(&Gvr::REPLICA_SETS, &meta.namespace, &body).await;
         let error = match created {
-            Ok(_) => {
-                self.creations.written(&meta.key().into(), &new.name.as_str().into());
-                return Ok(());
-            }
+            Ok(_) => return Ok(()),
             Err(error) if error.is_already_exists() => {
                 let found: Result<ReplicaSet, _> = client.get(&Gvr::REPLICA_SETS, &meta.namespace, &new.name).await;
                 match found {
@@ -263,7 +280,8 @@ impl Controller for Deployments {
         let Some(mut deployment) = self.context.deployments.get(key) else {
             self.status_delay.forget(key);
             self.statuses.forget(key);
-            self.creations.forget(key);
+            self.set_writes.forget(key);
+            self.deferred.forget(key);
             return Ok(None);
         };
         if let Some(delay) = self.statuses.until_observed(key, &deployment.metadata.resource_version) {
@@ -282,7 +300,7 @@ impl Controller for Deployments {
             |set: &ReplicaSet| self.context.pods_by_owner.get(&set.metadata.uid).iter().any(|pod| !pod.is_finished());
         let now = since_epoch(SystemTime::now());
         let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, now);
-        if let Some(delay) = self.creations.until_observed(key, plan.create.as_ref().map_or("", |new| &new.name)) {
+        if let Some(delay) = self.set_writes.until_observed(key, &plan.basis().unwrap_or_default()) {
             return Ok(Some(delay));
         }
         if plan.is_new_template

@@ -27,6 +27,16 @@ pub(super) struct Plan {
     pub events: Vec<String>,
 }
 
+impl Plan {
+    /// Returns what a plan from a cache without this plan's writes has again: the name of the new ReplicaSet, or the
+    /// resource version of the first changed one. `None` if no ReplicaSet is created or changed.
+    pub(super) fn basis(&self) -> Option<Arc<str>> {
+        let changed = || self.members.iter().find(|member| member.is_changed());
+        let created = self.create.as_ref().map(|new| new.name.as_str().into());
+        created.or_else(|| changed().map(|member| member.set.metadata.resource_version.clone()))
+    }
+}
+
 /// Plans one step. `has_live_pods` returns whether a ReplicaSet has pods that are not finished.
 pub(super) fn plan(
     deployment: &Deployment,

@@ -2,6 +2,7 @@
 
 mod hints;
 mod mirroring;
+mod own_writes;
 mod routes;
 mod selection;
 mod slices;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Client, Delta, Gvr, ObjectKey};
+use kelson_wire::kube::{Client, Delta, Gvr, ObjectKey, OwnerReference};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -25,8 +26,11 @@ use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::slow_start::slow_start;
-use crate::view::{Endpoint, EndpointPort, EndpointSlice, EndpointSubset, Node, Pod, Service, digest};
+use crate::status_delay::StatusDelay;
+use crate::view::{Endpoint, EndpointPort, EndpointSlice, EndpointSubset, Endpoints, Node, Pod, Service, digest};
+use crate::write_rounds::DeferredKeys;
 pub(crate) use mirroring::EndpointMirror;
+use own_writes::OwnWrites;
 use routes::{Group, ZONE};
 use selection::Selection;
 use slices::{Changes, NewSlice, SliceUpdate};
@@ -68,7 +72,11 @@ pub(crate) struct EndpointWriter {
     endpoints: Option<Client>,
     max_endpoints_per_slice: usize,
     selection: Selection,
-    queue: WorkQueue,
+    queue: Arc<WorkQueue>,
+    deferred: DeferredKeys,
+    own_writes: OwnWrites,
+    /// Endpoints objects whose Service is deleted.
+    removal_delay: StatusDelay,
     events: Events,
     /// Created slices that the cache does not contain yet. Until it does, the number of endpoints per slice is unknown.
     expectations: Expectations,
@@ -82,10 +90,14 @@ impl EndpointWriter {
         slices: Option<Client>,
         endpoints: Option<Client>,
     ) -> Arc<EndpointWriter> {
+        let queue = Arc::new(WorkQueue::new(config.endpoint_updates_batch_period.max(MIN_INTERVAL)));
         let this = Arc::new(EndpointWriter {
             context: context.clone(),
             selection: Selection::new(context),
-            queue: WorkQueue::new(config.endpoint_updates_batch_period.max(MIN_INTERVAL)),
+            deferred: DeferredKeys::new(&context.rounds, &queue),
+            queue,
+            own_writes: OwnWrites::default(),
+            removal_delay: StatusDelay::default(),
             events: Events::new(slices.as_ref().unwrap_or(&context.client), "endpoint-slice-controller"),
             slices,
             endpoints,
@@ -108,11 +120,23 @@ impl EndpointWriter {
             if delta.old.is_none() {
                 that.expectations.created(&key, 1);
             }
-            that.queue.add(key);
+            let is_expected = |owner: &OwnerReference| {
+                let digest = slice_digest(&owner.uid, &slice.metadata.labels, &slice.ports, &slice.endpoints);
+                that.own_writes.observe(&key, digest)
+            };
+            let is_gone = delta.new.is_none() || slice.metadata.is_terminating();
+            if is_gone || !slice.metadata.controller().is_some_and(is_expected) {
+                that.queue.add(key);
+            }
         });
         let that = this.clone();
         context.endpoints.on_change(move |delta| {
             let meta = &delta.latest().metadata;
+            let is_cut = meta.annotations.contains_key(OVER_CAPACITY);
+            let digest = endpoints_digest(delta.latest().digest, &meta.labels, is_cut);
+            if delta.new.is_some() && that.own_writes.observe(&meta.key(), digest) {
+                return;
+            }
             let is_own = meta.labels.get(MANAGED_BY).is_some_and(|manager| manager == MANAGER);
             // A run that did not see the last write yet may have found nothing to change. Without a Service, that was
             // deleted while no controller was running.
@@ -135,9 +159,15 @@ impl EndpointWriter {
     }
 
     fn pod_changed(&self, delta: &Delta<Pod>) {
-        if let (Some(old), Some(new)) = (&delta.old, &delta.new)
-            && !routes::differs(old, new)
-        {
+        let matters = match (&delta.old, &delta.new) {
+            (Some(old), Some(new)) => {
+                (routes::is_addressable(old) || routes::is_addressable(new)) && routes::differs(old, new)
+            }
+            (None, Some(new)) => routes::is_addressable(new),
+            // The event of a deletion can be the first to show that a pod has ended.
+            (_, None) => true,
+        };
+        if !matters {
             return;
         }
         let old = delta.old.as_ref().filter(|old| delta.new.as_ref().is_none_or(|new| new.labels != old.labels));
@@ -221,6 +251,7 @@ impl EndpointWriter {
                 labels_patch[gone] = Value::Null;
             }
             let metadata = json!({"uid": meta.uid, "resourceVersion": meta.resource_version, "labels": labels_patch});
+            self.own_writes.expect(key, slice_digest(&service.metadata.uid, &labels, &ports, &endpoints));
             patches.push((slice, SlicePatch { endpoints, metadata, ports }));
         }
         let (_, patched) = slow_start(patches.len(), 1, async |at| {
@@ -253,6 +284,7 @@ impl EndpointWriter {
         self.expectations.expect(key, slices.len(), []);
         let mut left = slices.len();
         for slice in slices {
+            self.own_writes.expect(key, slice_digest(&service.metadata.uid, labels, &slice.ports, &slice.endpoints));
             let body = json!({
                 "apiVersion": Gvr::ENDPOINT_SLICES.api_version(),
                 "kind": Gvr::ENDPOINT_SLICES.kind,
@@ -294,12 +326,17 @@ impl EndpointWriter {
         let labels = endpoints_labels(service);
         let found = self.context.endpoints.get(key);
         let annotations = json!({OVER_CAPACITY: if cut { Some("truncated") } else { None }});
+        let wanted = digest(&subsets);
+        let is_current = |found: &Arc<Endpoints>| {
+            let says_cut = found.metadata.annotations.contains_key(OVER_CAPACITY);
+            found.digest == wanted && found.metadata.labels == labels && says_cut == cut
+        };
+        if found.as_ref().is_some_and(is_current) {
+            return Ok(());
+        }
+        self.own_writes.expect(key, endpoints_digest(wanted, &labels, cut));
         if let Some(found) = found {
             let meta = &found.metadata;
-            let says_cut = meta.annotations.contains_key(OVER_CAPACITY);
-            if found.digest == digest(&subsets) && meta.labels == labels && says_cut == cut {
-                return Ok(());
-            }
             let mut labels_patch = json!(labels);
             for gone in meta.labels.keys().filter(|name| !labels.contains_key(*name)) {
                 labels_patch[gone] = Value::Null;
@@ -352,11 +389,21 @@ impl Controller for EndpointWriter {
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
+        self.own_writes.clear(key);
         let Some(service) = self.context.services.get(key) else {
+            self.deferred.forget(key);
+            // The API server deletes the Endpoints object with its Service, and the event of that can come later.
+            if let Some(delay) = self.removal_delay.remaining(key, self.context.endpoints.get(key).is_some()) {
+                return Ok(Some(delay));
+            }
             return self.remove_endpoints(key).await.map(|()| None);
         };
+        self.removal_delay.forget(key);
         if service.spec.selector.is_empty() || service.spec.kind == "ExternalName" {
             return Ok(None);
+        }
+        if let Some(delay) = self.deferred.remaining(key, true) {
+            return Ok(Some(delay));
         }
         let pods = self.selection.pods_of(&service);
         let slices = async {
@@ -371,6 +418,16 @@ impl Controller for EndpointWriter {
         let (slices, endpoints) = tokio::join!(slices, endpoints);
         endpoints.and(slices).map(|()| None)
     }
+}
+
+/// Returns a digest of what a run compares in a slice. `service` is the uid of its owner.
+fn slice_digest(service: &str, labels: &StringMap, ports: &[EndpointPort], endpoints: &[Endpoint]) -> u64 {
+    digest(&(service, labels, ports, endpoints))
+}
+
+/// The same for an Endpoints object, with the digest of its subsets.
+fn endpoints_digest(subsets: u64, labels: &StringMap, is_cut: bool) -> u64 {
+    digest(&(subsets, labels, is_cut))
 }
 
 fn slice_labels(service: &Service) -> StringMap {

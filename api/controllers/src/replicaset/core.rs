@@ -64,14 +64,17 @@ pub(super) fn next_available(set: &ReplicaSet, pods: &[Arc<Pod>], now: Seconds) 
     Some(Duration::from_secs(u64::try_from(next).unwrap_or(1).max(1)))
 }
 
+/// Whether a status shows the desired state.
+pub(super) fn is_settled(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
+    [status.replicas, status.available_replicas] == [set.replicas(); 2] && status.terminating_replicas.unwrap_or(0) == 0
+}
+
 /// Whether a changed status can wait for the next one. The desired state, conditions, and a loss of available pods,
 /// which rollouts must not miss, cannot.
 pub(super) fn is_intermediate(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
     let (wanted, stored) = (set.replicas(), &set.status);
-    let is_settled =
-        [status.replicas, status.available_replicas] == [wanted; 2] && status.terminating_replicas.unwrap_or(0) == 0;
     status != stored
-        && !is_settled
+        && !is_settled(set, status)
         && status.conditions == stored.conditions
         && status.available_replicas >= stored.available_replicas.min(wanted)
 }

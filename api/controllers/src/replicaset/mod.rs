@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime};
 
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Delta, Gvr};
+use kelson_wire::kube::{Delta, Gvr, OwnerReference};
 use serde_json::json;
 
 use crate::config::Config;
 use crate::context::{ByNamespace, ControllerContext, controller_key, join};
-use crate::control::{self, Created, or_null};
+use crate::control::{self, or_null};
 use crate::controller::Controller;
 use crate::dependents::Candidates;
 use crate::error::Error;
@@ -23,15 +23,18 @@ use crate::expectation::Expectations;
 use crate::kinds::REPLICATION_CONTROLLERS;
 use crate::ownership::{self, OwnershipChanges};
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
-use crate::status_delay::StatusDelay;
-use crate::view::{Pod, ReplicaSet, since_epoch};
+use crate::status_delay::{StatusDelay, UnobservedWrites};
+use crate::view::{Pod, ReplicaSet, ReplicaSetStatus, since_epoch};
+use crate::write_rounds::DeferredKeys;
 
 /// Maximum number of pods created or deleted per run. The next run continues when the cache shows them. A large
 /// ReplicaSet doubles in one run, because each run looks at all of its pods.
 const BURST: usize = 1000;
-/// Minimum time between two runs for one ReplicaSet, so that changes of several pods cause one status update.
+/// Average time between two runs for a ReplicaSet that keeps changing, so that several pods cause one status update.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// The same for large ReplicaSets, per pod and at most. With it, runs take about a hundredth of the time.
+/// Runs without a pause: for a new spec, its pods, their readiness, and the status.
+const BURST_OF_RUNS: u32 = 4;
+/// Minimum time between two runs for large ReplicaSets, per pod and at most. Runs then take a hundredth of the time.
 const INTERVAL_PER_POD: Duration = Duration::from_micros(10);
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -42,9 +45,12 @@ pub(crate) struct ReplicaSets {
     gvr: Gvr,
     sets: Arc<Informer<ReplicaSet>>,
     sets_by_namespace: ByNamespace<ReplicaSet>,
-    queue: WorkQueue,
+    queue: Arc<WorkQueue>,
     expectations: Expectations,
     status_delay: StatusDelay,
+    /// Statuses by the resource version that they have replaced.
+    statuses: UnobservedWrites,
+    deferred: DeferredKeys,
     events: Events,
     /// Whether the deletion cost of pods counts.
     weighs_cost: bool,
@@ -72,14 +78,17 @@ impl ReplicaSets {
         sets: &Arc<Informer<ReplicaSet>>,
         sets_by_namespace: &ByNamespace<ReplicaSet>,
     ) -> Arc<ReplicaSets> {
+        let queue = Arc::new(WorkQueue::with_burst(INTERVAL, BURST_OF_RUNS));
         let this = Arc::new(ReplicaSets {
             context: context.clone(),
             gvr,
             sets: sets.clone(),
             sets_by_namespace: sets_by_namespace.clone(),
-            queue: WorkQueue::new(INTERVAL),
+            deferred: DeferredKeys::new(&context.rounds, &queue),
+            queue,
             expectations: Expectations::default(),
             status_delay: StatusDelay::default(),
+            statuses: UnobservedWrites::default(),
             events: Events::new(&context.client, component),
             weighs_cost: config.pod_deletion_cost,
         });
@@ -153,8 +162,8 @@ impl ReplicaSets {
                 skipped.fetch_add(1, Ordering::Relaxed);
                 return Ok(());
             }
-            let pod: Created = self.context.client.create(&Gvr::PODS, &meta.namespace, &body).await?;
-            let message = format!("Created pod: {}", pod.metadata.name);
+            let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, &body).await?;
+            let message = format!("Created pod: {name}");
             self.events.normal(&self.gvr, meta, "SuccessfulCreate", &message);
             Ok(())
         })
@@ -200,8 +209,23 @@ impl ReplicaSets {
         siblings.iter().flat_map(|sibling| self.context.pods_by_owner.get(&sibling.metadata.uid)).collect()
     }
 
+    /// Whether a status shows the desired state, and no rollout needs it for its next step.
+    fn is_final(&self, set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
+        let has_active_sibling = |owner: &OwnerReference| {
+            let is_active = |other: &Arc<ReplicaSet>| other.replicas() > 0 && other.metadata.uid != set.metadata.uid;
+            self.context.replica_sets_by_owner.get(&owner.uid).iter().any(is_active)
+        };
+        set.replicas() > 0
+            && core::is_settled(set, status)
+            && !set.metadata.controller().is_some_and(has_active_sibling)
+    }
+
     async fn scale(&self, key: &Key, set: &ReplicaSet, pods: &[Arc<Pod>]) -> Result<(), Error> {
-        match core::missing(set, pods) {
+        let missing = core::missing(set, pods);
+        if missing != 0 {
+            self.context.rounds.start();
+        }
+        match missing {
             0 => Ok(()),
             missing @ 1.. => self.create(key, set, missing.unsigned_abs().min(pods.len().max(BURST))).await,
             surplus => {
@@ -226,6 +250,8 @@ impl Controller for ReplicaSets {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(set) = self.sets.get(key) else {
             self.status_delay.forget(key);
+            self.statuses.forget(key);
+            self.deferred.forget(key);
             return Ok(None);
         };
         let size = self.context.pods_by_owner.count(&set.metadata.uid);
@@ -245,7 +271,11 @@ impl Controller for ReplicaSets {
         // The runs for a large ReplicaSet, and those after a failure, can be far apart.
         let may_wait = pause <= INTERVAL && scaled.is_ok();
         let delay = self.status_delay.remaining(key, may_wait && core::is_intermediate(&set, &status));
-        if status != set.status && delay.is_none() {
+        let is_changed = status != set.status;
+        let delay = delay.or(self.statuses.until_observed(key, &set.metadata.resource_version).filter(|_| is_changed));
+        let is_final = is_changed && delay.is_none() && may_wait && self.is_final(&set, &status);
+        let delay = delay.or(self.deferred.remaining(key, is_final));
+        if is_changed && delay.is_none() {
             let patch = json!({"metadata": {"uid": set.metadata.uid}, "status": {
                 "replicas": status.replicas,
                 "fullyLabeledReplicas": or_null(status.fully_labeled_replicas),
@@ -256,8 +286,9 @@ impl Controller for ReplicaSets {
                 "conditions": if status.conditions.is_empty() { None } else { Some(&status.conditions) },
             }});
             match control::patch_status(&self.context.client, &self.gvr, &set.metadata, &patch).await {
+                Ok(()) => self.statuses.written(key, &set.metadata.resource_version),
                 Err(error) if !error.is_not_found() => return Err(error),
-                _ => {}
+                Err(_) => {}
             }
         }
         scaled?;

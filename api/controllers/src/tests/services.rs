@@ -48,6 +48,23 @@ async fn a_service_leads_to_its_ready_pods() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_of_others_to_the_endpoints_of_a_service_are_undone() {
+    let cluster = Cluster::start(1).await;
+    cluster.create(&Gvr::SERVICES, service()).await;
+    cluster.create(&Gvr::DEPLOYMENTS, deployment(1)).await;
+    let is_full = |slice: &Value| slice["endpoints"][0]["conditions"]["ready"] == true;
+    for _ in 0..2 {
+        cluster.until(&Gvr::ENDPOINTS, "web", |found| addresses(found, "addresses") == 1).await;
+        cluster.patch(&Gvr::ENDPOINTS, "web", json!({"subsets": null})).await;
+        cluster.until(&Gvr::ENDPOINTS, "web", |found| addresses(found, "addresses") == 1).await;
+        let slices = cluster.until_list(&Gvr::ENDPOINT_SLICES, |slices| of_web(slices).iter().any(is_full)).await;
+        let name = of_web(&slices)[0]["metadata"]["name"].as_str().unwrap().to_string();
+        cluster.patch(&Gvr::ENDPOINT_SLICES, &name, json!({"endpoints": []})).await;
+        cluster.until(&Gvr::ENDPOINT_SLICES, &name, is_full).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn endpoints_of_users_go_with_their_service() {
     let cluster = Cluster::start(0).await;
     for name in ["manual", "kept"] {

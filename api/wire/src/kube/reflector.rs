@@ -95,14 +95,14 @@ impl<T: Keyed> Cache<T> {
     }
 
     fn apply(&self, object: T, deltas: &mut Vec<Delta<T>>) {
-        let key: Arc<str> = object.meta().key().into();
-        let new = Arc::new(object);
+        let (key, new) = (object.meta().key(), Arc::new(object));
         let mut objects = self.objects.write();
-        // After a resumed watch the same change may come again: never go back in time.
-        if objects.get(&key).is_some_and(|old| old.meta().revision() >= new.meta().revision()) {
-            return;
-        }
-        let old = objects.insert(key, new.clone());
+        let old = match objects.get_mut(key.as_str()) {
+            // After a resumed watch the same change may come again: never go back in time.
+            Some(old) if old.meta().revision() >= new.meta().revision() => return,
+            Some(old) => Some(std::mem::replace(old, new.clone())),
+            None => objects.insert(key.into(), new.clone()),
+        };
         deltas.push(Delta { old, new: Some(new) });
     }
 

@@ -11,11 +11,25 @@ use tokio::time::Instant;
 /// Items that pass at once after a quiet time, at any rate. Interactive commands stay below it.
 pub const BURST: usize = 200;
 
+/// Time between two batches of a busy watch. Longer periods are multiples of it.
+pub const TICK: Duration = Duration::from_millis(50);
+
 /// A whole second of the system's clock, so that the processes of a machine have the same ticks.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(|| {
     let (now, since_1970) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
     now.checked_sub(Duration::from_nanos(since_1970.subsec_nanos().into())).unwrap_or(now)
 });
+
+/// The time since the last multiple of `period`. Periods that divide a second are the same in all processes.
+pub fn since_multiple(period: Duration, now: Instant) -> Duration {
+    let passed = now.saturating_duration_since(*ORIGIN).as_nanos().checked_rem(period.as_nanos());
+    Duration::from_nanos(passed.and_then(|passed| u64::try_from(passed).ok()).unwrap_or(0))
+}
+
+/// The first multiple of `period` after `now`.
+pub fn next_multiple(period: Duration, now: Instant) -> Instant {
+    now + (period - since_multiple(period, now))
+}
 
 /// A token bucket whose debt marks a source as busy. One second without items pays any debt.
 #[derive(Debug)]
@@ -38,11 +52,12 @@ impl Pacer {
 
     /// The time for the next batch: the next multiple of `period`. `None` if the source is quiet.
     pub fn next_tick(&self, period: Duration, now: Instant) -> Option<Instant> {
-        if self.credit_at(now) >= 0.0 {
-            return None;
-        }
-        let passed = now.saturating_duration_since(*ORIGIN).as_nanos().checked_rem(period.as_nanos())?;
-        Some(now + (period - Duration::from_nanos(u64::try_from(passed).ok()?)))
+        self.is_busy(now).then(|| next_multiple(period, now))
+    }
+
+    /// Whether more items have passed than the rate and the burst allow.
+    pub fn is_busy(&self, now: Instant) -> bool {
+        self.credit_at(now) < 0.0
     }
 
     fn credit_at(&self, now: Instant) -> f32 {

@@ -2,6 +2,7 @@
 
 mod changes;
 mod endpoint;
+mod gather;
 mod grpc;
 mod transfer;
 

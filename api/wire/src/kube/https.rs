@@ -276,7 +276,8 @@ impl Https {
         let has_length = !body.is_empty() || !matches!(parts.method, Method::GET | Method::HEAD | Method::DELETE);
         head.add_all(&parts.headers, has_length.then_some(body.len() as u64));
         let is_head = parts.method == Method::HEAD;
-        let request = Outgoing { head: head.0.into(), body: body.clone(), stays_open: false, is_head };
+        let request =
+            Outgoing { head: head.0.into(), body: body.clone(), stays_open: false, is_head, held_until: None };
         // A server that stops may cut the connection of a request. A read can be repeated, as in client-go.
         let mut can_repeat = parts.method == Method::GET;
         loop {

@@ -4,9 +4,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::uri::Scheme;
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use prost::Message;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use super::gather::Gather;
 use crate::http2::connection::client::{ClientPool, Outgoing, RequestSender};
 use crate::http2::connection::fields::Block;
 use crate::http2::connection::{ConnectionError, Incoming};
@@ -71,6 +74,7 @@ pub(super) struct GrpcChannel {
     pool: ClientPool,
     /// The header block of each method.
     heads: [Bytes; PATHS.len()],
+    gather: Mutex<Gather>,
 }
 
 impl GrpcChannel {
@@ -85,13 +89,14 @@ impl GrpcChannel {
             }
             Bytes::from(block.0)
         });
-        GrpcChannel { pool, heads }
+        GrpcChannel { pool, heads, gather: Mutex::new(Gather::new(Instant::now())) }
     }
 
     /// Starts a call with an [`encode`]d message. The request of a watch stays open.
     pub async fn open(&self, method: Method, message: Bytes) -> Result<Answers, CallError> {
         let head = self.heads[method as usize].clone();
-        let request = Outgoing { head, body: message, stays_open: method == Method::Watch, is_head: false };
+        let held_until = if method == Method::Txn { self.gather.lock().add(Instant::now()) } else { None };
+        let request = Outgoing { head, body: message, stays_open: method == Method::Watch, is_head: false, held_until };
         let response = self.pool.send(&request).await?;
         let has_ended = has_succeeded(response.headers())?;
         if !has_ended && response.status() != StatusCode::OK {

@@ -5,9 +5,10 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Response, Version};
+use http::{HeaderMap, Response, StatusCode, Version};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 use super::body::Incoming;
 use super::driver::Driver;
@@ -34,6 +35,8 @@ pub(crate) struct Outgoing {
     pub stays_open: bool,
     /// Whether the method is HEAD.
     pub is_head: bool,
+    /// The time until which the request may wait for other output of its connection.
+    pub held_until: Option<Instant>,
 }
 
 /// The client of one server. Responses can be read after it is dropped.
@@ -82,7 +85,7 @@ impl ClientPool {
             };
             attempts += 1;
             let error = match opened {
-                Ok(mut body) => match poll_fn(|context| body.poll_head(context.waker())).await {
+                Ok(mut body) => match response_head(&mut body, request.held_until).await {
                     Ok((status, headers)) => {
                         let mut response = Response::new(body);
                         *response.status_mut() = status;
@@ -133,6 +136,43 @@ impl ClientPool {
     }
 }
 
+/// Waits for the head of a response. The first of the held requests has the timer for all of them.
+async fn response_head(
+    body: &mut Incoming,
+    held_until: Option<Instant>,
+) -> Result<(StatusCode, HeaderMap), ConnectionError> {
+    let hold = held_until.and_then(|until| Hold::claim(&body.shared, until));
+    let mut head = poll_fn(|context| body.poll_head(context.waker()));
+    if let Some(hold) = hold {
+        let early = Box::pin(timeout_at(hold.until, &mut head)).await;
+        drop(hold);
+        if let Ok(head) = early {
+            return head;
+        }
+    }
+    head.await
+}
+
+/// The held output of a connection. Dropping this sends it.
+struct Hold {
+    shared: Arc<Shared>,
+    until: Instant,
+}
+
+impl Hold {
+    /// `None` if nothing is held, or another request ends the hold.
+    fn claim(shared: &Arc<Shared>, until: Instant) -> Option<Hold> {
+        let is_first = shared.with(|state| state.held > 0 && !std::mem::replace(&mut state.has_hold_owner, true));
+        is_first.then(|| Hold { shared: shared.clone(), until })
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.shared.with(|state| (state.held, state.has_hold_owner) = (0, false));
+    }
+}
+
 async fn connected(mut attempt: Attempt) -> Result<Arc<Connection>, ConnectionError> {
     let result = attempt.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
     result.unwrap_or_else(|| Err(ConnectionError::Closed.not_processed()))
@@ -176,6 +216,7 @@ pub(super) fn open_stream(shared: &Shared, request: &Outgoing, may_wait: bool) -
         (stream.receive.has_reader, stream.receive.ignores_length) = (true, request.is_head);
         state.streams.insert(id, stream);
         state.waiting.insert(id, request.head.clone());
+        state.extends_hold = request.held_until.is_some() && state.output.len() == state.held;
         Ok(id)
     })
 }

@@ -37,7 +37,13 @@ pub fn connection(data: &[u8]) {
     if role == Role::Server {
         input.extend_from_slice(PREFACE);
     } else {
-        let request = Outgoing { head: Bytes::new(), body: vec![0; 30_000].into(), stays_open: false, is_head: false };
+        let request = Outgoing {
+            head: Bytes::new(),
+            body: vec![0; 30_000].into(),
+            stays_open: false,
+            is_head: false,
+            held_until: None,
+        };
         let ids = (0..5).filter_map(|_| open_stream(&shared, &request, true).ok());
         bodies.extend(ids.map(|id| Incoming::new(shared.clone(), id, None)));
     }

@@ -52,7 +52,10 @@ impl Shared {
         let result = change(&mut state);
         state.open_waiting();
         state.write_data();
-        let has_work = !state.output.is_empty() || state.is_finished();
+        if std::mem::take(&mut state.extends_hold) && state.output.len() < MAX_DATA_OUTPUT {
+            state.held = state.output.len();
+        }
+        let has_work = state.output.len() > state.held || state.is_finished();
         let is_deferred = has_work && state.driver.is_some() && state.may_wait();
         let driver = match is_deferred {
             // The waker stays, so that a thread with a long task cannot hold up the output of others after the burst.
@@ -95,6 +98,12 @@ pub(super) struct State {
     /// Streams with data to send. They take turns, one frame each.
     senders: VecDeque<u32>,
     pub output: Vec<u8>,
+    /// Bytes at the start of the output that do not wake the driver. They leave with any other output.
+    pub held: usize,
+    /// Whether the output of the current change is held too.
+    pub extends_hold: bool,
+    /// Whether a request will end the hold.
+    pub has_hold_owner: bool,
     /// Bytes that the peer accepts.
     pub send_window: i64,
     /// Bytes that the peer may send.
@@ -145,6 +154,9 @@ impl State {
             waiting: BTreeMap::new(),
             senders: VecDeque::new(),
             output,
+            held: 0,
+            extends_hold: false,
+            has_hold_owner: false,
             send_window: DEFAULT_WINDOW.into(),
             receive_window: settings.connection_window,
             consumed: 0,
@@ -184,6 +196,7 @@ impl State {
             self.burst = if now - start < BURST_PERIOD { (start, writes + 1) } else { (now, 1) };
             self.newest_sent = self.newest;
         }
+        self.held = 0;
         std::mem::take(&mut self.output)
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{self, join_all};
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt as _, StreamExt, stream};
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body::{Body as _, Frame};
@@ -15,6 +15,7 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::DuplexStream;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::SETTINGS;
@@ -147,11 +148,47 @@ fn post(path: &str, body: Bytes) -> Outgoing {
         head.add("long", long_value());
     }
     head.add_all(&HeaderMap::new(), Some(body.len() as u64));
-    Outgoing { head: head.0.into(), body, stays_open: false, is_head: false }
+    Outgoing { head: head.0.into(), body, stays_open: false, is_head: false, held_until: None }
 }
 
 async fn fetch(client: &ClientPool, path: &str, body: Bytes) -> Result<Bytes, BoxError> {
     Ok(client.send(&post(path, body)).await?.into_body().collect().await?.to_bytes())
+}
+
+#[tokio::test]
+async fn held_requests_leave_with_other_output_at_their_time_or_when_one_is_cancelled() {
+    let server = Server::new();
+    let client = client_of(&server);
+    let held = |path, wait| Outgoing { held_until: Some(Instant::now() + wait), ..post(path, content(10)) };
+    let (long, short) = (Duration::from_secs(3_600), Duration::from_millis(1));
+    // Lets the tasks of this thread run until they have nothing to do.
+    let settle = async || {
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+    };
+    within_deadline(async {
+        fetch(&client, "/echo", content(2)).await.unwrap();
+        settle().await;
+        let request = held("/echo", long);
+        let mut both = Box::pin(join_all([client.send(&request), client.send(&request)]));
+        assert!((&mut both).now_or_never().is_none());
+        settle().await;
+        assert!((&mut both).now_or_never().is_none(), "the requests were not held");
+        fetch(&client, "/echo", content(2)).await.unwrap();
+        assert!(both.await.iter().all(Result::is_ok));
+
+        let request = held("/echo", short);
+        assert!(join_all([client.send(&request), client.send(&request)]).await.iter().all(Result::is_ok));
+
+        settle().await;
+        let request = held("/echo", long);
+        let [mut first, mut second] = [0; 2].map(|_| Box::pin(client.send(&request)));
+        assert!(future::join(&mut first, &mut second).now_or_never().is_none());
+        drop(first);
+        second.await.unwrap();
+    })
+    .await;
 }
 
 async fn check_client(client: ClientPool) {

@@ -67,7 +67,8 @@ impl End {
     }
 
     fn request(&self) -> Incoming {
-        let request = Outgoing { head: Bytes::new(), body: Bytes::new(), stays_open: false, is_head: false };
+        let request =
+            Outgoing { head: Bytes::new(), body: Bytes::new(), stays_open: false, is_head: false, held_until: None };
         Incoming::new(self.shared.clone(), open_stream(&self.shared, &request, true).ok().unwrap(), None)
     }
 }

@@ -303,6 +303,29 @@ mod tests {
         }
     }
 
+    /// Answers a watch with two events. As from an API server, only the first one has the columns.
+    struct TwoEvents;
+
+    #[async_trait::async_trait]
+    impl Transport for TwoEvents {
+        async fn call(&self, _: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+            let event = |version: &str, columns: serde_json::Value| {
+                let rows = json!([{"cells": [version], "object": {"metadata": {"name": version}}}]);
+                let table =
+                    json!({"metadata": {"resourceVersion": version}, "columnDefinitions": columns, "rows": rows});
+                format!("{}\n", json!({"type": "ADDED", "object": table}))
+            };
+            Ok(http::Response::new(full(event("2", json!([{"name": "Name"}])) + &event("3", json!(null)))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_watch_goes_on_after_its_first_event() {
+        let (table, mut version) = (Table::fixed(Snapshot::default()), "1".to_string());
+        watch(&Api(Arc::new(TwoEvents)), "/api/v1/pods", &table.state, &mut version).await.unwrap();
+        assert_eq!((table.read().rows.len(), version.as_str()), (2, "3"));
+    }
+
     #[tokio::test]
     async fn the_first_rows_are_shown_before_the_others_are_read() {
         let pages = Arc::new(Pages::default());

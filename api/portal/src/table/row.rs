@@ -90,7 +90,7 @@ impl Row {
 pub struct TableResponse {
     #[serde(default)]
     pub metadata: ListMeta,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_default")]
     column_definitions: Vec<Definition>,
     #[serde(default, deserialize_with = "null_default")]
     rows: Vec<RawRow>,

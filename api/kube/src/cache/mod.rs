@@ -5,13 +5,14 @@
 //! resource read by cursor. A watcher of a narrower scope (a namespace, one object, the pods of one node) has an inbox,
 //! so that an event costs nothing to watchers of other scopes. Both are bounded. A watcher that falls behind gets 410
 //! Expired and lists again; it never blocks the reflector or other watchers. Past states, and objects that have not
-//! changed since the events in the ring, are compressed.
+//! changed for a while, are compressed.
 //!
 //! A stored value that cannot be decoded is no deletion. The cache keeps the last state that it could decode for the
 //! API server's own use, ends all watches, and reports the key to lists and watches whose range contains it.
 
 mod entry;
 mod inbox;
+mod objects;
 mod pace;
 mod packed;
 mod packing;
@@ -20,7 +21,7 @@ mod reflector;
 mod ring;
 mod watcher;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -35,6 +36,7 @@ use tokio::sync::watch;
 
 pub use entry::{Entry, EventKind};
 use inbox::Inbox;
+use objects::Objects;
 pub use pace::Pace;
 use packed::Dictionaries;
 pub use pod_models::{PodModel, PodModels};
@@ -89,7 +91,7 @@ impl Scope {
 }
 
 struct State {
-    objects: BTreeMap<Bytes, Arc<Entry>>,
+    objects: Objects,
     /// The keys of the objects by the value of the indexed field.
     by_field: FxHashMap<Box<[u8]>, BTreeSet<Bytes>>,
     /// Keys whose present value cannot be decoded.
@@ -150,7 +152,7 @@ impl Cache {
             prefix: resource.prefix("").into(),
             resource,
             state: RwLock::new(State {
-                objects: BTreeMap::new(),
+                objects: Objects::default(),
                 by_field: FxHashMap::default(),
                 undecodable: BTreeSet::new(),
                 revision: 0,
@@ -209,7 +211,7 @@ impl Cache {
         }
         let (prefix, state) = (self.resource.prefix(namespace), self.state.read());
         let mut keys = state.undecodable_from(prefix.as_bytes(), prefix.as_bytes());
-        keys.find(|key| !state.objects.contains_key(*key)).map_or(Ok(()), |key| Err(StatusError::undecodable(key)))
+        keys.find(|key| !state.objects.contains_key(key)).map_or(Ok(()), |key| Err(StatusError::undecodable(key)))
     }
 
     /// Whether the store has a value under the key, decodable or not.
@@ -253,7 +255,7 @@ impl Cache {
     /// An estimate of the average size of an object, in bytes.
     pub fn typical_size(&self) -> usize {
         let state = self.state.read();
-        let sum: usize = state.objects.values().take(SIZE_SAMPLE).map(|entry| entry.size()).sum();
+        let sum: usize = state.objects.range(b"", b"").take(SIZE_SAMPLE).map(|entry| entry.size()).sum();
         sum / state.objects.len().clamp(1, SIZE_SAMPLE)
     }
 
@@ -280,11 +282,7 @@ impl Cache {
         let state = self.state.read();
         let from = if start.is_empty() { prefix } else { start };
         let left = left.or_else(|| (start.is_empty() && *prefix == self.prefix).then(|| state.objects.len()));
-        let mut range = state
-            .objects
-            .range::<[u8], _>((Bound::Included(from), Bound::Unbounded))
-            .take_while(|(key, _)| key.starts_with(prefix))
-            .map(|(_, entry)| entry);
+        let mut range = state.objects.range(prefix, from);
         let entries: Vec<_> =
             if limit == 0 { range.by_ref().cloned().collect() } else { range.by_ref().take(limit).cloned().collect() };
         let remaining = match (range.next(), left) {
@@ -387,7 +385,7 @@ impl Cache {
         self.largest.store(entries.iter().map(|entry| entry.size()).max().unwrap_or(0), Ordering::Relaxed);
         state.by_field.clear();
         entries.iter().for_each(|entry| state.reindex(None, Some(entry)));
-        state.objects = entries.into_iter().map(|entry| (entry.key.clone(), entry)).collect();
+        state.objects = entries.into_iter().collect();
         self.undecodable.store(undecodable.len(), Ordering::Release);
         state.undecodable = undecodable;
         state.revision = revision;
@@ -426,7 +424,7 @@ impl Cache {
                             if entry.size() > self.largest() {
                                 self.largest.store(entry.size(), Ordering::Relaxed);
                             }
-                            prepared.push((entry.key.clone(), reached, NewValue::Decoded(Arc::new(entry))));
+                            prepared.push((object.key, reached, NewValue::Decoded(Arc::new(entry))));
                         }
                         None => prepared.push((Bytes::copy_from_slice(&object.key), reached, NewValue::Undecodable)),
                     }
@@ -455,8 +453,8 @@ impl Cache {
                     state.undecodable.insert(key);
                     continue;
                 }
-                NewValue::Decoded(entry) => {
-                    let previous = state.objects.insert(key, entry.clone());
+                NewValue::Decoded(mut entry) => {
+                    let previous = state.objects.insert(&mut entry);
                     state.reindex(previous.as_deref(), Some(&entry));
                     Event { revision, deleted: false, entry, previous, arrived }
                 }
@@ -531,8 +529,7 @@ impl State {
                     .collect()
             }
             Scope::All | Scope::Namespace(_) => {
-                let entries = self.objects.range::<[u8], _>(from).take_while(|(key, _)| key.starts_with(prefix));
-                entries.map(|(_, entry)| entry).filter(|entry| scope.contains(entry)).cloned().collect()
+                self.objects.range(prefix, prefix).filter(|entry| scope.contains(entry)).cloned().collect()
             }
         }
     }

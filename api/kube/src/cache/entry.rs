@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use kelson_wire::store::Object;
@@ -89,6 +90,8 @@ pub struct Entry {
     index: u8,
     /// The object in protobuf, from the first client on that accepts it.
     protobuf: OnceLock<Box<[u8]>>,
+    /// Whether a packed entry keeps `protobuf`. Only present states whose event is in the ring do, which bounds them.
+    keeps_protobuf: AtomicBool,
 }
 
 impl Entry {
@@ -137,6 +140,7 @@ impl Entry {
             index,
             line: Line::Plain(spliced.text.into()),
             protobuf: OnceLock::new(),
+            keeps_protobuf: AtomicBool::new(false),
         })
     }
 
@@ -168,13 +172,27 @@ impl Entry {
             index: self.index,
             line: Line::Plain(line),
             protobuf: OnceLock::new(),
+            keeps_protobuf: AtomicBool::new(false),
         }
     }
 
-    /// The same entry in less memory. `None` if it is packed already or would not become much smaller.
+    /// [`Entry::packed`] for an object that lists may soon ask for. `None` also if a client has it in protobuf.
+    pub fn packed_early(&self, dictionaries: &mut Dictionaries) -> Option<Entry> {
+        if matches!(self.line, Line::Packed { .. }) || self.protobuf.get().is_some() {
+            return None;
+        }
+        Some(Entry { keeps_protobuf: AtomicBool::new(true), ..self.packed(dictionaries)? })
+    }
+
+    /// The same entry in less memory. `None` if it would not become much smaller.
     pub fn packed(&self, dictionaries: &mut Dictionaries) -> Option<Entry> {
-        let Line::Plain(line) = &self.line else { return None };
-        let text = dictionaries.pack(&self.key, line)?;
+        let text = match &self.line {
+            Line::Plain(line) => dictionaries.pack(&self.key, line)?,
+            Line::Packed { text, .. } => {
+                self.keeps_protobuf.store(false, Ordering::Relaxed);
+                self.protobuf.get().map(|_| text.clone())?
+            }
+        };
         Some(Entry {
             key: self.key.clone(),
             revision: self.revision,
@@ -189,6 +207,7 @@ impl Entry {
             name_at: self.name_at,
             index: self.index,
             protobuf: OnceLock::new(),
+            keeps_protobuf: AtomicBool::new(false),
         })
     }
 
@@ -215,15 +234,15 @@ impl Entry {
         self.text((self.kind.head().len() as u32, (self.size() - TAIL.len()) as u32))
     }
 
-    /// The object in protobuf, without `apiVersion` and `kind`. A packed entry encodes it for each call.
+    /// The object in protobuf, without `apiVersion` and `kind`. Most packed entries encode it for each call.
     pub fn protobuf(&self, ty: &'static Type) -> Cow<'_, [u8]> {
         let encode = || {
             let object = serde_json::from_slice(&self.object_bytes()).unwrap_or_default();
             protobuf::encode::message(&object, ty)
         };
         match self.line {
-            Line::Plain(_) => Cow::Borrowed(self.protobuf.get_or_init(|| encode().into())),
-            Line::Packed { .. } => Cow::Owned(encode()),
+            Line::Packed { .. } if !self.keeps_protobuf.load(Ordering::Relaxed) => Cow::Owned(encode()),
+            _ => Cow::Borrowed(self.protobuf.get_or_init(|| encode().into())),
         }
     }
 
@@ -402,6 +421,18 @@ mod tests {
         assert_eq!(entry.line(EventKind::Modified).as_ptr(), entry.own_line().as_ptr());
         assert!(entry.line(EventKind::Added).starts_with(b"{\"type\":\"ADDED\",\"object\":{\"kind\""));
         assert_eq!(*entry.object(), *entry.object_bytes());
+    }
+
+    #[test]
+    fn an_entry_that_is_packed_early_keeps_its_protobuf_until_it_is_packed_for_good() {
+        let registry::ObjectType::BuiltIn(ty) = registry::find("", "pods").object else { unreachable!() };
+        let (mut dictionaries, plain) = (Dictionaries::default(), entry(9, EventKind::Added));
+        let early = (0..2).find_map(|_| plain.packed_early(&mut dictionaries)).unwrap();
+        assert!(early.is_packed() && matches!(early.protobuf(ty), Cow::Borrowed(_)));
+        let late = early.packed(&mut dictionaries).unwrap();
+        assert!(matches!(late.protobuf(ty), Cow::Owned(_)));
+        assert_eq!((late.object(), late.protobuf(ty)), (plain.object(), plain.protobuf(ty)));
+        assert!(plain.packed_early(&mut dictionaries).is_none(), "a client has it in protobuf");
     }
 
     #[test]

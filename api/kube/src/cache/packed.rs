@@ -21,7 +21,7 @@ const MAX_FAILURES: u32 = 4 * MIN_USES;
 const SAMPLE: u32 = 16;
 
 /// A text that was compressed with a dictionary.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Packed {
     dictionary: Bytes,
     compressed: Box<[u8]>,
@@ -44,17 +44,30 @@ impl Packed {
 }
 
 /// Dictionaries of a resource by namespace and prefix of the name. Objects with a common prefix usually have the same
-/// origin.
+/// origin. A new prefix first borrows the dictionary of another, since most workloads have few objects.
 #[derive(Default)]
 pub struct Dictionaries {
     by_prefix: FxHashMap<u64, Dictionary>,
+    /// The last text that became a dictionary.
+    newest: Option<Bytes>,
 }
 
 struct Dictionary {
     text: Bytes,
+    is_borrowed: bool,
     uses: u32,
     /// Texts of the prefix since the last one that was packed.
     failures: u32,
+}
+
+impl Dictionary {
+    /// Whether a text of `length` bytes that has become `compressed` bytes takes the place of this one. A much longer
+    /// text, such as that of a pod with its status, usually contains the shorter ones.
+    fn is_replaced_by(&self, length: usize, compressed: usize) -> bool {
+        let (is_worn, is_longer) = (self.uses >= MIN_USES, length > self.text.len() + self.text.len() / 4);
+        (compressed > length / 4 && (is_worn || self.is_borrowed))
+            || (compressed > length / 6 && (is_longer || (is_worn && self.is_borrowed)))
+    }
 }
 
 impl Dictionaries {
@@ -68,21 +81,25 @@ impl Dictionaries {
         let mut hasher = FxHasher::default();
         key[..end].hash(&mut hasher);
         let prefix = hasher.finish();
-        let Some(dictionary) = self.by_prefix.get_mut(&prefix) else {
-            if self.by_prefix.len() >= MAX_DICTIONARIES {
-                // Packed texts keep their own references.
-                self.by_prefix.clear();
-            }
-            self.by_prefix.insert(prefix, Dictionary { text: text.clone(), uses: 0, failures: 0 });
+        if self.by_prefix.len() >= MAX_DICTIONARIES && !self.by_prefix.contains_key(&prefix) {
+            // Packed texts keep their own references.
+            self.by_prefix.clear();
+        }
+        let Some(newest) = &self.newest else {
+            self.by_prefix.insert(prefix, Dictionary { text: text.clone(), is_borrowed: false, uses: 0, failures: 0 });
+            self.newest = Some(text.clone());
             return None;
         };
+        let borrowed = || Dictionary { text: newest.clone(), is_borrowed: true, uses: 0, failures: 0 };
+        let dictionary = self.by_prefix.entry(prefix).or_insert_with(borrowed);
         dictionary.failures = dictionary.failures.wrapping_add(1);
         if dictionary.failures > MAX_FAILURES && !dictionary.failures.is_multiple_of(SAMPLE) {
             return None;
         }
         let compressed = compress_with_dict(text, &dictionary.text);
-        if compressed.len() > text.len() / 4 && dictionary.uses >= MIN_USES {
-            (dictionary.text, dictionary.uses) = (text.clone(), 0);
+        if dictionary.is_replaced_by(text.len(), compressed.len()) {
+            (dictionary.text, dictionary.is_borrowed, dictionary.uses) = (text.clone(), false, 0);
+            self.newest = Some(text.clone());
             return None;
         }
         dictionary.uses += 1;
@@ -122,6 +139,22 @@ mod tests {
             }
         }
         assert!(total < 200_000, "{total} bytes of 2,000,000");
+    }
+
+    #[test]
+    fn small_workloads_share_the_longest_form_as_their_dictionary() {
+        let (mut dictionaries, mut random) = (Dictionaries::default(), SmallRng::seed_from_u64(5));
+        let [spec, status] = [0; 2].map(|_| Alphanumeric.sample_string(&mut random, 1_000));
+        let mut plain = 0;
+        for pod in 0..100 {
+            let key = format!("/registry/pods/a/web{}-{pod}", pod / 5);
+            for text in [format!("{key}{spec}"), format!("{key}{spec}{status}")] {
+                let packed = dictionaries.pack(key.as_bytes(), &text.clone().into());
+                plain += usize::from(packed.as_ref().is_none_or(|packed| packed.compressed.len() > 100));
+                assert!(packed.is_none_or(|packed| packed.unpack() == text.as_bytes()));
+            }
+        }
+        assert_eq!(plain, 2);
     }
 
     #[test]

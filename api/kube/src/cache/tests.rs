@@ -119,6 +119,25 @@ fn past_states_are_packed_and_replayed_as_they_were() {
 }
 
 #[test]
+fn present_states_are_packed_with_the_history_once_the_collection_is_large() {
+    let (cache, node) = (cache(), "n".repeat(2_000));
+    let add = |numbers: std::ops::Range<i64>| {
+        cache.apply(numbers.map(|number| put(&format!("web-{number}"), "a", &node, number, number)).collect());
+        let before = cache.snapshot(b"", b"", 0).entries;
+        cache.pack_history(Instant::now() + packing::HISTORY_AGE);
+        let after = cache.snapshot(b"", b"", 0).entries;
+        assert!(before.iter().map(|entry| entry.object()).eq(after.iter().map(|entry| entry.object())));
+        after.iter().filter(|entry| entry.is_packed()).count()
+    };
+    assert_eq!(add(2..102), 0);
+    assert_eq!(add(102..102 + packing::LARGE_COLLECTION as i64), packing::LARGE_COLLECTION - 1);
+    let PullResult::Events(events) = cache.open(Scope::All, Start::After(1), b"").unwrap().0.pull(usize::MAX) else {
+        panic!("no events")
+    };
+    assert!(events.iter().all(|event| Arc::ptr_eq(&event.entry, &cache.get(&event.entry.key).unwrap())));
+}
+
+#[test]
 fn a_scoped_watcher_keeps_no_event_that_it_has_taken() {
     let cache = cache();
     let mut node = cache.open(Scope::Field("n1".into()), Start::After(1), b"").unwrap().0;

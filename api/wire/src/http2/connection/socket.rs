@@ -13,6 +13,12 @@ use super::error::ConnectionError;
 /// Most bytes of one read. rustls would read 4 KiB with each system call.
 const READ_SIZE: usize = 64 << 10;
 
+/// Most bytes of one copy behind a short header. glibc before 2.40 copies more than 2 KiB with `rep movsb`, which AMD's
+/// processors run at a twentieth of the speed if the target is 1 to 15 bytes further into its page than the source.
+pub(super) const COPY_SIZE: usize = 2 << 10;
+/// Pieces that rustls gets at once: four whole records.
+const PIECES: usize = 32;
+
 thread_local! {
     /// Receives the bytes of all connections that this thread reads.
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(READ_SIZE));
@@ -86,7 +92,17 @@ impl Socket {
     /// Adds output for [`Socket::poll_send`].
     pub(super) fn push(&mut self, frames: Vec<u8>) -> io::Result<()> {
         match &mut self.tls {
-            Some(tls) => return tls.writer().write_all(&frames),
+            Some(tls) if frames.len() <= COPY_SIZE => return tls.writer().write_all(&frames),
+            Some(tls) => {
+                let pieces: Vec<_> = frames.chunks(COPY_SIZE).map(IoSlice::new).collect();
+                // Each record searches the pieces from the first one.
+                for pieces in pieces.chunks(PIECES) {
+                    let length: usize = pieces.iter().map(|piece| piece.len()).sum();
+                    if tls.writer().write_vectored(pieces)? < length {
+                        return Err(io::ErrorKind::WriteZero.into());
+                    }
+                }
+            }
             None if self.unsent.is_empty() => self.unsent = frames.into(),
             None => self.unsent = [&self.unsent[..], &frames[..]].concat().into(),
         }

@@ -12,12 +12,15 @@ use rustc_hash::FxHashMap;
 
 use super::error::ConnectionError;
 use super::settings::{Role, Settings};
+use super::socket::COPY_SIZE;
 use super::stream::{Phase, Stream};
 use crate::http2::frame::{self, HEAD, flag, kind, setting};
 use crate::http2::{DEFAULT_FRAME, DEFAULT_WINDOW, Head, MAX_WINDOW, PREFACE, Reason, hpack};
 
 /// Bytes of output from which data waits in its stream.
 const MAX_DATA_OUTPUT: usize = 128 << 10;
+/// With its head, a full DATA frame fills one TLS record, so that the peer need not join it from two.
+const MAX_DATA_FRAME: usize = DEFAULT_FRAME - HEAD;
 /// Room that the output has at least, in bytes: the head of a message and a small body.
 const MIN_OUTPUT: usize = 1 << 10;
 /// After so many writes within [`BURST_PERIOD`], further output waits until the thread has run its other tasks, which
@@ -281,7 +284,12 @@ impl State {
             let Some(Stream { send, .. }) = self.streams.get_mut(&id) else { continue };
             send.is_queued = false;
             let Ok(window @ 1..) = usize::try_from(send.window.min(self.send_window)) else { continue };
-            let length = send.data.len().min(window).min(DEFAULT_FRAME);
+            let length = send.data.len().min(window).min(MAX_DATA_FRAME);
+            if length == MAX_DATA_FRAME {
+                // The further frames of this data fit without a copy of the output.
+                let rest = send.data.len().min(window).min(MAX_DATA_OUTPUT - self.output.len());
+                self.output.reserve(rest + HEAD * rest.div_ceil(MAX_DATA_FRAME));
+            }
             let is_rest = length == send.data.len();
             let flags = if is_rest && send.is_last { flag::END_STREAM } else { 0 };
             write_frame(Head { length, kind: kind::DATA, flags, stream: id }, &send.data[..length], &mut self.output);
@@ -414,5 +422,5 @@ fn write_frame(head: Head, payload: &[u8], output: &mut Vec<u8>) {
     let least = if output.is_empty() { MIN_OUTPUT } else { 0 };
     output.reserve(least.max(HEAD + payload.len()));
     output.extend_from_slice(&head.bytes());
-    output.extend_from_slice(payload);
+    payload.chunks(COPY_SIZE).for_each(|piece| output.extend_from_slice(piece));
 }

@@ -1,13 +1,16 @@
 //! Recent events of one resource.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::encoded_events::EncodedEvents;
 use super::entry::Entry;
+use super::turns::Turns;
 
 /// Events kept in the ring of a whole resource.
 pub const MAX_EVENTS: usize = 16_384;
@@ -35,6 +38,9 @@ pub struct Ring {
     packed: AtomicU64,
     /// Open watchers.
     pub watchers: usize,
+    pub turns: Arc<Turns>,
+    /// The views of the open watchers by their names. Each of its watchers holds a view, too.
+    pub views: HashMap<Arc<str>, Arc<Mutex<EncodedEvents>>>,
     wake: watch::Sender<()>,
     /// Notified whenever a quarter of the ring's capacity has been appended, and the events and bytes since then.
     turnover: watch::Sender<()>,
@@ -49,6 +55,8 @@ impl Ring {
             bytes: 0,
             packed: AtomicU64::new(0),
             watchers: 0,
+            turns: Arc::default(),
+            views: HashMap::new(),
             wake: watch::Sender::new(()),
             turnover: watch::Sender::new(()),
             appended: (0, 0),
@@ -62,6 +70,7 @@ impl Ring {
         if self.appended.0 >= MAX_EVENTS / 4 || self.appended.1 >= MAX_BYTES / 4 {
             self.appended = (0, 0);
             self.turnover.send_replace(());
+            self.turns.hurry();
         }
         self.events.push_back(event);
         while self.events.len() > MAX_EVENTS || (self.bytes > MAX_BYTES && self.events.len() > 1) {
@@ -124,6 +133,7 @@ impl Ring {
     pub fn wake(&self) {
         if self.watchers > 0 {
             self.wake.send_replace(());
+            self.turns.start_round();
         }
     }
 

@@ -19,6 +19,7 @@ mod patch;
 mod prepare_update;
 mod update;
 mod watch;
+mod watch_encoder;
 mod write_options;
 
 pub(crate) use apply::configuration;

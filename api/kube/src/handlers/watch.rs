@@ -1,5 +1,6 @@
 //! Watching a collection.
 
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,17 +11,14 @@ use http::{HeaderValue, Response, StatusCode, header};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use kelson_schema::features::{self, Feature};
-use kelson_wire::kube::{Body, BoxError, OMIT_MANAGED_FIELDS, full};
+use kelson_wire::kube::{Body, BoxError, full};
 use rand::Rng;
-use serde_json::{Value, json};
 use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use super::encode::{Rows, append_metadata};
+use super::watch_encoder::{EventEncoder, error_event};
 use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Start, Watcher};
-use crate::protobuf;
-use crate::registry::{ObjectType, Served};
-use crate::request::negotiation::{Encoding, Form};
+use crate::request::negotiation::Encoding;
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
 use crate::request::{ApiRequest, list_options};
@@ -35,9 +33,7 @@ const PULLS_AFTER_PAUSE: u8 = 32;
 const INITIAL_BATCH: usize = 4_096;
 /// Bytes of events put into one frame.
 const FRAME: usize = 256 << 10;
-/// Most bytes that are reserved for a frame before its events are known.
-const RESERVED: usize = 64 << 10;
-/// The users of controller manager and scheduler.
+/// The users of controller manager and scheduler. All work waits for their watches, so these never wait for a turn.
 const CONTROL_PLANE: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
 /// Longest life of a watch.
 const MAX_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
@@ -68,7 +64,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     };
     let scope = selector.scope(resource, namespace);
     let is_control_plane = request.internal || CONTROL_PLANE.contains(&request.user.name.as_str());
-    let pace = (scope == Scope::All).then(|| Pace::new(is_control_plane, Instant::now()));
+    let pace = (scope == Scope::All).then(|| Pace::new(true, Instant::now()));
     let mut stored = None;
     let start = match (initial_events, version) {
         (None | Some(true), None)
@@ -97,7 +93,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         (None | Some(false), Some(version)) => Start::After(version),
     };
     let prefix = resource.prefix(namespace);
-    let (watcher, snapshot) = match cache.open(scope, start, prefix.as_bytes()) {
+    let (mut watcher, snapshot) = match cache.open(scope, start, prefix.as_bytes()) {
         Ok((watcher, snapshot)) => (watcher, stored.unwrap_or(snapshot)),
         Err(failure) if failure.code() != StatusCode::GONE => return Err(failure),
         // As kube-apiserver does: once the request is understood, the watch opens, and ends with the reason.
@@ -117,18 +113,16 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         interval
     });
     let closing = request.parts.extensions.get::<CancellationToken>().cloned().unwrap_or_default();
+    let encoder = EventEncoder::new(request, namespace.to_string(), selector)?;
+    if pace.is_some() && encoder.can_share() {
+        watcher.join_view(&encoder.view());
+    }
     let open = Box::new(Open {
         watcher,
+        encoder,
         pace,
+        is_control_plane,
         owed_pulls: 0,
-        served: request.target.served.clone(),
-        namespace: namespace.to_string(),
-        selector,
-        form: request.accept.form,
-        encoding: request.accept.encoding,
-        rows: if let Form::Table(version) = request.accept.form { Some(Rows::of(request, version)?) } else { None },
-        columns_sent: false,
-        omits_managed_fields: request.parts.headers.contains_key(OMIT_MANAGED_FIELDS),
         initial: snapshot.entries.into_iter(),
         initial_end: (initial_events == Some(true) && bookmarks.is_some()).then_some(snapshot.revision),
         after: match start {
@@ -161,21 +155,6 @@ fn stream_of(request: &ApiRequest<'_>, events: Body) -> ApiResult<Response<Body>
     Ok(response)
 }
 
-/// An event whose object is no cached one.
-fn event(encoding: Encoding, kind: &str, object: &Value) -> Bytes {
-    if encoding == Encoding::Protobuf
-        && let Some(encoded) = protobuf::encode(object)
-    {
-        return protobuf::encode::event(kind, &encoded).into();
-    }
-    format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n").into()
-}
-
-/// The event that ends a watch which cannot go on.
-fn error_event(encoding: Encoding, error: &StatusError) -> Bytes {
-    event(encoding, "ERROR", &error.to_value())
-}
-
 /// Whether the existing objects come first, if the client says so or asks for no particular version.
 fn initial_events(request: &ApiRequest<'_>) -> Option<bool> {
     let query = &request.query;
@@ -186,20 +165,12 @@ fn initial_events(request: &ApiRequest<'_>) -> Option<bool> {
 /// A watch being served.
 struct Open {
     watcher: Watcher,
+    encoder: EventEncoder,
     /// `None` for a narrower scope, whose inbox has little room for waiting changes.
     pace: Option<Pace>,
+    is_control_plane: bool,
     /// Pulls that may still follow a pause before the end of the watch is checked.
     owed_pulls: u8,
-    served: Arc<Served>,
-    /// Empty for all; the scope may be another one (the pods of a node).
-    namespace: String,
-    selector: Selector,
-    form: Form,
-    encoding: Encoding,
-    /// For tables.
-    rows: Option<Rows>,
-    columns_sent: bool,
-    omits_managed_fields: bool,
     initial: std::vec::IntoIter<Arc<Entry>>,
     /// The revision to announce once the initial events are out.
     initial_end: Option<i64>,
@@ -222,7 +193,7 @@ impl Open {
         }
         self.next_chunk().await.unwrap_or_else(|failure| {
             self.ended = true;
-            Some(error_event(self.encoding, &failure))
+            Some(error_event(self.encoder.encoding, &failure))
         })
     }
 
@@ -234,55 +205,87 @@ impl Open {
             }
         }
         if let Some(revision) = self.initial_end.take() {
-            return Ok(Some(self.bookmark(revision, true)));
+            return Ok(Some(self.encoder.bookmark(revision, true)));
         }
         loop {
             // A watch that always has events never reaches the wait below.
             let now = Instant::now();
             if self.owed_pulls > 0 {
                 self.owed_pulls -= 1;
-            } else if now >= self.deadline.deadline() || self.served.is_replaced() {
+            } else if now >= self.deadline.deadline() || self.encoder.served.is_replaced() {
                 return Ok(None);
             }
-            let reached = match self.watcher.pull(BATCH) {
-                PullResult::Events(events) => {
-                    if self.served.needs_webhook() {
-                        let entries = self.to_convert(&events)?;
-                        Box::pin(self.served.prepare(&entries)).await?;
+            let (chunk, changes) = match self.pull_shared() {
+                Some(shared) => shared,
+                None => match self.watcher.pull(BATCH) {
+                    PullResult::Events(events) => (self.encode(&events).await?, events.len()),
+                    PullResult::Lost => {
+                        let message = "too old resource version: the watch fell behind the changes that are kept";
+                        return Err(StatusError::expired(message));
                     }
-                    let Some(chunk) = self.encode(&events)? else { continue };
-                    if let Some(pace) = &mut self.pace {
-                        pace.count(events.len(), self.watcher.ring_watchers(), now);
-                    }
-                    return Ok(Some(chunk));
-                }
-                PullResult::Lost => {
-                    let message = "too old resource version: the watch fell behind the changes that are kept";
-                    return Err(StatusError::expired(message));
-                }
-                PullResult::Idle(reached) => reached,
+                    PullResult::Idle(reached) => match self.wait(reached.max(self.after)).await {
+                        ControlFlow::Continue(()) => continue,
+                        ControlFlow::Break(bookmark) => return Ok(bookmark),
+                    },
+                },
             };
-            self.owed_pulls = 0;
-            let bookmark = async {
-                match &mut self.bookmarks {
-                    Some(interval) => interval.tick().await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                () = self.watcher.changed() => {}
-                _ = bookmark => return Ok(Some(self.bookmark(reached.max(self.after), false))),
-                () = &mut self.deadline => {
-                    return Ok(self.ends_with_bookmark.then(|| self.bookmark(reached.max(self.after), false)));
-                }
-                () = &mut self.closing => return Ok(None),
-                () = self.served.replaced() => return Ok(None),
-            }
-            let deadline = self.deadline.deadline();
-            if let Some(until) = self.pace.as_ref().and_then(|pace| pace.delay(Instant::now(), deadline)) {
-                Box::pin(self.pause(until)).await;
+            if !chunk.is_empty() {
+                self.pace.iter_mut().for_each(|pace| pace.count(changes, 0, now));
+                return Ok(Some(chunk));
             }
         }
+    }
+
+    /// The next changes and their number, if many watches send the same bytes for them.
+    fn pull_shared(&mut self) -> Option<(Bytes, usize)> {
+        if !self.encoder.can_share() {
+            return None;
+        }
+        self.watcher.pull_encoded(self.after, BATCH, |event, to| self.encoder.append_change(event, to))
+    }
+
+    async fn encode(&mut self, events: &[Arc<Event>]) -> ApiResult<Bytes> {
+        let events = &events[events.partition_point(|event| event.revision <= self.after)..];
+        if self.encoder.served.needs_webhook() {
+            let entries = self.encoder.to_convert(events)?;
+            Box::pin(self.encoder.served.prepare(&entries)).await?;
+        }
+        self.encoder.encode(events)
+    }
+
+    /// Waits until the next changes are due. It breaks with a bookmark for the revision `reached`, or with `None`
+    /// at the end of the watch.
+    async fn wait(&mut self, reached: i64) -> ControlFlow<Option<Bytes>> {
+        self.owed_pulls = 0;
+        let takes_turns = !self.is_control_plane && self.watcher.is_one_of_many();
+        let changed = async { if takes_turns { self.watcher.turn().await } else { self.watcher.changed().await } };
+        let bookmark = async {
+            match &mut self.bookmarks {
+                Some(interval) => interval.tick().await,
+                None => std::future::pending().await,
+            }
+        };
+        let next = tokio::select! {
+            biased;
+            () = changed => ControlFlow::Continue(()),
+            _ = bookmark => return ControlFlow::Break(Some(self.encoder.bookmark(reached, false))),
+            () = &mut self.deadline => {
+                ControlFlow::Break(self.ends_with_bookmark.then(|| self.encoder.bookmark(reached, false)))
+            }
+            () = &mut self.closing => ControlFlow::Break(None),
+            () = self.encoder.served.replaced() => ControlFlow::Break(None),
+        };
+        if takes_turns && (next.is_continue() || self.watcher.is_behind()) {
+            // Changes that have waited for a turn are sent also if the watch has to end.
+            self.owed_pulls = PULLS_AFTER_PAUSE;
+            return ControlFlow::Continue(());
+        }
+        let deadline = self.deadline.deadline();
+        let pace = self.pace.as_ref().filter(|_| !takes_turns && next.is_continue());
+        if let Some(until) = pace.and_then(|pace| pace.delay(Instant::now(), deadline)) {
+            Box::pin(self.pause(until)).await;
+        }
+        next
     }
 
     /// Lets changes collect. They are sent afterwards also if the watch has to end by then.
@@ -291,35 +294,9 @@ impl Open {
             () = tokio::time::sleep_until(until) => {}
             () = self.watcher.falls_behind() => {}
             () = &mut self.closing => {}
-            () = self.served.replaced() => {}
+            () = self.encoder.served.replaced() => {}
         }
         self.owed_pulls = PULLS_AFTER_PAUSE;
-    }
-
-    /// Whether events have the objects as they are cached.
-    fn is_verbatim(&self) -> bool {
-        self.form == Form::Object && self.encoding == Encoding::Json && self.served.is_stored()
-    }
-
-    fn is_in_namespace(&self, entry: &Entry) -> bool {
-        self.namespace.is_empty() || entry.namespace() == self.namespace
-    }
-
-    fn wants(&self, entry: &Entry) -> ApiResult<bool> {
-        Ok(self.is_in_namespace(entry) && self.selector.matches(&self.served, entry)?)
-    }
-
-    /// The objects of some changes that the webhook has to convert. Converting them ahead blocks no thread.
-    fn to_convert(&self, events: &[Arc<Event>]) -> ApiResult<Vec<Arc<Entry>>> {
-        let mut entries = Vec::new();
-        for event in events.iter().filter(|event| event.revision > self.after && self.is_in_namespace(&event.entry)) {
-            if self.selector.needs_conversion() {
-                entries.extend(event.previous.iter().chain([&event.entry]).cloned());
-            } else if self.wants(&event.entry)? {
-                entries.push(event.entry.clone());
-            }
-        }
-        Ok(entries)
     }
 
     /// Events for the next existing objects; empty if none of them is wanted.
@@ -327,131 +304,13 @@ impl Open {
         let mut chunk = Vec::new();
         for _ in 0..INITIAL_BATCH {
             let Some(entry) = self.initial.next() else { break };
-            if self.wants(&entry)? {
-                self.append(EventKind::Added, &entry, &mut chunk)?;
+            if self.encoder.wants(&entry)? {
+                self.encoder.append(EventKind::Added, &entry, &mut chunk)?;
             }
             if chunk.len() >= FRAME {
                 break;
             }
         }
         Ok(chunk)
-    }
-
-    /// What this watcher gets to see of some changes; `None` if that is nothing.
-    fn encode(&mut self, events: &[Arc<Event>]) -> ApiResult<Option<Bytes>> {
-        let mut chunk = Vec::new();
-        for (position, event) in events.iter().enumerate() {
-            let Some(kind) = self.kind_of(event)? else { continue };
-            let left = match (&event.previous, kind) {
-                // It left the selector: its last state inside, at the revision at which it left.
-                (Some(previous), EventKind::Deleted) if !event.deleted => Some(previous.deleted(event.revision)),
-                _ => None,
-            };
-            let entry = left.as_ref().unwrap_or(&event.entry);
-            if chunk.is_empty() {
-                let remaining = events.len() - position;
-                // One event goes out as the bytes that every watcher shares.
-                if remaining == 1 && self.is_verbatim() && !self.omits_managed_fields {
-                    return Ok(Some(entry.line(kind)));
-                }
-                chunk.reserve((entry.size() * remaining).min(RESERVED));
-            }
-            self.append(kind, entry, &mut chunk)?;
-        }
-        Ok((!chunk.is_empty()).then(|| chunk.into()))
-    }
-
-    /// What a change is for this watcher; `None` if it does not see it.
-    fn kind_of(&self, event: &Event) -> ApiResult<Option<EventKind>> {
-        if event.revision <= self.after {
-            return Ok(None);
-        }
-        let before = event.previous.as_ref().map_or(Ok(false), |previous| self.wants(previous))?;
-        let now = !event.deleted && self.wants(&event.entry)?;
-        Ok(match (before, now) {
-            (false, true) => Some(EventKind::Added),
-            (true, true) => Some(EventKind::Modified),
-            (true, false) => Some(EventKind::Deleted),
-            (false, false) => None,
-        })
-    }
-
-    fn append(&mut self, kind: EventKind, entry: &Entry, to: &mut Vec<u8>) -> ApiResult<()> {
-        if self.omits_managed_fields && self.is_verbatim() {
-            entry.append_without_managed_fields(kind, to);
-            return Ok(());
-        }
-        if self.encoding == Encoding::Protobuf && self.form == Form::Object {
-            to.extend_from_slice(&self.protobuf_event(kind, entry)?);
-            return Ok(());
-        }
-        let stored = entry.object_bytes();
-        let (text, start) = (self.served.present(&stored)?, to.len());
-        if self.encoding == Encoding::Json {
-            to.reserve(kind.head().len() + text.len() + 2);
-            to.extend_from_slice(kind.head());
-        }
-        match (self.form, &self.rows) {
-            (Form::Metadata(version) | Form::MetadataList(version), _) => append_metadata(&text, version, to),
-            (_, Some(rows)) => {
-                let metadata = format!("{{\"resourceVersion\":\"{}\"}}", entry.revision);
-                to.extend_from_slice(&rows.head(&metadata, !std::mem::replace(&mut self.columns_sent, true)));
-                // An object that has no table row is still an event, without the row.
-                if rows.append(&text, to).is_err() {
-                    tracing::warn!(key = %String::from_utf8_lossy(&entry.key), "an object has no table row");
-                }
-                to.extend_from_slice(b"]}");
-            }
-            _ => to.extend_from_slice(&text),
-        }
-        if self.encoding == Encoding::Json {
-            to.extend_from_slice(b"}\n");
-        } else {
-            let (object, _) = self.encoding.of_json(to.split_off(start).into());
-            to.extend_from_slice(&protobuf::encode::event(kind.name(), &object));
-        }
-        Ok(())
-    }
-
-    fn protobuf_event(&self, kind: EventKind, entry: &Entry) -> ApiResult<Vec<u8>> {
-        let resource = &self.served.resource;
-        let object = match resource.object {
-            ObjectType::BuiltIn(ty) if self.served.is_stored() => {
-                let encoded = entry.protobuf(ty);
-                let mut object = protobuf::encode::head(&resource.api_version(), &resource.kind, encoded.len());
-                object.extend_from_slice(&encoded);
-                object
-            }
-            _ => {
-                let undecodable = || StatusError::undecodable(&entry.key);
-                let mut object = serde_json::from_slice(&entry.object_bytes()).map_err(|_| undecodable())?;
-                self.served.to_served(&mut object)?;
-                protobuf::encode(&object).ok_or_else(undecodable)?
-            }
-        };
-        Ok(protobuf::encode::event(kind.name(), &object))
-    }
-
-    fn bookmark(&self, revision: i64, ends_initial: bool) -> Bytes {
-        let mut metadata = json!({"resourceVersion": revision.to_string()});
-        if ends_initial {
-            metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
-        }
-        let object = match self.form {
-            Form::Object => {
-                json!({"kind": self.served.resource.kind, "apiVersion": self.served.resource.api_version(), "metadata": metadata})
-            }
-            Form::Metadata(version) | Form::MetadataList(version) => {
-                json!({"kind": "PartialObjectMetadata", "apiVersion": version, "metadata": metadata})
-            }
-            Form::Table(version) => json!({
-                "kind": "Table", "apiVersion": version, "metadata": {"resourceVersion": revision.to_string()},
-                "columnDefinitions": [],
-                "rows": [{"cells": [], "object": {
-                    "kind": "PartialObjectMetadata", "apiVersion": version, "metadata": metadata,
-                }}],
-            }),
-        };
-        event(self.encoding, "BOOKMARK", &object)
     }
 }

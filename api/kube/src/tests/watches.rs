@@ -242,3 +242,78 @@ async fn a_busy_watch_of_a_whole_resource_gets_all_changes_in_order_and_in_batch
     let ((), frames) = tokio::join!(write(count), read(count));
     assert!(frames < count, "no frame has two changes");
 }
+
+const ALL_MAPS: &str = "/api/v1/configmaps";
+
+/// The bytes of a watch up to the event of the object `last`, and its last frame.
+async fn read_to_last(body: &mut Body) -> (Vec<u8>, Bytes) {
+    let mut all = Vec::new();
+    loop {
+        let frame = tokio::time::timeout(DEADLINE, body.frame()).await.expect("an event in time");
+        let data = frame.expect("an open watch").unwrap().into_data().unwrap();
+        all.extend_from_slice(&data);
+        if data.windows(8).any(|bytes| bytes == b"the-last") {
+            return (all, data);
+        }
+    }
+}
+
+#[tokio::test]
+async fn watches_with_the_same_selector_and_encoding_share_the_bytes_that_a_lone_one_gets() {
+    let cluster = Cluster::new().await.settled().await;
+    let from = version(&cluster.get(MAPS).await.ok());
+    let open = async |selector: &str, accept: &str, from: &str| {
+        let request = Request::get(format!("{ALL_MAPS}?watch=true&resourceVersion={from}&labelSelector={selector}"));
+        let request = request.header("accept", accept).body(Bytes::new()).unwrap();
+        cluster.gateway.handle(&admin(), request).await.into_body()
+    };
+    let mut views = Vec::new();
+    for accept in ["application/json", "application/vnd.kubernetes.protobuf"] {
+        for selector in ["app=a", "app"] {
+            let many = futures_util::future::join_all((0..20).map(|_| open(selector, accept, &from))).await;
+            views.push((selector, accept, many));
+        }
+    }
+    let label = |value: &str| json!({"metadata": {"labels": {"app": value}}});
+    let mut middle = String::new();
+    for name in ["one", "two", "the-last"] {
+        let path = format!("{MAPS}/{name}");
+        cluster.post(MAPS, config_map(name)).await.ok();
+        let labelled = cluster.merge(&path, label("a")).await.ok();
+        if name != "the-last" {
+            middle = version(&labelled);
+            cluster.merge(&path, label("b")).await.ok();
+            cluster.merge(&path, label("a")).await.ok();
+            cluster.delete(&path, json!({})).await.ok();
+        }
+    }
+    // A consistent list waits until the cache has all changes.
+    cluster.get(ALL_MAPS).await.ok();
+    for (selector, accept, mut many) in views {
+        let alone = format!("{selector},!other");
+        let (expected, _) = read_to_last(&mut open(&alone, accept, &from).await).await;
+        let mut frames = Vec::new();
+        for body in &mut many {
+            let (all, frame) = read_to_last(body).await;
+            assert_eq!(all, expected, "{selector} {accept}");
+            frames.push(frame);
+        }
+        assert!(frames.windows(2).any(|pair| pair[0].as_ptr() == pair[1].as_ptr()), "{selector} {accept}");
+        let (expected, _) = read_to_last(&mut open(&alone, accept, &middle).await).await;
+        assert_eq!(read_to_last(&mut open(selector, accept, &middle).await).await.0, expected);
+    }
+}
+
+#[tokio::test]
+async fn each_of_many_watches_gets_every_change_in_its_turn() {
+    let cluster = Cluster::new().await.settled().await;
+    let from = version(&cluster.get(MAPS).await.ok());
+    let path = format!("{ALL_MAPS}?watch=true&resourceVersion={from}&fieldSelector=metadata.namespace!=kube-system");
+    let mut watches = futures_util::future::join_all((0..520).map(|_| cluster.watch(&path))).await;
+    for name in ["a", "b", "c"] {
+        let seen = futures_util::future::join_all(watches.iter_mut().map(Events::brief));
+        let (seen, created) = tokio::join!(seen, cluster.post(MAPS, config_map(name)));
+        created.ok();
+        assert!(seen.iter().all(|(kind, own)| kind == "ADDED" && own == name), "{seen:?}");
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -32,8 +33,10 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(super) struct Flush {
     is_requested: CancellationToken,
-    /// Each writer holds it for reading while it has a batch.
+    /// Each writer holds it for reading while it has events.
     batches: RwLock<()>,
+    /// Whether the time for the flush is over. The servers may be gone then, so queued events are dropped.
+    has_expired: AtomicBool,
 }
 
 pub(super) static FLUSH: LazyLock<Flush> = LazyLock::new(Flush::default);
@@ -45,10 +48,12 @@ impl Flush {
     }
 }
 
-/// Writes the Events that the recorders of this process have collected, for at most 500 ms. Later ones are written
-/// without delay. For the start of a shutdown.
+/// Writes the Events that the recorders of this process have collected, for the start of a shutdown. Later ones are
+/// written without delay. If 500 ms are not enough, the rest and all later ones are dropped.
 pub async fn flush_events() {
-    let _ = timeout(FLUSH_TIMEOUT, FLUSH.run()).await;
+    if timeout(FLUSH_TIMEOUT, FLUSH.run()).await.is_err() {
+        FLUSH.has_expired.store(true, Ordering::Relaxed);
+    }
 }
 
 /// A written event.
@@ -100,14 +105,25 @@ impl Writer {
     /// Ends when every recorder handle is gone, and all events are written.
     pub async fn run(self, mut queue: mpsc::Receiver<Entry>, flush: &Flush) {
         let mut pacer = Pacer::new(QUIET_RATE, Instant::now());
-        while let Some(first) = queue.recv().await {
+        let mut backlog = None;
+        loop {
+            // A flush waits for the whole queue, and not only for the batch that is under way.
+            if queue.is_empty() {
+                drop(backlog.take());
+            }
+            let Some(first) = queue.recv().await else { return };
+            if flush.has_expired.load(Ordering::Relaxed) {
+                continue;
+            }
+            if backlog.is_none() {
+                backlog = Some(flush.batches.read().await);
+            }
             let now = Instant::now();
-            let Some(tick) = pacer.next_tick(PERIOD, now) else {
+            let Some(tick) = pacer.next_tick(PERIOD, now).or(flush.is_requested.is_cancelled().then_some(now)) else {
                 pacer.count(1, now);
                 self.write(&first).await;
                 continue;
             };
-            let _batch = flush.batches.read().await;
             let mut batch = vec![first];
             let _ = flush.is_requested.run_until_cancelled(timeout_at(tick, collect(&mut queue, &mut batch))).await;
             while batch.len() < MAX_BATCH
@@ -247,7 +263,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_events_are_written_concurrently_and_a_flush_writes_the_last_batch() {
+    async fn many_events_are_written_concurrently_and_a_flush_writes_the_whole_queue() {
         let (server, flush, total) = (Arc::new(Server::default()), Flush::default(), 600);
         let (sender, queue) = mpsc::channel(total);
         for number in 0..total {
@@ -255,7 +271,7 @@ mod tests {
             assert!(sender.try_send(entry(&number, "Started", &number)).is_ok());
         }
         let flushed = async {
-            while sender.capacity() < total || server.0.lock().open > 0 {
+            while server.0.lock().messages.len() < 3 {
                 tokio::task::yield_now().await;
             }
             flush.run().await;

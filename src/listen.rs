@@ -3,14 +3,26 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use anyhow::{Context, Result};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
+
+/// Connections that may wait to be accepted; the system lowers it to `net.core.somaxconn`. Each further client, as when
+/// all nodes connect at once, loses a second or more.
+const BACKLOG: u32 = 65_535;
+
+/// Listens on `address`.
+pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
 
 /// Listens on `address`, which came from `flag`.
 ///
 /// # Errors
 /// If the address is taken or not this machine's; the text names the address and the flag.
 pub async fn on(address: SocketAddr, flag: &str) -> Result<TcpListener> {
-    TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} (change it with {flag})"))
+    bind(address).with_context(|| format!("cannot listen on {address} (change it with {flag})"))
 }
 
 /// Where others reach a server that listens on `ip`: for one that listens everywhere, the first address of this machine

@@ -86,7 +86,7 @@ async fn bind(values: &FlagValues) -> Result<TcpListener> {
         let is_split = values.is_set("bind-address") || values.is_set("secure-port");
         return listen::on(address, if is_split { "--bind-address and --secure-port" } else { "--api-listen" }).await;
     }
-    let bound = TcpListener::bind(address).await;
+    let bound = listen::bind(address);
     bound.with_context(|| format!("failed to create listener: failed to listen on {address}: listen tcp {address}"))
 }
 

@@ -12,6 +12,11 @@ use crate::certificates::Certificates;
 use crate::client::{self, ClientOptions};
 use crate::{components, limits, shutdown};
 
+/// Nodes with own connections for each call that may be under way, and the most such calls. Real nodes do not wait for
+/// each other. With too few calls, a slow API server makes the leases of all nodes late.
+const NODES_PER_CALL: usize = 32;
+const MAX_CALLS: usize = 1_024;
+
 #[derive(Args)]
 pub struct NodesimOptions {
     #[command(flatten)]
@@ -36,7 +41,10 @@ pub async fn run(options: NodesimOptions) -> Result<()> {
     let (client, kubeconfig) = options.client.connect("kelson-nodesim")?;
     let client = client.with_field_manager("kubelet");
     let certificates = Certificates::existing(&options.cert_dir).context("--cert-dir")?;
-    let settings = components::nodesim_config(options.nodes, options.kubelet_listen, &certificates)?;
+    let mut settings = components::nodesim_config(options.nodes, options.kubelet_listen, &certificates)?;
+    if options.node_connections {
+        settings.concurrency = (settings.nodes / NODES_PER_CALL).clamp(settings.concurrency, MAX_CALLS);
+    }
     let (mut simulator, _) = Simulator::new(client, settings).await?;
     if options.node_connections {
         let (most, limit) = limits::max_connections();

@@ -53,7 +53,10 @@ impl NodeConnections {
     /// they find the connection open: requests that start together would each open one.
     pub(crate) fn start_watches(&self, node: &Arc<str>) {
         if let Some(connection) = self.open.lock().get_mut(node).filter(|connection| connection.watches.is_empty()) {
-            connection.watches.spawn(watch_as_kubelet(connection.client.clone(), node.clone()));
+            let pause = Duration::from_millis(between(mix(0, node), RETRY_INTERVAL.0, RETRY_INTERVAL.1));
+            for (resource, selector) in watches_of_kubelet(node) {
+                connection.watches.spawn(drain(connection.client.clone(), resource, selector, pause));
+            }
         }
     }
 
@@ -66,22 +69,24 @@ impl NodeConnections {
     }
 }
 
-async fn watch_as_kubelet(client: Client, node: Arc<str>) {
-    let pause = Duration::from_millis(between(mix(0, &node), RETRY_INTERVAL.0, RETRY_INTERVAL.1));
-    tokio::join!(
-        drain(&client, Gvr::PODS, format!("spec.nodeName={node}"), pause),
-        drain(&client, Gvr::NODES, format!("metadata.name={node}"), pause),
-        drain(&client, Gvr::SERVICES, "spec.clusterIP!=None".into(), pause),
-        drain(&client, CSI_DRIVERS, String::new(), pause),
-        drain(&client, RUNTIME_CLASSES, String::new(), pause),
-    );
+/// The resources with their field selectors.
+fn watches_of_kubelet(node: &str) -> [(Gvr, String); 5] {
+    [
+        (Gvr::PODS, format!("spec.nodeName={node}")),
+        (Gvr::NODES, format!("metadata.name={node}")),
+        (Gvr::SERVICES, "spec.clusterIP!=None".into()),
+        (CSI_DRIVERS, String::new()),
+        (RUNTIME_CLASSES, String::new()),
+    ]
 }
 
-/// Keeps a watch open. Each one begins with the existing objects, as after a list.
-async fn drain(client: &Client, resource: Gvr, field_selector: String, pause: Duration) {
+/// Keeps a watch open, in protobuf and with bookmarks. Each one begins with the existing objects, as after a list.
+async fn drain(client: Client, resource: Gvr, field_selector: String, pause: Duration) {
     let params = ListParams { field_selector, resource_version: "0".into(), ..ListParams::default() };
     loop {
-        match client.watch(&resource, "", &params, &[("watch", "true")]).await {
+        // The task stays small without the request.
+        let query = [("watch", "true"), ("allowWatchBookmarks", "true")];
+        match Box::pin(client.watch_protobuf(&resource, &params, &query)).await {
             Ok(mut events) => while let Some(Ok(_)) = events.frame().await {},
             Err(error) => tracing::debug!(resource = resource.resource, %error, "a node cannot watch"),
         }

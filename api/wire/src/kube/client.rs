@@ -392,8 +392,22 @@ impl Client {
         params: &ListParams,
         extra: &[(&str, &str)],
     ) -> Result<Body, ApiError> {
-        let path = with_query(gvr.path(namespace, "", ""), params, extra);
-        let mut request = self.request(Method::GET, path, JSON, "", Bytes::new())?;
+        self.open_watch(with_query(gvr.path(namespace, "", ""), params, extra), JSON).await
+    }
+
+    /// Opens a watch of all namespaces whose events are in protobuf, if the resource has that encoding.
+    pub async fn watch_protobuf(
+        &self,
+        gvr: &Gvr,
+        params: &ListParams,
+        extra: &[(&str, &str)],
+    ) -> Result<Body, ApiError> {
+        let accept = "application/vnd.kubernetes.protobuf,application/json";
+        self.open_watch(with_query(gvr.path("", "", ""), params, extra), accept).await
+    }
+
+    async fn open_watch(&self, path: String, accept: &'static str) -> Result<Body, ApiError> {
+        let mut request = self.request(Method::GET, path, accept, "", Bytes::new())?;
         if self.omits_managed_fields {
             request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
         }

@@ -28,15 +28,17 @@ impl Agents {
         };
         let Some(&node) = self.names.get(&*node) else { return };
         let meta = update.meta();
-        // Readiness gates are the only part of a known pod's status that its agent reads.
-        let is_unchanged = |pod: &Pod| {
-            (pod.digest, &pod.uid, pod.generation) == (Some(digest), &meta.uid, meta.generation.unwrap_or(0))
-                && pod.plan.readiness_gates.is_empty()
-        };
+        let generation = meta.generation.unwrap_or(0);
         if let Some(&slot) = self.keys.get(meta.key().as_str())
-            && self.pods.get(slot).is_some_and(|pod| is_unchanged(pod))
-            && self.nodes.get(node).is_some_and(|node| node.mode == Mode::Up)
+            && let Some(pod) = self.pods.get_mut(slot)
+            && (pod.digest, &pod.uid) == (Some(digest), &meta.uid)
+            // Readiness gates are the only part of a known pod's status that its agent reads.
+            && pod.plan.readiness_gates.is_empty()
+            && let Some(node) = self.nodes.get(node).filter(|node| node.mode == Mode::Up)
+            // The start of a deletion is a new generation with the same spec. A slow node plans the pod again.
+            && (pod.generation == generation || meta.is_terminating() && !node.health.is_slow())
         {
+            pod.generation = generation;
             return self.sync_deletion(slot, now, meta);
         }
         match serde_json::from_str::<Box<view::Pod>>(&text) {

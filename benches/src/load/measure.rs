@@ -1,67 +1,73 @@
 //! Runs the load on one cluster, and samples its processes meanwhile.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use indicatif::ProgressBar;
-use kelson_wire::kube::{Client, Gvr, ListParams};
-use serde::Deserialize;
+use kelson_wire::kube::Gvr;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, NODES};
+use super::objectives;
 use super::phases::{LoadTest, Phase};
 use super::report::{Latency, PhaseResult, ProcessResult, Sample, ServerLatency, SideResult};
 use super::server_latency::VerbBuckets;
 use crate::process::Usage;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two lines of progress, where no bar can be drawn.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Time without another Ready node after which the start has failed.
 const NODE_TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = (1 << 20) as f64;
 
-#[derive(Deserialize)]
-struct Node {
-    #[serde(default)]
-    status: NodeStatus,
+/// What ends the run of one side early.
+pub struct RunLimits<'a> {
+    began: Instant,
+    duration: Duration,
+    stop: &'a CancellationToken,
 }
 
-#[derive(Default, Deserialize)]
-struct NodeStatus {
-    #[serde(default)]
-    conditions: Vec<NodeCondition>,
+impl RunLimits<'_> {
+    pub fn new(duration: Duration, stop: &CancellationToken) -> RunLimits<'_> {
+        RunLimits { began: Instant::now(), duration, stop }
+    }
+
+    /// Runs a step within the limits. `state` describes how far it has come.
+    pub async fn run<T>(&self, step: impl Future<Output = Result<T>>, state: impl Fn() -> String) -> Result<T> {
+        tokio::select! {
+            result = step => result,
+            () = tokio::time::sleep(self.duration.saturating_sub(self.began.elapsed())) => {
+                bail!("not finished after {} s (--deadline); {}", self.duration.as_secs(), state())
+            }
+            () = self.stop.cancelled() => bail!("interrupted; {}", state()),
+        }
+    }
 }
 
-#[derive(Deserialize)]
-struct NodeCondition {
-    #[serde(rename = "type")]
-    kind: String,
-    status: String,
-}
-
-/// Returns the number of Ready nodes, and that of all.
-pub async fn count_nodes(client: &Client) -> Result<(u32, u32)> {
-    let nodes = client.list::<Node>(&Gvr::NODES, "", &ListParams::default()).await.context("listing the nodes")?.items;
-    let is_ready = |node: &&Node| node.status.conditions.iter().any(|one| one.kind == "Ready" && one.status == "True");
-    Ok((u32::try_from(nodes.iter().filter(is_ready).count())?, u32::try_from(nodes.len())?))
-}
-
-/// Waits until a new cluster has so many Ready nodes, and its controllers work.
-pub async fn until_started(cluster: &mut Cluster, client: &Client, nodes: u32) -> Result<()> {
-    let (mut most, mut grown) = (0, Instant::now());
+/// Waits until a new cluster has so many nodes that take pods, and its controllers work.
+pub async fn until_started(name: &str, cluster: &mut Cluster, test: &LoadTest, nodes: u32) -> Result<()> {
+    let (client, mut most, mut grown, mut shown) = (test.client.unmeasured(), 0, Instant::now(), Instant::now());
     loop {
         cluster.usage()?;
-        let (ready, _) = count_nodes(client).await?;
-        let account = client.get::<serde::de::IgnoredAny>(&Gvr::SERVICE_ACCOUNTS, "default", "default").await;
-        if ready >= nodes && account.is_ok() {
+        let ready = test.nodes.lock().ready.len();
+        if ready >= nodes as usize
+            && client.get::<serde::de::IgnoredAny>(&Gvr::SERVICE_ACCOUNTS, "default", "default").await.is_ok()
+        {
             return Ok(());
         }
         if ready > most {
             (most, grown) = (ready, Instant::now());
         }
         ensure!(grown.elapsed() < NODE_TIMEOUT, "{ready} of {nodes} nodes are Ready, or the controllers do not start");
-        // A list costs as much as the cluster is large.
-        tokio::time::sleep(SAMPLE_INTERVAL * (1 + nodes / 2_000)).await;
+        if shown.elapsed() >= PROGRESS_INTERVAL {
+            eprintln!("{name}: {ready} of {nodes} nodes are Ready");
+            shown = Instant::now();
+        }
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
 }
 
@@ -97,12 +103,21 @@ impl Sampler<'_> {
         Ok(())
     }
 
-    async fn run(&mut self, test: &LoadTest, progress: &ProgressBar) -> Result<Infallible> {
+    /// Samples until a process ends. `state` is the text of a line of progress.
+    async fn run(&mut self, test: &LoadTest, progress: &ProgressBar, state: impl Fn() -> String) -> Result<Infallible> {
+        let (mut shown, mut used) = (Instant::now(), 0.0);
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let running = test.pods.lock().running;
             progress.set_position(running.unsigned_abs());
             self.sample(running)?;
+            if progress.is_hidden() && shown.elapsed() >= PROGRESS_INTERVAL {
+                let cpu_seconds: f64 = self.processes.iter().map(|process| process.cpu_seconds).sum();
+                let cores = (cpu_seconds - used) / shown.elapsed().as_secs_f64();
+                let usage = self.cluster.is_some().then(|| format!(", all processes use {cores:.1} cores"));
+                eprintln!("{}{}", state(), usage.unwrap_or_default());
+                (shown, used) = (Instant::now(), cpu_seconds);
+            }
         }
     }
 }
@@ -112,20 +127,26 @@ pub async fn run(
     name: &str,
     test: &LoadTest,
     cluster: Option<&mut Cluster>,
-    stop: &CancellationToken,
+    limits: &RunLimits<'_>,
 ) -> Result<SideResult> {
     // A user may lack the right to read metrics, which leaves the client's latencies.
-    let buckets = async || test.client.text("/metrics").await.map(|page| VerbBuckets::parse(&page)).ok();
-    let before = buckets().await;
+    let before = test.client.text("/metrics").await.ok();
     let mut sampler =
         Sampler { cluster, began: Instant::now(), first: Vec::new(), processes: Vec::new(), samples: Vec::new() };
     sampler.sample(0)?;
     let progress = ProgressBar::new(test.shape.pods());
+    let (began, current) = (Instant::now(), Mutex::new(Phase::Create));
+    let state = || {
+        let (phase, running, nodes) = (*current.lock(), test.pods.lock().running, test.nodes.lock());
+        let (seconds, ready, failed) = (began.elapsed().as_secs(), nodes.ready.len(), nodes.failed.len());
+        format!("{phase:?} at {seconds} s: {running} pods run, {ready} nodes are Ready, {failed} became NotReady")
+    };
     let all_phases = async {
         test.create_namespaces().await?;
         let mut phases = Vec::new();
         for phase in Phase::ALL {
             progress.suspend(|| eprintln!("{name}: {phase:?}"));
+            *current.lock() = phase;
             let began = Instant::now();
             test.run(phase).await?;
             let pod_start = {
@@ -139,27 +160,43 @@ pub async fn run(
         Ok::<_, anyhow::Error>(phases)
     };
     let phases = tokio::select! {
-        phases = all_phases => phases?,
-        Err(error) = sampler.run(test, &progress) => return Err(error),
-        () = stop.cancelled() => bail!("interrupted"),
+        phases = limits.run(all_phases, &state) => phases?,
+        Err(error) = sampler.run(test, &progress, || format!("{name}: {}", state())) => return Err(error),
     };
     progress.finish_and_clear();
     sampler.sample(0)?;
-    let served = before.zip(buckets().await).map(|(before, after)| {
-        let latency = |(verb, requests, seconds): (&str, u64, f64)| {
-            (verb.to_owned(), ServerLatency { requests, p99_within_ms: seconds * 1e3 })
+    let seconds = began.elapsed().as_secs_f64();
+    let pages = before.zip(test.client.text("/metrics").await.ok());
+    let served_by = |labels: &[&str]| -> BTreeMap<String, ServerLatency> {
+        let Some((before, after)) = &pages else { return BTreeMap::new() };
+        let (before, after) = (VerbBuckets::parse(before, labels), VerbBuckets::parse(after, labels));
+        let latency = |(kind, requests, seconds): (&str, u64, f64)| {
+            (kind.to_owned(), ServerLatency { requests, p99_within_ms: seconds * 1e3 })
         };
         after.since(&before).map(latency).collect()
-    });
-    let latencies = test.client.latencies.lock();
-    let requests =
-        latencies.iter().filter_map(|(verb, times)| Some((format!("{verb:?}").to_uppercase(), Latency::of(times)?)));
+    };
+    let requests: BTreeMap<_, _> = (test.client.latencies.lock().iter())
+        .filter_map(|(verb, times)| Some((format!("{verb:?}").to_uppercase(), Latency::of(times)?)))
+        .collect();
+    // The objective is for each resource by itself. Paths outside the API, such as that of the metrics, have none.
+    let calls = served_by(&["resource", "subresource"]);
+    let of_server =
+        calls.iter().filter(|(kind, _)| kind.contains(' ')).map(|(kind, own)| (kind.clone(), own.p99_within_ms));
+    let of_client = requests.iter().map(|(verb, own)| (format!("{verb} of this client"), own.p99_ms));
+    let start = |phase: &PhaseResult| Some((format!("{:?}", phase.phase).to_lowercase(), phase.pod_start?.p99_ms));
+    let starts: Vec<_> = phases.iter().filter_map(start).collect();
+    let nodes = test.nodes.lock();
+    let failed_nodes = (nodes.ready.len() + nodes.failed.len() > 0).then(|| nodes.failed.len());
+    let objectives = objectives::judge(&of_server.chain(of_client).collect::<Vec<_>>(), &starts, failed_nodes);
     Ok(SideResult {
         name: name.into(),
         phases,
         processes: sampler.processes,
-        requests: requests.collect(),
-        served: served.unwrap_or_default(),
+        requests,
+        served: served_by(&[]),
+        lease_updates_per_second: calls.get("PUT leases").map(|own| own.requests as f64 / seconds),
+        keeps_objectives: objectives.iter().all(|objective| objective.is_kept),
+        objectives,
         samples: sampler.samples,
     })
 }

@@ -6,6 +6,8 @@
 mod api;
 mod cluster;
 mod measure;
+mod nodes;
+mod objectives;
 mod objects;
 mod phases;
 mod plot;
@@ -15,7 +17,7 @@ mod server_latency;
 mod shape;
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum, value_parser};
@@ -24,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::api::ApiClient;
 use self::cluster::{Cluster, ClusterSettings, ControlPlane, PROGRAMS};
+use self::measure::RunLimits;
+pub use self::nodes::until_node_takes_pods;
 use self::objects::Manifests;
 use self::phases::LoadTest;
 use self::report::{LoadReport, SideResult};
@@ -33,6 +37,10 @@ use crate::api::IssueCredentials;
 /// Requests per second that Kubernetes' controllers and scheduler may make for each pod per second, so that their
 /// limits do not set the pace.
 const REQUESTS_PER_POD: u32 = 10;
+
+/// The default time limit of a side: this time, and so many times what its three phases take at the rate.
+const BASE_DEADLINE: Duration = Duration::from_secs(600);
+const SLOWDOWN: u64 = 10;
 
 /// Options of `kelson bench load`.
 #[derive(Args)]
@@ -67,6 +75,9 @@ pub struct LoadBench {
     /// Seed of the order of the workloads and of their sizes after the scaling.
     #[arg(long, default_value_t = 1, value_name = "N")]
     seed: u64,
+    /// Time limit for each side in seconds, with its start [default: 600, and ten times what the rate takes].
+    #[arg(long, value_name = "S", value_parser = value_parser!(u32).range(1..))]
+    deadline: Option<u32>,
     /// Where the stores keep their data [default: the folder for temporary files].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -92,6 +103,12 @@ impl LoadBench {
     fn test(&self, kubeconfig: &Kubeconfig, nodes: u32) -> Result<LoadTest> {
         let run = format!("load-{:x}", SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis());
         LoadTest::new(kubeconfig, self.shape(nodes), Manifests { run, image: self.image.clone() }, self.rate)
+    }
+
+    /// The limits of a side that starts now.
+    fn limits<'a>(&self, nodes: u32, stop: &'a CancellationToken) -> RunLimits<'a> {
+        let slow = Duration::from_secs(SLOWDOWN * 3 * self.shape(nodes).pods() / u64::from(self.rate));
+        RunLimits::new(self.deadline.map_or(BASE_DEADLINE + slow, |seconds| Duration::from_secs(seconds.into())), stop)
     }
 
     /// The control planes to start, with their names.
@@ -128,25 +145,26 @@ impl LoadBench {
         let mut results = Vec::new();
         for (name, control_plane) in self.sides()? {
             eprintln!("{name}: starting");
+            let limits = self.limits(self.nodes, stop);
             let start = async {
                 let mut cluster = Cluster::start(&control_plane, &settings).await?;
-                let client = ApiClient::new(&cluster.kubeconfig)?.unmeasured();
-                measure::until_started(&mut cluster, &client, self.nodes).await.map(|()| cluster)
+                let test = self.test(&cluster.kubeconfig, self.nodes)?;
+                measure::until_started(name, &mut cluster, &test, self.nodes).await.map(|()| (cluster, test))
             };
-            let mut cluster = stop.run_until_cancelled(start).await.context("interrupted")?.context(name)?;
-            let test = self.test(&cluster.kubeconfig, self.nodes)?;
-            results.push(measure::run(name, &test, Some(&mut cluster), stop).await.context(name)?);
+            let (mut cluster, test) = limits.run(start, || "the cluster was starting".into()).await.context(name)?;
+            results.push(measure::run(name, &test, Some(&mut cluster), &limits).await.context(name)?);
         }
         Ok(results)
     }
 
     /// Returns the number of nodes with the result.
     async fn on_running_cluster(&self, kubeconfig: &Kubeconfig, stop: &CancellationToken) -> Result<(u32, SideResult)> {
-        let (ready, nodes) = measure::count_nodes(&ApiClient::new(kubeconfig)?.unmeasured()).await?;
+        let client = ApiClient::new(kubeconfig)?.unmeasured();
+        let (ready, nodes) = self.limits(0, stop).run(nodes::count(&client), || "the nodes were listed".into()).await?;
         ensure!(nodes > 0, "the cluster has no nodes; add some, for example with `kelson nodesim`");
         ensure!(ready == nodes, "{ready} of {nodes} nodes are Ready; repair or delete the others");
         let test = self.test(kubeconfig, nodes)?;
-        let result = measure::run("cluster", &test, None, stop).await;
+        let result = measure::run("cluster", &test, None, &self.limits(nodes, stop)).await;
         match (result, test.delete_namespaces().await) {
             (Err(error), Err(left)) => bail!("{error:#}; {left}"),
             (result, deleted) => deleted.and(result).map(|result| (nodes, result)),
@@ -157,7 +175,8 @@ impl LoadBench {
 /// Runs the load and prints the result. `stop` interrupts it.
 ///
 /// # Errors
-/// If a program ends, a request fails, or the pods do not reach their state; nothing is printed then.
+/// If a program ends, a request fails, or the pods do not reach their state in time; no result is printed then. An
+/// objective that is missed is a result.
 pub async fn run(options: LoadBench, credentials: IssueCredentials, stop: CancellationToken) -> Result<()> {
     let (nodes, sides) = match &options.kubeconfig {
         Some(file) => {

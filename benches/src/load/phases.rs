@@ -12,6 +12,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::api::{ApiClient, Verb};
+use super::nodes::NodeObserver;
 use super::objects::{self, Manifests, RUN_LABEL};
 use super::pods::{PodCounts, PodObserver};
 use super::shape::{LoadShape, Workload, WorkloadKind};
@@ -59,26 +60,34 @@ impl Phase {
 pub struct LoadTest {
     pub client: ApiClient,
     pub pods: Arc<Mutex<PodObserver>>,
+    pub nodes: Arc<Mutex<NodeObserver>>,
     pub shape: LoadShape,
     manifests: Manifests,
     /// Pods per second.
     rate: u32,
-    /// The watch of the pods. It ends with this value.
+    /// The watches of pods and nodes. They end with this value.
     _watch: JoinSet<()>,
 }
 
 impl LoadTest {
-    /// Starts the watch of the run's pods, on a connection of its own.
+    /// Starts the watches of the run's pods and of the nodes, on a connection of their own.
     pub fn new(kubeconfig: &Kubeconfig, shape: LoadShape, manifests: Manifests, rate: u32) -> Result<LoadTest> {
         let pods = Arc::new(Mutex::new(PodObserver::new()?));
         let params = ListParams { label_selector: format!("{RUN_LABEL}={}", manifests.run), ..ListParams::default() };
-        let reflector = Reflector { params, ..Reflector::all(ApiClient::new(kubeconfig)?.unmeasured(), Gvr::PODS) };
+        let client = ApiClient::new(kubeconfig)?.unmeasured();
+        let reflector = Reflector { params, ..Reflector::all(client.clone(), Gvr::PODS) };
         let (mut watch, observer) = (JoinSet::new(), pods.clone());
         watch.spawn(reflector.run(Cache::new(), move |deltas| {
             let (mut observer, now, wall) = (observer.lock(), Instant::now(), SystemTime::now());
             deltas.iter().for_each(|delta| observer.observe(delta, now, wall));
         }));
-        Ok(LoadTest { client: ApiClient::new(kubeconfig)?, pods, shape, manifests, rate, _watch: watch })
+        let nodes = Arc::new(Mutex::new(NodeObserver::default()));
+        let observer = nodes.clone();
+        watch.spawn(Reflector::all(client, Gvr::NODES).run(Cache::new(), move |deltas| {
+            let mut observer = observer.lock();
+            deltas.iter().for_each(|delta| observer.observe(delta));
+        }));
+        Ok(LoadTest { client: ApiClient::new(kubeconfig)?, pods, nodes, shape, manifests, rate, _watch: watch })
     }
 
     pub async fn create_namespaces(&self) -> Result<()> {
@@ -93,9 +102,12 @@ impl LoadTest {
     pub async fn delete_namespaces(&self) -> Result<()> {
         let client = self.client.unmeasured();
         for name in (0..self.shape.namespaces).map(|index| self.manifests.namespace_name(index)) {
-            match client.delete(&Gvr::NAMESPACES, "", &name, &json!({})).await {
-                Err(error) if !error.is_not_found() => bail!("the namespace {name} stays, delete it by hand: {error}"),
-                _ => {}
+            match tokio::time::timeout(STALL_TIMEOUT, client.delete(&Gvr::NAMESPACES, "", &name, &json!({}))).await {
+                Ok(Err(error)) if !error.is_not_found() => {
+                    bail!("the namespace {name} stays, delete it by hand: {error}")
+                }
+                Err(_) => bail!("the namespace {name} may stay, delete it by hand: the API server does not answer"),
+                Ok(_) => {}
             }
         }
         Ok(())

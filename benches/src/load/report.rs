@@ -7,6 +7,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::cluster::NODES;
+use super::objectives::Objective;
 use super::phases::Phase;
 
 /// Name of the row with the sum of the control plane's processes.
@@ -31,6 +32,10 @@ pub struct SideResult {
     pub requests: BTreeMap<String, Latency>,
     /// The requests of all clients, by verb.
     pub served: BTreeMap<String, ServerLatency>,
+    /// Of nodes and of leader elections. Nodes that keep up make one in 10 s each.
+    pub lease_updates_per_second: Option<f64>,
+    pub objectives: Vec<Objective>,
+    pub keeps_objectives: bool,
     pub samples: Vec<Sample>,
 }
 
@@ -136,6 +141,15 @@ impl LoadReport {
             row(format!("{verb} of all clients: requests"), 0, &|side| Some(side.served.get(verb)?.requests as f64));
             row(format!("{verb} of all clients: p99 within ms"), 0, &|side| Some(side.served.get(verb)?.p99_within_ms));
         }
+        row("lease updates per second".into(), 0, &|side| side.lease_updates_per_second);
+        for (at, objective) in self.sides.iter().take(1).flat_map(|side| &side.objectives).enumerate() {
+            let cells = self.sides.iter().filter_map(|side| side.objectives.get(at)).map(Objective::summary);
+            table.add_row(
+                [format!("objective: {}, at most {}", objective.name, objective.limit)].into_iter().chain(cells),
+            );
+        }
+        let verdicts = self.sides.iter().map(|side| if side.keeps_objectives { "yes" } else { "no" });
+        table.add_row(["all objectives kept"].into_iter().chain(verdicts));
         table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         table
     }

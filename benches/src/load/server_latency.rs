@@ -12,17 +12,21 @@ const LONG_RUNNING: [&str; 2] = ["WATCH", "CONNECT"];
 pub struct VerbBuckets(BTreeMap<String, BTreeMap<u64, f64>>);
 
 impl VerbBuckets {
-    /// Sums the buckets of all resources in a page of metrics.
-    pub fn parse(metrics: &str) -> VerbBuckets {
+    /// Sums the buckets in a page of metrics by verb and the labels `apart`, whose values follow the verb in the key.
+    pub fn parse(metrics: &str, apart: &[&str]) -> VerbBuckets {
         let mut verbs = VerbBuckets::default();
         for (labels, count) in metrics.lines().filter_map(|line| line.strip_prefix(SERIES)?.rsplit_once("} ")) {
-            let label = |name: &str| labels.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_suffix('"'));
-            let bound = label("le=\"").and_then(|bound| bound.parse::<f64>().ok());
-            if let (Some(verb), Some(bound), Ok(count)) = (label("verb=\""), bound, count.parse::<f64>())
+            let label = |name: &str| {
+                labels.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
+            };
+            let bound = label("le").and_then(|bound| bound.parse::<f64>().ok());
+            if let (Some(verb), Some(bound), Ok(count)) = (label("verb"), bound, count.parse::<f64>())
                 && !LONG_RUNNING.contains(&verb)
             {
+                let values = apart.iter().filter_map(|name| label(name)).filter(|value| !value.is_empty());
+                let key = [verb].into_iter().chain(values).collect::<Vec<_>>().join(" ");
                 // The cast turns +Inf into the largest number.
-                *verbs.0.entry(verb.into()).or_default().entry((bound * 1e6).round() as u64).or_default() += count;
+                *verbs.0.entry(key).or_default().entry((bound * 1e6).round() as u64).or_default() += count;
             }
         }
         verbs
@@ -45,13 +49,13 @@ impl VerbBuckets {
 mod tests {
     use super::*;
 
-    fn page(rows: &[(&str, &str, [u32; 3])]) -> VerbBuckets {
+    fn page(rows: &[(&str, &str, [u32; 3])]) -> String {
         let lines = rows.iter().flat_map(|(verb, resource, counts)| {
             let line =
                 move |(le, count)| format!("{SERIES}resource=\"{resource}\",verb=\"{verb}\",le=\"{le}\"}} {count}\n");
             ["0.05", "1", "+Inf"].iter().zip(counts).map(line)
         });
-        VerbBuckets::parse(&lines.collect::<String>())
+        lines.collect()
     }
 
     #[test]
@@ -64,6 +68,10 @@ mod tests {
             ("LIST", "pods", [0, 0, 1]),
             ("WATCH", "pods", [0, 0, 9]),
         ]);
+        let [earlier, later] = [&before, &after].map(|page| VerbBuckets::parse(page, &["resource", "subresource"]));
+        let calls: Vec<_> = later.since(&earlier).take(2).collect();
+        assert_eq!(calls, [("GET nodes", 2, 1.0), ("GET pods", 98, 0.05)]);
+        let [before, after] = [before, after].map(|page| VerbBuckets::parse(&page, &[]));
         assert_eq!(after.since(&before).collect::<Vec<_>>(), [("GET", 100, 1.0), ("LIST", 1, f64::INFINITY)]);
     }
 }

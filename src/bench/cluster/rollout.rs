@@ -171,6 +171,12 @@ pub async fn run(options: &ClusterBench) -> Result<Report> {
     let server = Server::start(options.nodes, folder.path()).await?;
     let started = server.usage()?;
 
+    // The controllers remove the first taints in the order of the nodes, which takes longer than their start.
+    let last = format!("{}{:05}", kelson_nodesim::Config::default().name_prefix, options.nodes - 1);
+    let untainted = kelson_benches::load::until_node_takes_pods(&server.client, &last);
+    tokio::time::timeout(deadline(options.nodes), untainted).await.context("the nodes keep their first taint")??;
+    let settled = server.usage()?;
+
     bar.set_message("idle");
     tokio::time::sleep(Duration::from_secs(u64::from(options.idle))).await;
     let idle = server.usage()?;
@@ -186,7 +192,7 @@ pub async fn run(options: &ClusterBench) -> Result<Report> {
         pods: options.pods,
         ready_seconds: server.ready_seconds,
         ready_cpu_seconds: started.cpu_seconds,
-        idle_cores: (idle.cpu_seconds - started.cpu_seconds) / f64::from(options.idle),
+        idle_cores: (idle.cpu_seconds - settled.cpu_seconds) / f64::from(options.idle),
         idle_rss_bytes: idle.rss_bytes,
         rollout_seconds: rollout.seconds,
         pods_per_second: f64::from(options.pods) / rollout.seconds,

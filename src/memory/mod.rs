@@ -1,5 +1,7 @@
 //! The allocator, and the pages that it takes from the system.
 
+#[cfg(all(target_arch = "x86_64", target_env = "gnu", any(test, not(debug_assertions))))]
+mod compare;
 #[cfg(any(test, not(debug_assertions)))]
 mod thread_cache;
 

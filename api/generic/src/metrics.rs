@@ -48,10 +48,15 @@ impl Metric {
     }
 }
 
+/// Buckets that are a part of their histogram. Most observations fall into them, and touch no other memory.
+const LOW_BUCKETS: usize = 4;
+
 /// Observations by bucket. The bounds are passed to each call.
 #[derive(Clone, Debug, Default)]
 pub struct Histogram {
-    buckets: Vec<u64>,
+    low: [u64; LOW_BUCKETS],
+    /// Empty until one of them has an observation.
+    high: Vec<u64>,
     count: u64,
     sum: f64,
 }
@@ -63,9 +68,13 @@ impl Histogram {
 
     /// Adds `weight` equal observations.
     pub fn observe_many(&mut self, bounds: &[f64], value: f64, weight: u64) {
-        self.buckets.resize(bounds.len(), 0);
-        if let Some(bucket) = bounds.iter().position(|bound| value <= *bound) {
-            self.buckets[bucket] += weight;
+        match bounds.iter().position(|bound| value <= *bound) {
+            Some(bucket) if bucket < LOW_BUCKETS => self.low[bucket] += weight,
+            Some(bucket) => {
+                self.high.resize(bounds.len() - LOW_BUCKETS, 0);
+                self.high[bucket - LOW_BUCKETS] += weight;
+            }
+            None => {}
         }
         self.count += weight;
         self.sum += value * weight as f64;
@@ -77,7 +86,7 @@ impl Histogram {
 
     /// Writes the samples of a metric that was described last.
     pub fn write(&self, out: &mut TextWriter<'_>, name: &str, labels: &[(&str, &dyn Display)], bounds: &[f64]) {
-        let counts = self.buckets.iter().copied().chain(std::iter::repeat(0));
+        let counts = self.low.iter().chain(&self.high).copied().chain(std::iter::repeat(0));
         out.histogram(name, labels, bounds.iter().copied().zip(counts), self.count, self.sum);
     }
 }
@@ -211,6 +220,19 @@ pub fn unix_seconds() -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_observation_counts_from_its_bucket_on() {
+        static TIMES: Metric = Metric::histogram("t", &[], &[1.0, 2.0, 3.0, 4.0, 5.0, 6.0], "Times.");
+        let registry = Registry::default();
+        [0.5, 4.0, 4.5, 6.0, 7.0].into_iter().for_each(|value| registry.observe(&TIMES, &[], value));
+        let text = registry.text();
+        let buckets = text.lines().filter(|line| line.starts_with("t_bucket"));
+        assert_eq!(
+            Vec::from_iter(buckets.filter_map(|line| line.rsplit(' ').next())),
+            ["1", "1", "1", "2", "3", "4", "5"]
+        );
+    }
 
     #[test]
     fn series_are_sorted_and_can_be_removed() {

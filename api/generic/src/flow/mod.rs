@@ -30,7 +30,7 @@ use level::Level;
 pub use level::{Rejected, Seat};
 use queue_set::Arrival;
 pub use schema::FlowRequest;
-use schema::FlowSchema;
+use schema::{FlowSchema, NameFilter};
 
 use crate::metrics::Registry;
 
@@ -53,6 +53,8 @@ pub struct FlowControl {
 struct Configuration {
     /// In the order in which they are tried.
     classes: Vec<Arc<FlowClass>>,
+    /// One for each class.
+    filters: Vec<NameFilter>,
     /// Also deleted levels that still have requests.
     levels: BTreeMap<String, Arc<Level>>,
 }
@@ -104,6 +106,7 @@ impl FlowControl {
             }
         }
         new.classes.sort_by(|one, other| one.schema.order().cmp(&other.schema.order()));
+        new.filters = new.classes.iter().map(|class| class.schema.filter()).collect();
         for (name, level) in &old.levels {
             if !new.levels.contains_key(name) {
                 level.change(now, |state| state.is_deleted = true);
@@ -116,7 +119,8 @@ impl FlowControl {
     /// Moves seats between the levels, by their demand since the last call.
     pub fn adjust(&self) {
         let old = self.configuration.load();
-        self.install(Configuration { classes: old.classes.clone(), levels: old.levels.clone() }, Instant::now());
+        let (classes, filters, levels) = (old.classes.clone(), old.filters.clone(), old.levels.clone());
+        self.install(Configuration { classes, filters, levels }, Instant::now());
     }
 
     fn install(&self, mut configuration: Configuration, now: Instant) {
@@ -138,8 +142,10 @@ impl FlowControl {
 
     /// The first schema that matches, or else `catch-all`. `None` if neither is configured.
     pub fn classify(&self, request: &FlowRequest<'_>) -> Option<Arc<FlowClass>> {
-        let classes = &self.configuration.load().classes;
-        let matching = classes.iter().find(|class| class.schema.matches(request));
+        let (configuration, names) = (self.configuration.load(), NameFilter::of(request));
+        let Configuration { classes, filters, .. } = &**configuration;
+        let candidates = classes.iter().zip(filters).filter(|(_, filter)| filter.overlaps(names));
+        let matching = candidates.map(|(class, _)| class).find(|class| class.schema.matches(request));
         matching.or_else(|| classes.iter().find(|class| &*class.schema.name == CATCH_ALL)).cloned()
     }
 

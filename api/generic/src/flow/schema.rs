@@ -1,8 +1,10 @@
 //! FlowSchemas: which requests belong to a priority level, and which of them are one flow.
 
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use rustc_hash::FxBuildHasher;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -75,6 +77,38 @@ struct PathRule {
     paths: Vec<String>,
 }
 
+/// Hashes of names, as bits. A schema can match only requests with which it has a bit in common in both sets, so that
+/// the rules of most schemas need not be read.
+#[derive(Clone, Copy, Default)]
+pub(super) struct NameFilter {
+    subjects: u64,
+    /// A path that is no resource counts as the empty name.
+    resources: u64,
+}
+
+fn bit(name: &str) -> u64 {
+    1 << (FxBuildHasher.hash_one(name) % 64)
+}
+
+/// Namespace and name of the service account that a user is.
+fn service_account(user: &str) -> Option<(&str, &str)> {
+    user.strip_prefix("system:serviceaccount:")?.split_once(':')
+}
+
+impl NameFilter {
+    pub fn of(request: &FlowRequest<'_>) -> NameFilter {
+        let account = service_account(request.user).map_or(0, |(namespace, name)| bit(namespace) | bit(name));
+        NameFilter {
+            subjects: request.groups.iter().fold(bit(request.user) | account, |bits, group| bits | bit(group)),
+            resources: bit(request.resource.map_or("", |asked| asked.resource)),
+        }
+    }
+
+    pub fn overlaps(self, other: NameFilter) -> bool {
+        self.subjects & other.subjects != 0 && self.resources & other.resources != 0
+    }
+}
+
 /// The UID of an object, for a header.
 pub(super) fn uid(object: &Value) -> HeaderValue {
     let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
@@ -104,6 +138,25 @@ impl FlowSchema {
         (self.precedence, &self.name)
     }
 
+    pub fn filter(&self) -> NameFilter {
+        let bits = |name: &str| if name == "*" { u64::MAX } else { bit(name) };
+        let mut filter = NameFilter::default();
+        for rule in &self.rules {
+            for subject in &rule.subjects {
+                filter.subjects |= match subject {
+                    Subject::User { user: named } | Subject::Group { group: named } => bits(&named.name),
+                    Subject::ServiceAccount { service_account: named } if named.name == "*" => bit(&named.namespace),
+                    Subject::ServiceAccount { service_account: named } => bit(&named.name),
+                };
+            }
+            for entry in rule.resource_rules.iter().flat_map(|rule| &rule.resources) {
+                filter.resources |= bits(entry.split('/').next().unwrap_or_default());
+            }
+            filter.resources |= if rule.non_resource_rules.is_empty() { 0 } else { bit("") };
+        }
+        filter
+    }
+
     pub fn matches(&self, request: &FlowRequest<'_>) -> bool {
         self.rules.iter().any(|rule| {
             rule.subjects.iter().any(|subject| subject.matches(request))
@@ -130,8 +183,7 @@ impl Subject {
             Subject::User { user } => user.name == "*" || user.name == request.user,
             Subject::Group { group } => group.name == "*" || request.groups.contains(&group.name),
             Subject::ServiceAccount { service_account: wanted } => {
-                let account = request.user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
-                account.is_some_and(|(namespace, name)| {
+                service_account(request.user).is_some_and(|(namespace, name)| {
                     namespace == wanted.namespace && (wanted.name == "*" || wanted.name == name)
                 })
             }

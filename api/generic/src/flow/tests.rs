@@ -56,6 +56,36 @@ fn the_first_matching_schema_with_a_level_classifies_a_request() {
     }
 }
 
+#[test]
+fn the_filter_of_a_schema_passes_each_request_that_the_schema_matches() {
+    let account = |name| json!({"kind": "ServiceAccount", "serviceAccount": {"namespace": "a", "name": name}});
+    let named = |kind: &str, name| json!({"kind": kind, kind.to_lowercase(): {"name": name}});
+    let subjects =
+        [account("*"), account("b"), named("User", "*"), named("User", "u"), named("Group", "*"), named("Group", "g")];
+    let resources = |name| json!([{"verbs": ["*"], "apiGroups": ["*"], "resources": [name], "clusterScope": true}]);
+    let paths = json!([{"verbs": ["*"], "nonResourceURLs": ["*"]}]);
+    let targets = ["*", "pods", "pods/status"].map(|name| ("resourceRules", resources(name)));
+    let pods = |subresource| Some(ResourceAttributes { resource: "pods", subresource, ..Default::default() });
+    let (groups, mut filtered) = (["g".to_owned()], 0);
+    for (member, rules) in targets.into_iter().chain([("nonResourceRules", paths)]) {
+        for subject in &subjects {
+            let schema = FlowSchema::parse(&schema("s", 1, json!({"subjects": [subject], member: rules}))).unwrap();
+            let mut matched = 0;
+            for (user, groups) in [("u", &[][..]), ("v", &groups[..]), ("system:serviceaccount:a:b", &[][..])] {
+                for resource in [None, pods(""), pods("status")] {
+                    let request = FlowRequest { user, groups, verb: "get", path: "/p", resource };
+                    let passes = schema.filter().overlaps(NameFilter::of(&request));
+                    assert!(passes || !schema.matches(&request), "{subject} {rules} {request:?}");
+                    matched += usize::from(schema.matches(&request));
+                    filtered += usize::from(!passes);
+                }
+            }
+            assert!(matched > 0, "{subject} {rules}");
+        }
+    }
+    assert!(filtered > 0);
+}
+
 #[tokio::test]
 async fn a_full_level_queues_then_rejects_and_leaves_the_others_alone() {
     let control = FlowControl::new(2);

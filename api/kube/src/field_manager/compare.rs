@@ -5,7 +5,7 @@ use std::mem::discriminant;
 
 use serde_json::Value;
 
-use super::merge::{by_key, is_empty};
+use super::merge::is_empty;
 use super::set::{FieldSet, field_element};
 use super::typed::{Merge, TypeRef};
 
@@ -61,7 +61,7 @@ fn of_unequal(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Chan
 
 fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mut Changes) {
     let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
-    let mut visit = |name: &str, before: Option<&Value>, now: Option<&Value>| {
+    let visit = |name: &str, before: Option<&Value>, now: Option<&Value>, found: &mut Changes| {
         let member = ty.member(name).0;
         let absent = member.is_null_when_absent().then_some(&Value::Null);
         let below = match (before, now) {
@@ -70,31 +70,49 @@ fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mu
         };
         found.attach(|| field_element(name), below);
     };
-    for (name, before, now) in side_by_side(old.into_iter().flatten(), new.into_iter().flatten()) {
-        if before != now {
-            visit(name, before, now);
+    let is_scalar = |value: &Value| matches!(value, Value::Bool(_) | Value::Number(_) | Value::String(_));
+    let pairs = side_by_side(old.into_iter().flatten(), new.into_iter().flatten());
+    for (name, before, now) in pairs.filter(|(_, before, now)| before != now) {
+        // Most written fields are scalars, whose type does not matter.
+        if now.is_some_and(is_scalar) && before.is_none_or(is_scalar) {
+            found.written.attach(|| field_element(name), FieldSet::LEAF);
+        } else {
+            visit(name, before, now, found);
         }
     }
     // The unset fields of a structure come and go with it.
     if let (Some(structure), Some(only)) = (ty.structure(), old.xor(new)) {
         let unset = structure.fields.iter().filter(|field| TypeRef::Field(field).is_null_when_absent());
-        unset.filter(|field| !only.contains_key(field.name)).for_each(|field| visit(field.name, None, None));
+        unset.filter(|field| !only.contains_key(field.name)).for_each(|field| visit(field.name, None, None, found));
     }
 }
 
+/// An element of the old or the new list.
+struct KeyedElement<'a> {
+    key: String,
+    is_new: bool,
+    value: &'a Value,
+}
+
 fn elements(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mut Changes) {
-    let (old, new) = (by_key(old, ty), by_key(new, ty));
-    for (key, before, now) in side_by_side(old.iter(), new.iter()) {
-        let [before, now] = [before, now].map(|list| list.map_or(&[][..], Vec::as_slice));
-        if before == now {
+    let [old, new] = [old, new].map(|list| list.and_then(Value::as_array).map_or(&[][..], Vec::as_slice));
+    let mut all = Vec::with_capacity(old.len() + new.len());
+    for (list, is_new) in [(old, false), (new, true)] {
+        all.extend(list.iter().map(|value| KeyedElement { key: ty.path_element(value), is_new, value }));
+    }
+    // The sort is stable, so the old elements of a key stay before its new ones.
+    all.sort_by(|left, right| left.key.cmp(&right.key));
+    for same in all.chunk_by(|left, right| left.key == right.key) {
+        let (before, now) = same.split_at(same.partition_point(|element| !element.is_new));
+        if before.iter().map(|element| element.value).eq(now.iter().map(|element| element.value)) {
             continue;
         }
         // Elements with the same key have no identity: together they are one leaf.
-        let [single_before, single_now] = [before, now].map(|list| list.first().copied().filter(|_| list.len() == 1));
+        let [single_before, single_now] = [before, now].map(|list| (list.len() == 1).then(|| list[0].value));
         let mut below = differences(single_before, single_now, ty.element());
         below.written.is_member |= now.len() > 1;
         below.removed.is_member |= before.len() > 1 && now.len() <= 1;
-        found.attach(|| key.clone(), below);
+        found.attach(|| same[0].key.clone(), below);
     }
 }
 

@@ -215,7 +215,10 @@ impl FieldSet {
 
 /// The path element of a field.
 pub fn field_element(name: &str) -> String {
-    ["f:", name].concat()
+    let mut element = String::with_capacity(2 + name.len());
+    element.push_str("f:");
+    element.push_str(name);
+    element
 }
 
 /// JSON text as Go writes it: characters with a meaning in HTML or JavaScript are escaped.

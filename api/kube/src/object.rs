@@ -35,16 +35,20 @@ pub(crate) fn has_finalizers(value: &Value) -> bool {
 pub(crate) const ORPHAN: &str = "orphan";
 pub(crate) const FOREGROUND: &str = "foregroundDeletion";
 
-/// Leaves an object with this one of the garbage collector's finalizers, or with none of them.
-pub(crate) fn set_collector_finalizer(metadata: &mut Map<String, Value>, wanted: Option<&str>) {
-    let mut finalizers: Vec<Value> = metadata.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
+/// A list of finalizers with this one of the garbage collector's, or with none of them. Null if it is empty.
+pub(crate) fn with_collector_finalizer(finalizers: &Value, wanted: Option<&str>) -> Value {
+    let mut finalizers: Vec<Value> = finalizers.as_array().cloned().unwrap_or_default();
     finalizers.retain(|one| wanted.is_some_and(|wanted| one == wanted) || (one != ORPHAN && one != FOREGROUND));
     if let Some(wanted) = wanted.filter(|wanted| !finalizers.iter().any(|one| one == wanted)) {
         finalizers.push(wanted.into());
     }
-    if finalizers.is_empty() {
-        metadata.remove("finalizers");
-    } else {
-        metadata.insert("finalizers".into(), Value::Array(finalizers));
+    if finalizers.is_empty() { Value::Null } else { Value::Array(finalizers) }
+}
+
+/// [`with_collector_finalizer`] in the metadata of an object.
+pub(crate) fn set_collector_finalizer(metadata: &mut Map<String, Value>, wanted: Option<&str>) {
+    let finalizers = with_collector_finalizer(&metadata.remove("finalizers").unwrap_or_default(), wanted);
+    if !finalizers.is_null() {
+        metadata.insert("finalizers".into(), finalizers);
     }
 }

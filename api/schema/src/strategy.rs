@@ -105,7 +105,8 @@ pub struct Strategy {
     /// The rules of a written status that depend on the old one.
     pub(crate) validate_status_update: fn(&Value, &Value, &mut Errors),
     /// The members of the old `spec` that the rules of a status read, beside `kind` and both statuses. `None` if they
-    /// may read anything. A status of such a kind is written without parsing the rest.
+    /// may read anything. A status of such a kind is written without parsing the rest. An empty list also says that
+    /// the annotations that are written with a status have no rules but those of all kinds.
     pub status_inputs: Option<&'static [&'static str]>,
     /// The subresources that have rules of their own.
     pub(crate) subresources: &'static [SubresourceStrategy],

@@ -39,8 +39,8 @@ pub use certificates::set_requester;
 pub use dynamic::type_check;
 pub use nodes::topology_labels;
 pub use phases::{
-    admits_event, admits_renewal, admits_status, connect, create, delete, has_hooks, is_idle, mutate, pod_inputs,
-    validate, wait_applied,
+    admits_deletion, admits_event, admits_renewal, admits_status, connect, create, delete, has_hooks, is_idle, mutate,
+    pod_inputs, validate, wait_applied,
 };
 pub use plugins::{Plugin, PluginSet};
 pub use pod_security::metrics::initialize as initialize_metrics;

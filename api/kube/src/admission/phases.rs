@@ -72,6 +72,12 @@ pub fn admits_event(request: &ApiRequest<'_>) -> bool {
         && namespace::is_active(request)
 }
 
+/// Whether the built-in plugins accept each deletion that a request can make of another object than a namespace.
+pub fn admits_deletion(request: &ApiRequest<'_>) -> bool {
+    let plugins = request.admission.plugins;
+    !plugins.has(Plugin::AlwaysDeny) && !plugins.has(Plugin::NamespaceExists) && node_of(request.user).is_none()
+}
+
 /// Whether a binding may be written without admission, because no plugin can refuse it and none but
 /// PodTopologyLabels can change it.
 pub fn is_idle(request: &ApiRequest<'_>) -> bool {

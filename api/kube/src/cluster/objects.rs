@@ -223,18 +223,12 @@ impl ClusterState {
         CurrentObject::parse(resource, object)
     }
 
-    /// Stores a new object; `entries` is as for [`serialize_apart`]. `None`: the key is taken.
+    /// Stores a new object. `None`: the key is taken.
     ///
     /// # Errors
     /// Those of the store.
-    pub async fn write_new(
-        &self,
-        resource: &Resource,
-        key: Bytes,
-        value: &Value,
-        entries: Option<&str>,
-    ) -> ApiResult<Option<WriteResult>> {
-        self.put_new(resource, key, serialize_apart(value, entries, resource, self.config.max_body)?).await
+    pub async fn write_new(&self, resource: &Resource, key: Bytes, value: &Value) -> ApiResult<Option<WriteResult>> {
+        self.put_new(resource, key, serialize(value, resource, self.config.max_body)?).await
     }
 
     /// [`ClusterState::write_new`] for the text of an object.

@@ -65,13 +65,20 @@ pub(crate) fn differ_by_times(stored: &str, written: &str) -> bool {
     entries(&new) == entries(&old)
 }
 
-/// The fields in which two statuses of an object differ.
+/// The fields that a write of the status changes.
 pub(crate) struct StatusChanges(Changes);
 
 impl StatusChanges {
     pub fn between(own: &FieldManager<'_>, old: &Value, new: &Value) -> StatusChanges {
         let Changes { written, removed } = compare(old, new, own.ty.member("status").0);
         StatusChanges(Changes { written: written.under("status"), removed: removed.under("status") })
+    }
+
+    /// Adds the differences between two parts of `metadata`.
+    pub fn add_metadata(&mut self, own: &FieldManager<'_>, old: &Value, new: &Value) {
+        let Changes { written, removed } = compare(old, new, own.ty.member("metadata").0);
+        self.0.written.add(written.under("metadata"));
+        self.0.removed.add(removed.under("metadata"));
     }
 
     pub fn is_empty(&self) -> bool {

@@ -12,7 +12,7 @@ use super::{decode, effects, encode, metadata_repair};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
 use crate::auth::{self, ResourceAttributes};
-use crate::cluster::{WriteResult, system_fields};
+use crate::cluster::{WriteResult, serialize_apart, system_fields};
 use crate::field_manager::{self, FieldManager};
 use crate::kinds::{self, flat_writes, repeated};
 use crate::object::{metadata_mut, metadata_text, new_uid};
@@ -124,15 +124,28 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
             return Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message));
         }
         let key = Bytes::from(resource.key(namespace, &name));
-        let mut written = request.cluster.write_new(resource, key.clone(), &value, entries.as_deref()).await;
+        let text = serialize_apart(&value, entries.as_deref(), resource, request.cluster.config.max_body);
+        let repeatable = inputs.filter(|_| generated).zip(text.as_ref().ok());
+        let mut model = repeatable.and_then(|(inputs, text)| repeated::model(request, inputs, &value, text));
+        if text.is_ok() && !kinds::is_read_after_write(resource) {
+            value = Value::Null;
+        }
+        let mut written = match &text {
+            Ok(text) => request.cluster.put_new(resource, key.clone(), text.clone()).await,
+            Err(failure) => Err(failure.clone()),
+        };
+        if !matches!(written, Ok(Some(_))) {
+            metadata_repair::restore_tree(&mut value, &text, entries.as_deref());
+        }
         if written.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut value, &mut entries)) {
-            written = request.cluster.write_new(resource, key, &value, None).await;
+            model = None;
+            written = Box::pin(request.cluster.write_new(resource, key, &value)).await;
         }
         match written {
             Ok(Some(WriteResult { bytes, revision, .. })) => {
                 claims.keep(request.cluster, &Value::Null, Some(&value)).await;
-                if let Some(inputs) = inputs.filter(|_| generated) {
-                    repeated::remember(request, inputs, &value, &bytes);
+                if let Some(model) = model {
+                    repeated::remember(request, *model);
                 }
                 effects::wait_applied(request, revision).await;
                 return encode::stored(request, StatusCode::CREATED, &bytes, revision);

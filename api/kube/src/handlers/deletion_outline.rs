@@ -1,47 +1,34 @@
 //! The few members of a cached object that an ordinary deletion reads. The rest is copied as text.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use kelson_wire::store::Object;
 use serde_json::{Map, Value};
 
+use super::deletion_marks::DeletionMarks;
 use crate::admission::{self, Operation};
-use crate::cluster::CurrentObject;
+use crate::json_scan;
+use crate::kinds::{self, GraceInputs};
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
-use crate::{json_scan, kinds};
 
-/// The members of `metadata` that a deletion may change, in the order of their names.
-const CHANGED: [&str; 4] = ["deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generation"];
-
-/// What the handler, the grace period of a kind and the built-in plugins of admission read. The members from
-/// [`OF_SERVICE`] on have the allocations of a Service.
-const READ: [[&str; 2]; 15] = [
-    ["metadata", CHANGED[0]],
-    ["metadata", CHANGED[1]],
-    ["metadata", CHANGED[2]],
-    ["metadata", CHANGED[3]],
+/// What the built-in plugins of admission read, and the allocations of a Service.
+const TREE: [[&str; 2]; 9] = [
     ["metadata", "name"],
     ["metadata", "namespace"],
     ["metadata", "uid"],
-    ["spec", "nodeName"],
-    ["spec", "terminationGracePeriodSeconds"],
-    ["status", "phase"],
     ["spec", "clusterIP"],
     ["spec", "clusterIPs"],
     ["spec", "healthCheckNodePort"],
+    ["spec", "nodeName"],
     ["spec", "ports"],
     ["spec", "type"],
 ];
-const OF_SERVICE: usize = 10;
 
 /// Largest object that is deleted by its outline, in bytes. Its marks cannot make it too large to be stored.
 const MAX_SIZE: usize = 256 << 10;
 
-/// The object as the watch cache has it: its text with the resource version, and a tree of the members in [`READ`].
-/// `None` if the deletion needs more, as webhooks and some kinds do.
-pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> Option<CurrentObject> {
+/// The object as the watch cache has it, with the resource version in its text. `None` if the deletion needs more than
+/// its outline, as webhooks and some kinds do.
+pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> Option<Object> {
     let resource = request.resource();
     if resource.codec.is_some()
         || kinds::is_read_when_deleted(resource)
@@ -54,63 +41,125 @@ pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> O
     if request.cluster.stores.is_encrypted(&entry.key) {
         return None;
     }
-    let text = (entry.size() <= MAX_SIZE.min(request.cluster.config.max_body)).then(|| entry.object())?;
-    let mut found = [const { 0..0 }; READ.len()];
-    let found = &mut found[..if kinds::is_service(resource) { READ.len() } else { OF_SERVICE }];
-    json_scan::find_all(&text, 0, &|path, depth| READ[path].get(depth).copied(), found);
-    let mut outline = Map::new();
-    for parent in ["metadata", "spec", "status"] {
-        let mut members = Map::new();
-        for ([_, name], range) in
-            READ.iter().zip(&*found).filter(|(path, range)| !range.is_empty() && path[0] == parent)
-        {
-            members.insert((*name).into(), serde_json::from_slice(&text[range.clone()]).ok()?);
-        }
-        if !members.is_empty() {
-            outline.insert(parent.into(), Value::Object(members));
-        }
-    }
-    let object = Object {
-        key: entry.key.clone(),
-        value: text,
-        mod_revision: entry.revision,
-        create_revision: 0,
-        lease: entry.lease,
-    };
-    Some(CurrentObject { object, value: Value::Object(outline), entries: None })
+    let value = (entry.size() <= MAX_SIZE.min(request.cluster.config.max_body)).then(|| entry.object())?;
+    Some(Object { key: entry.key.clone(), value, mod_revision: entry.revision, create_revision: 0, lease: entry.lease })
 }
 
-/// The text to store for an object whose outline has changed.
-///
-/// # Errors
-/// 500 if the text has no metadata.
-pub(super) fn serialize(text: &[u8], outline: &Value) -> ApiResult<Bytes> {
-    let start = json_scan::value_start(text, 0, "metadata");
-    let start = start.ok_or_else(|| StatusError::internal("the object has no metadata"))? + 1;
-    let mut changed = CHANGED.into_iter().filter_map(|name| Some((name, outline["metadata"].get(name)?))).peekable();
-    let mut written = Vec::with_capacity(text.len() + 96);
-    written.extend_from_slice(&text[..start]);
-    let name = |key: &[u8], to: &mut Vec<u8>| {
-        to.extend_from_slice(if to.len() == start { b"\"" } else { b",\"" });
-        to.extend_from_slice(key);
-        to.extend_from_slice(b"\":");
-    };
-    let mut end = start;
-    for member in json_scan::members(text, start - 1).map(Some).chain([None::<(&[u8], Range<usize>)>]) {
-        let key = member.as_ref().map(|(key, _)| *key);
-        end = member.as_ref().map_or(end, |(_, range)| range.end);
-        if key.is_some_and(|key| key == b"resourceVersion" || CHANGED.iter().any(|name| name.as_bytes() == key)) {
-            continue;
+/// The members in [`TREE`].
+pub(super) fn tree(text: &[u8]) -> Option<Value> {
+    let mut found = [const { 0..0 }; TREE.len()];
+    json_scan::find_all(text, 0, &|path, depth| TREE[path].get(depth).copied(), &mut found);
+    let mut tree = Value::Object(Map::new());
+    for ([parent, name], range) in TREE.into_iter().zip(found).filter(|(_, range)| !range.is_empty()) {
+        tree[parent][name] = serde_json::from_slice(&text[range]).ok()?;
+    }
+    Some(tree)
+}
+
+/// The metadata of an object, read in one pass.
+pub(super) struct Outline<'a> {
+    pub marks: DeletionMarks,
+    pub uid: &'a str,
+    text: &'a [u8],
+    /// Where the members of `metadata` begin and end.
+    start: usize,
+    end: usize,
+    /// Name and value of each member other than the marks and the resource version.
+    others: Vec<(&'a [u8], &'a [u8])>,
+}
+
+impl<'a> Outline<'a> {
+    /// `None` for metadata in an unusual form.
+    pub fn read(text: &'a [u8]) -> Option<Outline<'a>> {
+        let metadata = json_scan::value_start(text, 0, "metadata").filter(|at| text.get(*at) == Some(&b'{'))?;
+        let (mut marks, mut uid, mut end) = ([const { Value::Null }; 4], "", metadata + 1);
+        let mut others = Vec::with_capacity(12);
+        for (name, range) in json_scan::members(text, metadata) {
+            end = range.end;
+            let value = text.get(range)?;
+            if let Some(at) = DeletionMarks::NAMES.iter().position(|mark| mark.as_bytes() == name) {
+                marks[at] = serde_json::from_slice(value).ok()?;
+            } else if name != b"resourceVersion" {
+                others.push((name, value));
+            }
+            if name == b"uid" {
+                uid = json_scan::scalar(value).filter(|_| value.starts_with(b"\""))?;
+            }
         }
-        while let Some((own, value)) = changed.next_if(|(own, _)| key.is_none_or(|key| own.as_bytes() < key)) {
-            name(own.as_bytes(), &mut written);
-            serde_json::to_writer(&mut written, value).map_err(StatusError::internal)?;
-        }
-        if let Some((key, range)) = member {
-            name(key, &mut written);
-            written.extend_from_slice(&text[range]);
+        Some(Outline { marks: DeletionMarks::new(marks), uid, text, start: metadata + 1, end, others })
+    }
+
+    /// Scans the rest of the object, which only the first deletion of a pod needs.
+    pub fn grace_inputs(&self) -> GraceInputs<'a> {
+        const PATHS: [[&str; 2]; 3] =
+            [["spec", "nodeName"], ["spec", "terminationGracePeriodSeconds"], ["status", "phase"]];
+        let (text, mut found) = (self.text, [const { 0..0 }; PATHS.len()]);
+        json_scan::find_all(text, 0, &|path, depth| PATHS[path].get(depth).copied(), &mut found);
+        let [node, grace, phase] = found.map(|range| &text[range]);
+        GraceInputs {
+            has_node: node.starts_with(b"\"") && node.len() > 2,
+            own_grace: serde_json::from_slice(grace).ok(),
+            phase: json_scan::scalar(phase).unwrap_or_default(),
         }
     }
-    written.extend_from_slice(&text[end..]);
-    Ok(written.into())
+
+    /// The text to store for the object with other marks.
+    pub fn text_with(&self, marks: &DeletionMarks) -> Option<Bytes> {
+        let mut written = Vec::with_capacity(self.text.len() + 96);
+        written.extend_from_slice(&self.text[..self.start]);
+        let begin = |name: &[u8], to: &mut Vec<u8>| {
+            to.extend_from_slice(if to.len() == self.start { b"\"" } else { b",\"" });
+            to.extend_from_slice(name);
+            to.extend_from_slice(b"\":");
+        };
+        let mut marks = marks.members().peekable();
+        for other in self.others.iter().map(Some).chain([None]) {
+            while let Some((name, value)) = marks.next_if(|(own, _)| other.is_none_or(|next| own.as_bytes() < next.0)) {
+                begin(name.as_bytes(), &mut written);
+                serde_json::to_writer(&mut written, value).ok()?;
+            }
+            if let Some((name, value)) = other {
+                begin(name, &mut written);
+                written.extend_from_slice(value);
+            }
+        }
+        written.extend_from_slice(&self.text[self.end..]);
+        Some(written.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_outline_of_each_combination_of_members_reads_and_writes_like_the_tree() {
+        let members = [
+            ("metadata", "annotations", json!({"uid": "\"finalizers\":"})),
+            ("metadata", "deletionTimestamp", json!("2026-01-01T00:00:00Z")),
+            ("metadata", "finalizers", json!(["a/b"])),
+            ("metadata", "generateName", json!("p-")),
+            ("metadata", "resourceVersion", json!("7")),
+            ("metadata", "uid", json!("u")),
+            ("spec", "nodeName", json!("n")),
+            ("spec", "terminationGracePeriodSeconds", json!(-3)),
+            ("status", "phase", json!("Failed")),
+        ];
+        let marks = DeletionMarks::new([json!(5), json!("2026-01-02T00:00:00Z"), Value::Null, json!(2)]);
+        for chosen in 0..1_u32 << members.len() {
+            let mut object = json!({"metadata": {}, "spec": {"nodeName": ""}});
+            for (_, (parent, name, value)) in members.iter().enumerate().filter(|(at, _)| chosen & (1 << at) != 0) {
+                object[*parent][*name] = value.clone();
+            }
+            let text = object.to_string();
+            let outline = Outline::read(text.as_bytes()).unwrap();
+            assert!(outline.marks == DeletionMarks::of(&object), "{text}");
+            assert_eq!(outline.uid, object["metadata"]["uid"].as_str().unwrap_or_default());
+            assert_eq!(outline.grace_inputs(), GraceInputs::of(&object));
+            object["metadata"].as_object_mut().unwrap().remove("resourceVersion");
+            assert_eq!(outline.text_with(&marks).unwrap(), marks.written_to(&object).unwrap().to_string());
+        }
+    }
 }

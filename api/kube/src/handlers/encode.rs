@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_wire::kube::{Body, full};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::cache::Entry;
 use crate::cluster::WriteResult;
@@ -33,6 +33,16 @@ pub fn respond(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
 pub fn stored(request: &ApiRequest<'_>, status: StatusCode, value: &Bytes, revision: i64) -> ApiResult<Response<Body>> {
     let value = request.resource().decode_text(protobuf::stored_json(value).map_err(StatusError::internal)?);
     with_version(request, status, &value, revision)
+}
+
+/// [`stored`] for the JSON text of a built-in object that is known to have no resource version.
+///
+/// # Errors
+/// As above.
+pub fn written(request: &ApiRequest<'_>, status: StatusCode, text: &[u8], revision: i64) -> ApiResult<Response<Body>> {
+    let splice = |at: usize| json_scan::splice_at(b"", text, (&(at..at), &(0..0)), revision, b"");
+    let spliced = json_scan::value_start(text, 0, "metadata").and_then(splice);
+    whole(request, status, spliced.ok_or_else(|| StatusError::internal("the object has no metadata"))?.text.into())
 }
 
 /// The result of an update as the response. A removed object does not get the defaults of the storage version.
@@ -134,18 +144,20 @@ pub fn encoded(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Res
 /// A `Status` that says that the deletion of the request's object has succeeded.
 pub fn success(request: &ApiRequest<'_>, code: StatusCode, uid: &str) -> Response<Body> {
     let resource = &request.target.served.resource;
-    let mut details = json!({"name": request.target.name, "kind": resource.plural, "uid": uid});
-    if !resource.group.is_empty() {
-        details["group"] = json!(resource.group);
+    let Resource { group, plural, .. } = &**resource;
+    let mut text = Vec::with_capacity(256);
+    text.extend_from_slice(br#"{"apiVersion":"v1","details":{"#);
+    let details =
+        [("group", group.as_str()), ("kind", plural.as_str()), ("name", request.target.name.as_str()), ("uid", uid)];
+    for (name, value) in &details[usize::from(group.is_empty())..] {
+        ["\"", name, "\":"].iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
+        // Writing a string to memory cannot fail.
+        let _ = serde_json::to_writer(&mut text, value);
+        text.push(b',');
     }
-    let status = json!({
-        "kind": "Status",
-        "apiVersion": "v1",
-        "metadata": {},
-        "status": "Success",
-        "details": details,
-    });
-    encoded(request, code, status.to_string().into())
+    text.pop();
+    text.extend_from_slice(br#"},"kind":"Status","metadata":{},"status":"Success"}"#);
+    encoded(request, code, text.into())
 }
 
 /// Appends the object's metadata as a `PartialObjectMetadata`; `version` is its `apiVersion`.

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
@@ -86,7 +87,7 @@ async fn update(
         }
     };
     for number in 1..=MAX_ATTEMPTS {
-        let outcome = attempt(request, subresource, &current, &mut change).await;
+        let outcome = attempt(request, subresource, &mut current, &mut change).await;
         let settled = match outcome {
             Ok(Outcome::Written(result)) => return Ok(result),
             Ok(Outcome::Conflict(now)) => Err(now),
@@ -126,11 +127,11 @@ enum Outcome {
     Conflict(Option<Object>),
 }
 
-/// Makes the new object and writes it if the store still has the current one.
+/// Makes the new object and writes it if the store still has the current one, whose tree it may drop.
 async fn attempt(
     request: &ApiRequest<'_>,
     subresource: Option<Subresource>,
-    current: &CurrentObject,
+    current: &mut CurrentObject,
     change: &mut (impl FnMut(&CurrentObject) -> ApiResult<Value> + Send),
 ) -> ApiResult<Outcome> {
     let (target, cluster) = (&request.target, request.cluster);
@@ -168,15 +169,25 @@ async fn attempt(
     {
         stored.clone_into(written);
     }
-    let mut outcome = write(request, current, &new, entries.as_deref(), ending).await;
-    if outcome.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut new, &mut entries)) {
-        outcome = write(request, current, &new, None, ending).await;
+    drop(attributes);
+    let text = text_of(request, &new, entries.as_deref(), ending);
+    if text.is_ok() && !kinds::is_read_after_write(resource) {
+        (new, current.value) = (Value::Null, Value::Null);
+    }
+    let mut outcome = write(request, &current.object, text.clone(), ending).await;
+    if let Err(failure) = &outcome {
+        metadata_repair::restore_tree(&mut new, &text, entries.as_deref());
+        if metadata_repair::shrink(request, failure, &mut new, &mut entries) {
+            outcome = write(request, &current.object, text_of(request, &new, None, ending), ending).await;
+        }
     }
     // After an error, whether the write took place may be unknown: its claims stay until they prove abandoned.
     let outcome = outcome?;
     match outcome {
         Outcome::Written(_) => {
-            (kinds::hooks(resource).after_write)(request, &new, &current.value);
+            if let Some(after_write) = kinds::hooks(resource).after_write {
+                after_write(request, &new, &current.value);
+            }
             claims.keep(cluster, &current.value, if ending { None } else { Some(&new) }).await;
         }
         Outcome::Unwritten(_) | Outcome::Conflict(_) => claims.undo(cluster).await,
@@ -215,21 +226,18 @@ async fn check(
     current.check_depth(new)
 }
 
-/// Stores the final form of an object, or removes the object if `ending` is set.
-async fn write(
-    request: &ApiRequest<'_>,
-    current: &CurrentObject,
-    new: &Value,
-    entries: Option<&str>,
-    ending: bool,
-) -> ApiResult<Outcome> {
-    let (cluster, old) = (request.cluster, &current.object);
-    let bytes = if ending && request.resource().codec.is_some() {
+/// The text of the final form of an object.
+fn text_of(request: &ApiRequest<'_>, new: &Value, entries: Option<&str>, ending: bool) -> ApiResult<Bytes> {
+    if ending && request.resource().codec.is_some() {
         // Nothing is stored, so the object stays in the version of the request.
-        serde_json::to_vec(new).map_err(StatusError::internal)?.into()
-    } else {
-        serialize_apart(new, entries, request.resource(), cluster.config.max_body)?
-    };
+        return Ok(serde_json::to_vec(new).map_err(StatusError::internal)?.into());
+    }
+    serialize_apart(new, entries, request.resource(), request.cluster.config.max_body)
+}
+
+/// Stores the result of [`text_of`], or removes the object if `ending` is set.
+async fn write(request: &ApiRequest<'_>, old: &Object, text: ApiResult<Bytes>, ending: bool) -> ApiResult<Outcome> {
+    let (cluster, bytes) = (request.cluster, text?);
     let stored = cluster.stored_form(request.resource(), &bytes);
     // An old object from the watch cache is always JSON.
     let is_same = || bytes == old.value || stored == old.value;

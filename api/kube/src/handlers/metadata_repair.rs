@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use bytes::Bytes;
 use http::StatusCode;
 use serde_json::Value;
 
@@ -69,4 +70,15 @@ pub(super) fn shrink(
     is_too_large
         && !field_manager::is_apply(request)
         && (text.take().is_some() || field_manager::take_entries(object).is_some())
+}
+
+/// Parses the tree of a built-in object again if it was dropped before its write. `entries` are its `managedFields` if
+/// they were kept as text.
+pub(super) fn restore_tree(object: &mut Value, written: &ApiResult<Bytes>, entries: Option<&str>) {
+    if let Some(text) = written.as_ref().ok().filter(|_| object.is_null()) {
+        *object = serde_json::from_slice(text).unwrap_or_default();
+        if entries.is_some() {
+            field_manager::take_entries(object);
+        }
+    }
 }

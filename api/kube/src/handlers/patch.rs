@@ -34,7 +34,7 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     if kind == PatchKind::Apply {
         return Box::pin(apply::apply(request)).await;
     }
-    if let Some(answered) = status::patch(request, kind).await? {
+    if let Some(answered) = status::write(request, Some(kind)).await? {
         return Ok(answered);
     }
     Box::pin(patch_tree(request, kind)).await
@@ -112,7 +112,12 @@ pub(crate) fn patch_kind(request: &ApiRequest<'_>) -> ApiResult<PatchKind> {
 impl ParsedPatch {
     /// Whether a merge patch leaves `managedFields` alone.
     fn keeps_entries(&self) -> bool {
-        let is_harmless = |name: &String| name != "managedFields" && !name.starts_with('$');
+        let is_harmless = |key: &String| {
+            // These directives concern only the list that they name.
+            let list = key.strip_prefix("$deleteFromPrimitiveList/").or_else(|| key.strip_prefix("$setElementOrder/"));
+            let name = list.unwrap_or(key);
+            name != "managedFields" && !name.starts_with('$') && list != Some("metadata")
+        };
         let is_plain = |value: &Value| value.as_object().is_some_and(|members| members.keys().all(is_harmless));
         is_plain(&self.document) && self.document.get("metadata").is_none_or(is_plain)
     }

@@ -17,12 +17,16 @@ use crate::kinds::flat_writes;
 use crate::object::metadata_text;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
+use crate::subresources::status;
 
 /// `PUT` of an object or of its status or finalizers.
 pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     check_options(request)?;
     if let Some(renewed) = flat_writes::renew_lease(request).await? {
         return Ok(renewed);
+    }
+    if let Some(answered) = status::write(request, None).await? {
+        return Ok(answered);
     }
     Box::pin(replace_tree(request)).await
 }

@@ -12,7 +12,7 @@ use crate::request::ApiRequest;
 
 pub(super) const HOOKS: KindHooks = KindHooks {
     after_create: |request, value| admission::set_requester(request.user, value),
-    after_write: count_duration,
+    after_write: Some(count_duration),
     ..KindHooks::NONE
 };
 

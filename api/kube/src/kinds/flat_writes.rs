@@ -57,7 +57,7 @@ pub(crate) async fn create_event(request: &ApiRequest<'_>) -> ApiResult<Option<R
     let resource = request.resource();
     let Some((key, text)) = resource.is("", "events").then(|| new_event(request)).flatten() else { return Ok(None) };
     let written = request.cluster.put_new(resource, key.into(), text).await?;
-    written.map(|written| handlers::stored(request, StatusCode::CREATED, &written.bytes, written.revision)).transpose()
+    written.map(|written| handlers::written(request, StatusCode::CREATED, &written.bytes, written.revision)).transpose()
 }
 
 /// The key and the text to store.
@@ -128,7 +128,7 @@ pub(crate) async fn renew_lease(request: &ApiRequest<'_>) -> ApiResult<Option<Re
     let Some(entry) = request.cache().get(&key).filter(|entry| entry.size() <= MAX_TEXT) else { return Ok(None) };
     let Some(text) = renewed_text(request, &entry.object_bytes()) else { return Ok(None) };
     match request.cluster.store.put(key, text.clone(), entry.revision, entry.lease).await? {
-        Written::Done { revision } => handlers::stored(request, StatusCode::OK, &text, revision).map(Some),
+        Written::Done { revision } => handlers::written(request, StatusCode::OK, &text, revision).map(Some),
         Written::Conflict { .. } => Ok(None),
     }
 }

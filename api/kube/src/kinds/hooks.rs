@@ -8,6 +8,8 @@ use crate::status::ApiResult;
 
 /// Decides about the deletion of an object. `None` leaves it to the ordinary deletion.
 type Delete = fn(&DeleteOptions, &Value) -> ApiResult<Option<DeletionStep>>;
+/// Observes a change that the store has accepted.
+type AfterWrite = fn(&ApiRequest<'_>, &Value, &Value);
 /// Waits until the write with this revision is in effect.
 type WaitApplied = for<'a> fn(&'a ApiRequest<'_>, i64) -> BoxFuture<'a, ()>;
 
@@ -21,15 +23,13 @@ pub(crate) struct KindHooks {
     pub before_update: fn(&mut Value, &Value),
     /// Completes a changed object after it was checked and its generation was counted.
     pub after_update: fn(&ApiRequest<'_>, &mut Value, &Value),
-    /// Observes a change that the store has accepted.
-    pub after_write: fn(&ApiRequest<'_>, &Value, &Value),
+    pub after_write: Option<AfterWrite>,
     /// Takes the place of the ordinary deletion with its grace period and propagation policy.
     pub delete: Option<Delete>,
     /// The warning for a deletion that names no propagation policy.
     pub orphan_warning: Option<&'static str>,
-    /// Seconds that an object gets to end in an ordinary deletion. It may get only the members that
-    /// `handlers/deletion_outline.rs` lists.
-    pub grace_period: fn(&DeleteOptions, &Value) -> i64,
+    /// Seconds that an object gets to end in an ordinary deletion.
+    pub grace_period: fn(&DeleteOptions, GraceInputs<'_>) -> i64,
     /// Whether an object whose deletion has begun can go, now that its metadata has no finalizers.
     pub can_go: fn(&Value, &Value) -> bool,
     /// For objects that configure the server: the response to a write waits for this.
@@ -43,7 +43,7 @@ impl KindHooks {
         depends_on_name: true,
         before_update: |_, _| {},
         after_update: |_, _, _| {},
-        after_write: |_, _, _| {},
+        after_write: None,
         delete: None,
         orphan_warning: None,
         grace_period: |_, _| 0,
@@ -52,11 +52,30 @@ impl KindHooks {
     };
 }
 
+/// What the grace period of an object can depend on.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct GraceInputs<'a> {
+    pub has_node: bool,
+    /// `spec.terminationGracePeriodSeconds`.
+    pub own_grace: Option<i64>,
+    pub phase: &'a str,
+}
+
+impl GraceInputs<'_> {
+    pub fn of(object: &Value) -> GraceInputs<'_> {
+        GraceInputs {
+            has_node: object["spec"]["nodeName"].as_str().is_some_and(|name| !name.is_empty()),
+            own_grace: object["spec"]["terminationGracePeriodSeconds"].as_i64(),
+            phase: object["status"]["phase"].as_str().unwrap_or_default(),
+        }
+    }
+}
+
 /// What is to become of an object.
-pub(crate) enum DeletionStep {
+pub(crate) enum DeletionStep<T = Value> {
     /// Nothing: its deletion is under way already.
     Leave,
     /// It stays for a while, in this form.
-    Mark(Value),
+    Mark(T),
     Remove,
 }

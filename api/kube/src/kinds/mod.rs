@@ -16,7 +16,7 @@ pub(crate) mod service;
 mod validating_admission_policy;
 
 pub(crate) use event::check_event;
-pub(crate) use hooks::{DeletionStep, KindHooks};
+pub(crate) use hooks::{DeletionStep, GraceInputs, KindHooks};
 pub(crate) use pod::repeated;
 pub(crate) use service::allocation::{claim, is_service, release};
 
@@ -25,6 +25,12 @@ use crate::registry::Resource;
 /// Whether the deletion of an object reads more than its metadata, its allocations and its grace period.
 pub(crate) fn is_read_when_deleted(resource: &Resource) -> bool {
     hooks(resource).delete.is_some()
+}
+
+/// Whether the trees of an object are needed after the store has accepted its write. Others are dropped before the
+/// write: they are then still in the processor's cache, and so is their memory for the next request.
+pub(crate) fn is_read_after_write(resource: &Resource) -> bool {
+    resource.codec.is_some() || is_service(resource) || hooks(resource).after_write.is_some()
 }
 
 /// The hooks of a resource.

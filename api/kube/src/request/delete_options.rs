@@ -5,10 +5,14 @@ use http::HeaderMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::negotiation::Encoding;
 use super::query::check_dry_run;
 use super::{ApiRequest, negotiation};
 use crate::status::{ApiResult, StatusError};
 use crate::validate::{Errors, Path};
+
+/// Longest body that is read without a tree, in bytes.
+const MAX_PLAIN_BODY: usize = 250;
 
 /// `DeleteOptions`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -92,8 +96,15 @@ impl DeleteOptions {
     /// # Errors
     /// 400 for anything else.
     pub fn parse(headers: &HeaderMap, body: &Bytes) -> ApiResult<DeleteOptions> {
-        let value = negotiation::decode(headers, body)?;
-        DeleteOptions::from_value(value)
+        // The tree words each refusal, and checks the escapes and the depth of unknown members.
+        let is_plain = body.len() <= MAX_PLAIN_BODY && body.is_ascii() && !body.contains(&b'\\');
+        if is_plain
+            && matches!(negotiation::encoding(headers), Ok(Encoding::Json))
+            && let Ok(options) = serde_json::from_slice::<DeleteOptions>(body)
+        {
+            return options.checked();
+        }
+        DeleteOptions::from_value(negotiation::decode(headers, body)?)
     }
 
     /// [`DeleteOptions::parse`] of a parsed value.
@@ -106,11 +117,15 @@ impl DeleteOptions {
                 "DeleteOptions in version \"v1\" cannot be handled as a DeleteOptions: {error}"
             ))
         })?;
-        if !options.kind.is_empty() && options.kind != "DeleteOptions" {
-            return Err(StatusError::bad_request(format!("{} cannot be handled as a DeleteOptions", options.kind)));
+        options.checked()
+    }
+
+    fn checked(self) -> ApiResult<DeleteOptions> {
+        if !self.kind.is_empty() && self.kind != "DeleteOptions" {
+            return Err(StatusError::bad_request(format!("{} cannot be handled as a DeleteOptions", self.kind)));
         }
-        options.check()?;
-        Ok(options)
+        self.check()?;
+        Ok(self)
     }
 
     fn check(&self) -> ApiResult<()> {
@@ -128,5 +143,28 @@ impl DeleteOptions {
             errors.not_supported(&Path::ROOT.field("dryRun"), values.clone(), &["All"]);
         }
         StatusError::of_options("DeleteOptions", &errors)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_read_without_a_tree_as_with_one() {
+        for body in [
+            r#"{"apiVersion":"v1","kind":"DeleteOptions","gracePeriodSeconds":0,"preconditions":{"uid":"u"}}"#,
+            r#"{"propagationPolicy":"Orphan","propagationPolicy":"Foreground","dryRun":null}"#,
+            r#"{"propagationPolicy":"Orphan","orphanDependents":true}"#,
+            r#"{"gracePeriodSeconds":1.5}"#,
+            r#"{"kind":"Pod"}"#,
+            r#"{"other":"\ud800"}"#,
+            "{} x",
+            "null",
+        ] {
+            let (headers, body) = (HeaderMap::new(), Bytes::from(body));
+            let of_tree = negotiation::decode(&headers, &body).and_then(DeleteOptions::from_value);
+            assert_eq!(format!("{:?}", DeleteOptions::parse(&headers, &body)), format!("{of_tree:?}"));
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! A patch of nothing but the status, written into the object's text. This fast path has the result of the generic
-//! handler, without a tree of the whole object. Kubelets and the controllers of workloads send such patches.
+//! A write of nothing but the status, and the annotations of a workload, made in the object's text. This fast path has
+//! the result of the generic handlers, without a tree of the whole object. Kubelets and controllers send such writes.
 
 use std::ops::Range;
 
@@ -10,18 +10,22 @@ use kelson_wire::kube::Body;
 use kelson_wire::store::Written;
 use serde_json::{Map, Value};
 
+use super::status_body::StatusBody;
 use crate::cache::Entry;
 use crate::field_manager::FieldManager;
 use crate::field_manager::text::StatusChanges;
 use crate::patch::{self, PatchKind};
 use crate::registry::{ObjectType, Subresource};
 use crate::request::ApiRequest;
+use crate::request::negotiation::{self, Encoding};
 use crate::schema::Type;
 use crate::status::ApiResult;
 use crate::text_edit::{self, Edit};
 use crate::{admission, defaults, handlers, json_scan, nesting, validate};
 
-const PATHS: [&[&str]; 8] = [
+const PATHS: [&[&str]; 10] = [
+    &["metadata"],
+    &["metadata", "annotations"],
     &["metadata", "deletionGracePeriodSeconds"],
     &["metadata", "deletionTimestamp"],
     &["metadata", "finalizers"],
@@ -32,64 +36,47 @@ const PATHS: [&[&str]; 8] = [
     &["status"],
 ];
 
-/// A patch of the status, with its preconditions.
-struct StatusPatch {
-    uid: Option<Value>,
-    version: Option<Value>,
-    status: Value,
-}
+/// Writes that are tried at most. The cache is often one write behind a controller, and current after the conflict.
+const MAX_ATTEMPTS: usize = 2;
 
-impl StatusPatch {
-    /// `None` for any other patch, and for one with duplicate fields.
-    fn parse(body: &[u8]) -> Option<StatusPatch> {
-        let (mut patch, duplicates) = validate::parse_strict(body).ok()?;
-        let patch = patch.as_object_mut()?;
-        let status = patch.remove("status").filter(Value::is_object)?;
-        let mut metadata = match patch.remove("metadata") {
-            None => Map::new(),
-            Some(Value::Object(metadata)) => metadata,
-            Some(_) => return None,
-        };
-        let (uid, version) = (metadata.remove("uid"), metadata.remove("resourceVersion"));
-        let is_all = patch.is_empty() && metadata.is_empty() && duplicates.is_empty();
-        // A directive that removes the status leaves no member, which its defaults cannot express.
-        (is_all && status.get("$patch").is_none()).then_some(StatusPatch { uid, version, status })
-    }
-}
-
-/// Patches the status of an object that is as the watch cache has it, by the guard of its revision. `None`: the fast
-/// path does not apply; the caller uses the generic handler.
+/// Writes the status of an object that is as the watch cache has it, by the guard of its revision. `how` is `None` for a
+/// replacement. Returns `None` if the fast path does not apply; the caller uses the generic handler.
 ///
 /// # Errors
 /// Those of the store.
-pub(crate) async fn patch(request: &ApiRequest<'_>, how: PatchKind) -> ApiResult<Option<Response<Body>>> {
+pub(crate) async fn write(request: &ApiRequest<'_>, how: Option<PatchKind>) -> ApiResult<Option<Response<Body>>> {
     let (target, cluster) = (&request.target, request.cluster);
     if target.subresource != Some(Subresource::Status)
         || target.resource().strategy.status_inputs.is_none()
         || !target.served.is_stored()
         || request.query.has("dryRun")
         || request.query.has("fieldValidation")
+        || (how.is_none() && !matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json)))
         || admission::has_hooks(request, admission::Operation::Update)
     {
         return Ok(None);
     }
-    let key = target.key();
-    let Some(entry) = request.cache().get(&key) else { return Ok(None) };
-    let written = match patched(request, &entry, how) {
-        // With encryption, an update without a change may have to be written with a newer key.
-        Some(Patched::Unchanged) if !cluster.stores.is_encrypted(&key) => {
-            // No write guards the revision, and the cache may be behind.
-            let stored = cluster.store.get(key).await?.object;
-            let is_current = stored.is_some_and(|stored| stored.mod_revision == entry.revision);
-            return is_current.then(|| handlers::entry(request, StatusCode::OK, &entry)).transpose();
+    let mut outdated = None;
+    for _ in 0..MAX_ATTEMPTS {
+        let key = target.key();
+        let Some(entry) = request.cache().get(&key).filter(|entry| Some(entry.revision) != outdated) else { break };
+        let text = match patched(request, &entry, how) {
+            // With encryption, an update without a change may have to be written with a newer key.
+            Some(Patched::Unchanged) if !cluster.stores.is_encrypted(&key) => {
+                // No write guards the revision, and the cache may be behind.
+                let stored = cluster.store.get(key).await?.object;
+                let is_current = stored.is_some_and(|stored| stored.mod_revision == entry.revision);
+                return is_current.then(|| handlers::entry(request, StatusCode::OK, &entry)).transpose();
+            }
+            Some(Patched::Text(text)) if text.len() <= MAX_TEXT.min(cluster.config.max_body) => Bytes::from(text),
+            _ => break,
+        };
+        match cluster.store.put(key, text.clone(), entry.revision, entry.lease).await? {
+            Written::Done { revision } => return handlers::written(request, StatusCode::OK, &text, revision).map(Some),
+            Written::Conflict { .. } => outdated = Some(entry.revision),
         }
-        Some(Patched::Text(text)) if text.len() <= MAX_TEXT.min(cluster.config.max_body) => Bytes::from(text),
-        _ => return Ok(None),
-    };
-    match cluster.store.put(key, written.clone(), entry.revision, entry.lease).await? {
-        Written::Done { revision } => handlers::stored(request, StatusCode::OK, &written, revision).map(Some),
-        Written::Conflict { .. } => Ok(None),
     }
+    Ok(None)
 }
 
 /// Largest result, in bytes. The generic handler drops the entries of an object that the store finds too large.
@@ -103,14 +90,17 @@ enum Patched {
 
 /// The object with a patched status. `None` where the generic handler decides: for a precondition that does not hold,
 /// an update that completes a deletion, unusual entries, and a patch that causes an error or a warning.
-fn patched(request: &ApiRequest<'_>, entry: &Entry, how: PatchKind) -> Option<Patched> {
+fn patched(request: &ApiRequest<'_>, entry: &Entry, how: Option<PatchKind>) -> Option<Patched> {
     let ObjectType::BuiltIn(kind) = request.resource().object else { return None };
-    let patch = StatusPatch::parse(request.body)?;
     let object = entry.object_bytes();
     let text = std::str::from_utf8(&object).ok()?;
+    let patch = match how {
+        Some(_) => StatusBody::of_patch(request.body)?,
+        None => StatusBody::of_replacement(request.body, text)?,
+    };
     let mut found = [const { 0..0 }; PATHS.len()];
     json_scan::find_all(&object, 0, &|path, depth| PATHS[path].get(depth).copied(), &mut found);
-    let [grace, deletion, finalizers, managed, version, uid, spec, at] = found;
+    let [metadata, annotated, grace, deletion, finalizers, managed, version, uid, spec, at] = found;
     let part = |range: &Range<usize>| text.get(range.clone()).unwrap_or_default();
     let holds = |wanted: &Option<Value>, range| {
         let found = json_scan::scalar(part(range).as_bytes());
@@ -121,34 +111,66 @@ fn patched(request: &ApiRequest<'_>, entry: &Entry, how: PatchKind) -> Option<Pa
     {
         return None;
     }
+    let inputs = request.resource().strategy.status_inputs?;
+    let annotations = match patch.annotations {
+        Some(_) if !inputs.is_empty() || uid.is_empty() => return None,
+        Some(sent) => Some(with_annotations(part(&annotated), sent, how.is_some())?).filter(|[old, new]| old != new),
+        None => None,
+    };
     let mut old = Value::Object(Map::from_iter([
         ("kind".to_owned(), kind.name.into()),
-        ("spec".to_owned(), members_of(part(&spec), request.resource().strategy.status_inputs?)?),
+        ("spec".to_owned(), members_of(part(&spec), inputs)?),
         ("status".to_owned(), serde_json::from_str(part(&at)).ok()?),
     ]));
     let ty = kind.field("status")?.shape.structure()?;
     defaults::apply(&mut old["status"], ty);
     let mut status = match how {
-        PatchKind::Strategic => patch::strategic(old["status"].clone(), patch.status, ty).ok()?,
-        PatchKind::Merge => patch::merge(old["status"].clone(), patch.status).ok()?,
-        PatchKind::Json | PatchKind::Apply => return None,
+        None => patch.status,
+        Some(PatchKind::Strategic) => patch::strategic(old["status"].clone(), patch.status, ty).ok()?,
+        Some(PatchKind::Merge) => patch::merge(old["status"].clone(), patch.status).ok()?,
+        Some(PatchKind::Json | PatchKind::Apply) => return None,
     };
     validate::decode_written(&mut status, &old["status"], ty).ok().filter(|findings| findings.unknown.is_empty())?;
     defaults::apply(&mut status, ty);
     let manager = FieldManager::of(request);
     // An object without entries is not tracked.
-    let changes = (!managed.is_empty()).then(|| StatusChanges::between(&manager, &old["status"], &status));
+    let mut changes = (!managed.is_empty()).then(|| StatusChanges::between(&manager, &old["status"], &status));
+    if let (Some(changes), Some([old, new])) = (&mut changes, &annotations) {
+        changes.add_metadata(&manager, old, new);
+    }
     let changes = changes.filter(|changes| !changes.is_empty());
 
     let status = checked(request, kind, status, &old)?;
-    if status == part(&at) {
+    if status == part(&at) && annotations.is_none() {
         return changes.is_none().then_some(Patched::Unchanged);
     }
-    let mut edits = vec![text_edit::remove(&object, "resourceVersion", &version)?, Edit { at, text: status }];
+    let mut edits = Vec::with_capacity(4);
+    if let Some([_, new]) = &annotations {
+        let (text, first) = (new["annotations"].to_string(), metadata.start + 1);
+        // No member of metadata sorts before this one.
+        edits.push(match annotated.is_empty() {
+            true => Edit { at: first..first, text: format!("\"annotations\":{text},") },
+            false => Edit { at: annotated, text },
+        });
+    }
+    edits.extend([text_edit::remove(&object, "resourceVersion", &version)?, Edit { at, text: status }]);
     if let Some(changes) = changes {
         edits.push(Edit { text: changes.record(&manager, part(&managed))?, at: managed });
     }
     text_edit::apply(&object, edits).map(Patched::Text)
+}
+
+/// Two metadata that have nothing but annotations: the `stored` ones, and those after the write. `None` if these are
+/// invalid.
+fn with_annotations(stored: &str, sent: Map<String, Value>, is_merged: bool) -> Option<[Value; 2]> {
+    let stored: Option<Map<String, Value>> =
+        if stored.is_empty() { None } else { Some(serde_json::from_str(stored).ok()?) };
+    let mut written = stored.as_ref().filter(|_| is_merged).cloned().unwrap_or_default();
+    written.extend(sent);
+    let metadata = |annotations: Option<Map<String, Value>>| {
+        Value::Object(annotations.into_iter().map(|all| ("annotations".to_owned(), all.into())).collect())
+    };
+    Some([stored, Some(written)].map(metadata)).filter(|[_, new]| validate::has_valid_annotations(new))
 }
 
 /// The text of the final form of a status that admission and validation accept without a warning.
@@ -163,7 +185,9 @@ fn checked(request: &ApiRequest<'_>, kind: &'static Type, status: Value, old: &V
     let is_fine = validate::status(&new, old, kind).is_empty()
         && validate::subresource_warnings(&new, old, kind, Subresource::Status).is_empty()
         && nesting::check(&new).is_ok();
-    is_fine.then(|| serde_json::to_string(&new["status"]).ok())?
+    let mut text = is_fine.then(|| Vec::with_capacity(request.body.len() + 512))?;
+    serde_json::to_writer(&mut text, &new["status"]).ok()?;
+    String::from_utf8(text).ok()
 }
 
 /// Some members of an object, parsed.

@@ -38,8 +38,8 @@ pub use decode::{DecodeError, Findings, cannot_be_handled, decode, strict_messag
 pub use error::{Errors, FieldError, Reason, invalid_message, invalid_status};
 pub use path::{Path, Segment};
 pub use rules::{
-    create, custom_metadata, decode_written, input_warnings, status, subresource, subresource_warnings, update,
-    warnings,
+    create, custom_metadata, decode_written, has_valid_annotations, input_warnings, status, subresource,
+    subresource_warnings, update, warnings,
 };
 pub use selector::matches as selector_matches;
 pub use strict::{

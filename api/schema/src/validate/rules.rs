@@ -115,6 +115,13 @@ pub fn subresource_warnings(object: &Value, old: &Value, ty: &Type, written: Sub
     warnings.0
 }
 
+/// Whether the annotations in the metadata of an object have valid keys and an allowed size.
+pub fn has_valid_annotations(metadata: &Value) -> bool {
+    let mut errors = Errors::default();
+    meta::annotations(metadata, &Path::ROOT, &mut errors);
+    errors.0.is_empty()
+}
+
 /// Checks the metadata of a custom resource; `old` is the object that it replaces.
 pub fn custom_metadata(object: &Value, old: Option<&Value>, namespaced: bool) -> Errors {
     let mut errors = Errors::default();

@@ -2,9 +2,7 @@
 
 pub(crate) mod repeated;
 
-use serde_json::Value;
-
-use super::hooks::KindHooks;
+use super::hooks::{GraceInputs, KindHooks};
 use crate::request::DeleteOptions;
 
 pub(super) const HOOKS: KindHooks = KindHooks { depends_on_name: false, grace_period, ..KindHooks::NONE };
@@ -13,14 +11,11 @@ pub(super) const HOOKS: KindHooks = KindHooks { depends_on_name: false, grace_pe
 const DEFAULT_GRACE: i64 = 30;
 
 /// Seconds that a pod gets to end; 0 where there is nothing to wait for.
-fn grace_period(options: &DeleteOptions, pod: &Value) -> i64 {
-    let unassigned = pod["spec"]["nodeName"].as_str().unwrap_or("").is_empty();
-    let phase = pod["status"]["phase"].as_str().unwrap_or("");
-    if unassigned || matches!(phase, "Succeeded" | "Failed") {
+fn grace_period(options: &DeleteOptions, pod: GraceInputs<'_>) -> i64 {
+    if !pod.has_node || matches!(pod.phase, "Succeeded" | "Failed") {
         return 0;
     }
-    let own = || pod["spec"]["terminationGracePeriodSeconds"].as_i64();
-    match options.grace_period_seconds.or_else(own).unwrap_or(DEFAULT_GRACE) {
+    match options.grace_period_seconds.or(pod.own_grace).unwrap_or(DEFAULT_GRACE) {
         // Negative means "at once, but let the agent know".
         grace if grace < 0 => 1,
         grace => grace,

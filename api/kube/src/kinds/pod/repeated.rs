@@ -58,28 +58,28 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
         let text = Bytes::from(text);
         let key = resource.key(namespace, &name);
         if let Written::Done { revision } = request.cluster.store.put(key.into(), text.clone(), 0, 0).await? {
-            return handlers::stored(request, StatusCode::CREATED, &text, revision).map(Some);
+            return handlers::written(request, StatusCode::CREATED, &text, revision).map(Some);
         }
     }
     Err(StatusError::already_exists(resource, &name))
 }
 
-/// Keeps a new pod with a generated name for others from the same body.
-pub(crate) fn remember(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &Bytes) {
+/// What others from the same body need of a new pod with a generated name.
+pub(crate) fn model(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &Bytes) -> Option<Box<PodModel>> {
     // Labels come from the node, and annotations for the audit log from admission.
     if pod.pointer("/spec/nodeName").is_some() || !request.notes.annotations().is_empty() {
-        return;
+        return None;
     }
     // Other clients than controllers rarely repeat a body.
     if !request.internal && pod["metadata"].get("ownerReferences").is_none() {
-        return;
+        return None;
     }
     let mut slots = [const { 0..0 }; SLOTS.len()];
     json_scan::find_all(text, 0, &|path, depth| SLOTS[path].get(depth).copied(), &mut slots);
     // What appears somewhere else, too, may depend on it.
     let occurs_once = |field| memmem::find_iter(text, metadata_text(pod, field)).take(2).count() == 1;
     if slots.iter().any(Range::is_empty) || !occurs_once("name") || !occurs_once("uid") {
-        return;
+        return None;
     }
     let warnings = request.notes.warnings();
     // The body may name the volume itself, also with escapes, or bring entries of its own.
@@ -87,12 +87,12 @@ pub(crate) fn remember(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text:
     let is_special = |text: &[u8]| has(text, TOKEN_VOLUME) || has(text, "managedFields");
     let unescaped = || serde_json::from_slice::<Value>(request.body).unwrap_or_default().to_string();
     if is_special(request.body) || (has(request.body, "\\u") && is_special(unescaped().as_bytes())) {
-        return;
+        return None;
     }
     let entries = json_scan::path(text, &["metadata", "managedFields"]);
-    let Some(entry_time) = entries.and_then(|list| json_scan::member(text, list.start + 1, "time")) else { return };
+    let entry_time = entries.and_then(|list| json_scan::member(text, list.start + 1, "time"))?;
     if warnings.iter().any(|warning| warning.contains(metadata_text(pod, "name")) || warning.contains(TOKEN_VOLUME)) {
-        return;
+        return None;
     }
     let model = PodModel {
         user: request.user.clone(),
@@ -107,6 +107,11 @@ pub(crate) fn remember(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text:
         volumes: token_volumes(pod, text),
         warnings,
     };
+    Some(Box::new(model))
+}
+
+/// Keeps the model of a pod that the store has accepted.
+pub(crate) fn remember(request: &ApiRequest<'_>, model: PodModel) {
     request.pod_models.insert(model, |known| is_for(known, request));
 }
 

@@ -86,6 +86,12 @@ impl Script<'_> {
             self.send(&user, Method::PATCH, "pods/p/status", STRATEGIC, patch).await;
         }
         self.patch("pods/p?fieldManager=b", MERGE, json!({"metadata": {"labels": {"app": null, "b": "1"}}})).await;
+        for metadata in [
+            json!({"finalizers": ["example.com/b"], "$setElementOrder/finalizers": ["example.com/b", "example.com/a"]}),
+            json!({"uid": uid, "$deleteFromPrimitiveList/finalizers": ["example.com/b"]}),
+        ] {
+            self.patch("pods/p?fieldManager=b", STRATEGIC, json!({"metadata": metadata})).await;
+        }
         self.send(&node("n2"), Method::DELETE, "pods/p", "application/json", json!({})).await;
         for options in [
             json!({"preconditions": {"uid": "other"}}),
@@ -114,8 +120,29 @@ impl Script<'_> {
             json!({"status": {"replicas": 0}}),
             json!({"status": {"replicas": 1}, "metadata": {"resourceVersion": "1"}}),
             json!({"status": {"replicas": 1}, "metadata": {"annotations": {"a": "\"1\""}}}),
+            json!({"status": {}, "metadata": {"annotations": {"b": "2"}}}),
+            json!({"status": {}, "metadata": {"annotations": {"b": "2"}}}),
+            json!({"status": {}, "metadata": {"annotations": {"$patch": "replace"}}}),
         ] {
             self.patch(&status, MERGE, patch).await;
+        }
+        let mut object = self.write(Method::GET, &path, Value::Null).await;
+        for change in [
+            json!({"status": {"replicas": 2, "conditions": [{"type": "A", "status": "True"}]}}),
+            json!({"metadata": {"managedFields": null}}),
+            json!({"status": {"conditions": []}, "metadata": {"annotations": {"a": null, "c": "3"}}}),
+            json!({"status": {"readyReplicas": 3}}),
+            json!({"status": {"replicas": 3, "other": 1}}),
+            json!({"status": {"replicas": 4}, "spec": {"replicas": 9}}),
+            json!({"status": {"replicas": 5}, "metadata": {"labels": {"a": "b"}}}),
+            json!({"status": {"replicas": 6}, "metadata": {"resourceVersion": "1"}}),
+            json!({"metadata": {"annotations": null}}),
+        ] {
+            let body = crate::patch::merge(object.clone(), change).unwrap();
+            let reply = self.write(Method::PUT, &format!("{status}?fieldManager=d"), body).await;
+            if reply["kind"] != "Status" {
+                object = reply;
+            }
         }
         let mut object =
             self.patch(&format!("{path}?fieldManager=b"), STRATEGIC, json!({"spec": {"replicas": 3}})).await;

@@ -1,67 +1,82 @@
-//! When a watch of a whole resource takes its next changes. Time is passed in.
+//! When a watch of a busy resource gets its changes in batches. Time is passed in.
+//!
+//! The size of a batch does not show whether waiting pays. Even a lone change shares the wake-ups of its tick with the
+//! changes of other resources, but a client that waits for each change before it makes the next one is only slowed
+//! down. So a watch sometimes has a trial without delays, which lasts while it makes the changes come faster.
 
 use std::time::Duration;
 
-use kelson_wire::pacer::Pacer;
-use rand::Rng;
+use kelson_wire::pacer::{Pacer, TICK, next_multiple, since_multiple};
 use tokio::time::Instant;
 
 /// Changes per second above which a watch gets them in batches. Its client then also sends its requests together, and
 /// those share their way through the store.
 const QUIET_RATE: u16 = 5;
-/// Time between two such batches.
-const PERIOD: Duration = Duration::from_millis(25);
-/// Fewest changes in the average batch for which waiting pays. A client that waits for each change before it makes
-/// the next one never fills a batch, and would only be slowed down.
-const USEFUL_BATCH: f32 = 2.5;
-/// The average covers about so many batches, and a batch counts as at most so many changes.
-const AVERAGED_BATCHES: f32 = 8.0;
-const LARGE_BATCH: usize = 8;
-/// Watches of one resource, usually one for each node, from which each pauses after it has sent changes. Sending costs
-/// far more than a further change in the same write.
-const MANY_WATCHES: usize = 500;
-/// The longest pause for each watch of the resource: a few times the CPU time of one write.
-const PAUSE_PER_WATCH: Duration = Duration::from_micros(100);
-const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// Changes in the average batch from which half a tick is enough, and there are no trials.
+const LARGE_BATCH: f32 = 32.0;
+/// A trial begins when the average batch has fallen from the one size to the other.
+const USUAL_BATCH: f32 = 8.0;
+const SMALL_BATCH: f32 = 2.5;
+/// The average covers about so many batches.
+const AVERAGED_BATCHES: u8 = 4;
+/// A trial takes the time of two batches, and begins anew whenever it has had the changes of five.
+const TRIAL: Duration = TICK.saturating_mul(2);
+const TRIAL_BATCHES: f32 = 5.0;
+/// Time between the trials that all watches have together, since a client may wait for several of them in turn.
+const TRIAL_PERIOD: Duration = Duration::from_secs(5);
 
-/// The delays of one watch.
+/// The batches of one watch.
 pub struct Pace {
     pacer: Pacer,
-    /// Moving average of the changes that were sent together while the watch was busy.
+    /// Moving average of the changes in a batch, and the batches since the watch was quiet.
     batch: f32,
-    /// End of the pause after the last changes; `None` for a watch that never pauses.
-    paused_until: Option<Instant>,
+    batches: u8,
+    /// Whether the average has reached [`USUAL_BATCH`] since it was last small.
+    was_usual: bool,
+    trial_end: Instant,
+    trial_changes: usize,
 }
 
 impl Pace {
-    /// `is_control_plane`: whether the watch is one of the few that all work waits for.
-    pub fn new(is_control_plane: bool, now: Instant) -> Pace {
-        let paused_until = (!is_control_plane).then_some(now);
-        Pace { pacer: Pacer::new(QUIET_RATE, now), batch: 2.0 * USEFUL_BATCH, paused_until }
+    pub fn new(now: Instant) -> Pace {
+        let pacer = Pacer::new(QUIET_RATE, now);
+        Pace { pacer, batch: USUAL_BATCH, batches: 0, was_usual: true, trial_end: now, trial_changes: 0 }
     }
 
-    /// Counts changes that were taken from a resource with so many `watches`.
-    pub fn count(&mut self, changes: usize, watches: usize, now: Instant) {
-        if self.pacer.next_tick(PERIOD, now).is_some() {
-            self.batch += (changes.min(LARGE_BATCH) as f32 - self.batch) / AVERAGED_BATCHES;
-            if self.batch < USEFUL_BATCH {
-                // The watch counts as quiet for another burst, and then tries one batch again.
-                self.pacer = Pacer::new(QUIET_RATE, now);
+    /// Counts changes that were sent together.
+    pub fn count(&mut self, changes: usize, now: Instant) {
+        if !self.pacer.is_busy(now) {
+            (self.batch, self.batches, self.was_usual) = (USUAL_BATCH, 0, true);
+        } else if self.is_in_trial(now) {
+            self.trial_changes += changes;
+            if self.trial_changes as f32 >= TRIAL_BATCHES * self.batch {
+                (self.trial_end, self.trial_changes) = (now + TRIAL, 0);
+            }
+        } else {
+            self.batch += ((changes as f32).min(2.0 * LARGE_BATCH) - self.batch) / f32::from(AVERAGED_BATCHES);
+            (self.batches, self.trial_changes) = (self.batches.saturating_add(1), 0);
+            self.was_usual |= self.batch >= USUAL_BATCH;
+            if self.batch < SMALL_BATCH && std::mem::take(&mut self.was_usual) {
+                self.trial_end = now + TRIAL;
             }
         }
         self.pacer.count(changes, now);
-        if let Some(until) = self.paused_until.as_mut().filter(|_| watches >= MANY_WATCHES) {
-            let longest = (PAUSE_PER_WATCH * u32::try_from(watches).unwrap_or(u32::MAX)).min(MAX_PAUSE);
-            // Different pauses spread the writes, so that requests do not wait behind all of them.
-            *until = now + longest.mul_f32(rand::rng().random_range(0.5..1.0));
-        }
     }
 
     /// The time until which a new change waits for more, if it does. The last moments before the `deadline` of the
     /// watch have no delays, because only an idle watch ends with a bookmark.
     pub fn delay(&self, now: Instant, deadline: Instant) -> Option<Instant> {
-        let until = self.paused_until.filter(|until| *until > now).or_else(|| self.pacer.next_tick(PERIOD, now))?;
-        (until + PERIOD < deadline).then_some(until)
+        self.next_tick(now).filter(|until| *until + TICK < deadline)
+    }
+
+    fn next_tick(&self, now: Instant) -> Option<Instant> {
+        let period = if self.batch >= LARGE_BATCH { TICK / 2 } else { TICK };
+        (self.pacer.is_busy(now) && !self.is_in_trial(now)).then(|| next_multiple(period, now))
+    }
+
+    fn is_in_trial(&self, now: Instant) -> bool {
+        let takes_part = self.batch < LARGE_BATCH && self.batches >= 2 * AVERAGED_BATCHES;
+        now < self.trial_end || (takes_part && since_multiple(TRIAL_PERIOD, now) < TRIAL)
     }
 }
 
@@ -71,42 +86,83 @@ mod tests {
 
     use super::*;
 
-    /// The number of delays in 2,000 steps of a client that makes `changes` and waits for them.
-    fn delays(pace: &mut Pace, now: &mut Instant, changes: usize) -> usize {
-        let mut step = || {
-            *now += Duration::from_micros(300);
-            let until = pace.delay(*now, *now + Duration::from_secs(3_600));
-            *now = until.unwrap_or(*now);
-            pace.count(changes, 1, *now);
-            until.is_some()
-        };
-        (0..2_000).filter(|_| step()).count()
+    const MILLISECOND: Duration = Duration::from_millis(1);
+
+    /// A time with the same distance to the ticks and trials in each run.
+    fn start() -> Instant {
+        next_multiple(TRIAL_PERIOD, Instant::now() + TRIAL_PERIOD) + 1_234 * MILLISECOND
+    }
+
+    /// Sends changes at fixed intervals for a minute. Returns the number of deliveries, and the longest delay.
+    fn open_loop(watch: &mut Pace, now: &mut Instant, interval: Duration) -> (usize, Duration) {
+        let (mut due, end) = (*now, *now + Duration::from_secs(60));
+        let (mut deliveries, mut longest) = (0, Duration::ZERO);
+        while due < end {
+            *now = watch.next_tick(due).unwrap_or(due);
+            let changes = (*now - due).div_duration_f64(interval) as u32 + 1;
+            watch.count(changes as usize, *now);
+            // The first second may have a smaller average.
+            if end - due < Duration::from_secs(59) {
+                longest = longest.max(*now - due);
+            }
+            (deliveries, due) = (deliveries + 1, due + changes * interval);
+        }
+        (deliveries, longest)
+    }
+
+    /// The time that a client loses in 5,000 steps, in each of which it waits for every watch in turn.
+    fn closed_loop(watches: &mut [Pace], now: &mut Instant, changes: usize) -> Duration {
+        let mut lost = Duration::ZERO;
+        for _ in 0..5_000 {
+            for watch in &mut *watches {
+                let due = *now + 2 * MILLISECOND;
+                *now = watch.next_tick(due).unwrap_or(due);
+                watch.count(changes, *now);
+                lost += *now - due;
+            }
+        }
+        lost
     }
 
     #[test]
-    fn batches_end_while_they_stay_small_and_return_when_they_fill() {
-        let mut now = Instant::now();
-        let mut pace = Pace::new(false, now);
-        assert!(delays(&mut pace, &mut now, 1) < 30);
-        assert!(delays(&mut pace, &mut now, 2) < 30);
-        assert!(delays(&mut pace, &mut now, 5) > 1_500);
-        assert!(delays(&mut pace, &mut now, 1) < 30);
+    fn changes_that_do_not_depend_on_the_delay_stay_in_batches_of_any_size() {
+        for interval in [30, 20, 7].map(|interval| interval * MILLISECOND) {
+            let mut now = start();
+            let (deliveries, longest) = open_loop(&mut Pace::new(now), &mut now, interval);
+            assert!(deliveries < 1_600 && longest <= TICK, "{interval:?}: {deliveries} deliveries in 1,200 ticks");
+        }
     }
 
     #[test]
-    fn only_busy_or_widely_watched_resources_delay_changes() {
-        let now = Instant::now();
-        let delay = |is_control_plane, changes, watches, left| {
-            let mut pace = Pace::new(is_control_plane, now);
-            pace.count(changes, watches, now);
-            pace.delay(now, now + left).map(|until| until - now)
+    fn a_burst_and_the_last_changes_of_a_watch_do_not_wait() {
+        let now = start();
+        let delay = |changes, left| {
+            let mut pace = Pace::new(now);
+            pace.count(changes, now);
+            pace.delay(now, now + left)
         };
-        let hour = Duration::from_secs(3_600);
-        assert_eq!(delay(false, BURST, MANY_WATCHES - 1, hour), None);
-        assert_eq!(delay(true, BURST, 100_000, hour), None);
-        assert!(delay(true, BURST + 1, 100_000, hour).unwrap() <= PERIOD);
-        assert!((249..=500).contains(&delay(false, 1, 5_000, hour).unwrap().as_millis()));
-        assert!(delay(false, 1, usize::MAX, hour).unwrap() <= MAX_PAUSE);
-        assert_eq!(delay(false, BURST + 1, 1, PERIOD), None);
+        assert_eq!(delay(BURST, 100 * TICK), None);
+        assert_eq!(delay(BURST + 1, 100 * TICK), Some(next_multiple(TICK, now)));
+        assert_eq!(delay(BURST + 1, TICK), None);
+    }
+
+    #[test]
+    fn large_batches_wait_half_a_tick() {
+        let mut now = start();
+        let (deliveries, longest) = open_loop(&mut Pace::new(now), &mut now, MILLISECOND / 4);
+        assert!(deliveries < 2_700 && longest <= TICK / 2, "{deliveries}, {longest:?}");
+    }
+
+    #[test]
+    fn a_client_that_waits_for_each_change_is_soon_served_at_once() {
+        let mut now = start();
+        assert!(closed_loop(&mut [Pace::new(now)], &mut now, 1) < 10 * TICK);
+        let limit = TRIAL_PERIOD + 40 * TICK;
+        assert!(closed_loop(&mut [Pace::new(now)], &mut now, 10) < limit);
+        let mut watches = [Pace::new(now), Pace::new(now)];
+        assert!(closed_loop(&mut watches, &mut now, 1) < limit);
+        // Batches return with other clients, and end again with this one.
+        assert!(open_loop(&mut watches[0], &mut now, 20 * MILLISECOND).0 < 1_600);
+        assert!(closed_loop(&mut watches[..1], &mut now, 1) < limit);
     }
 }

@@ -64,7 +64,7 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     };
     let scope = selector.scope(resource, namespace);
     let is_control_plane = request.internal || CONTROL_PLANE.contains(&request.user.name.as_str());
-    let pace = (scope == Scope::All).then(|| Pace::new(true, Instant::now()));
+    let pace = (scope == Scope::All).then(|| Pace::new(Instant::now()));
     let mut stored = None;
     let start = match (initial_events, version) {
         (None | Some(true), None)
@@ -230,7 +230,7 @@ impl Open {
                 },
             };
             if !chunk.is_empty() {
-                self.pace.iter_mut().for_each(|pace| pace.count(changes, 0, now));
+                self.pace.iter_mut().for_each(|pace| pace.count(changes, now));
                 return Ok(Some(chunk));
             }
         }

@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn only_the_writes_that_follow_a_tick_of_a_busy_server_wait_and_all_end_together() {
-        let start = next_multiple(TICK, Instant::now());
+        let start = next_multiple(TICK, Instant::now() + 100 * TICK);
         let (mut gather, tick) = (Gather::new(start), start + TICK);
         assert_eq!(gather.add(tick), None, "the server is quiet");
         assert!((0..2 * BURST).all(|_| gather.add(tick + 2 * WINDOW).is_none()));

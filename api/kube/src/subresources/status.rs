@@ -39,8 +39,8 @@ const PATHS: [&[&str]; 10] = [
 /// Writes that are tried at most. The cache is often one write behind a controller, and current after the conflict.
 const MAX_ATTEMPTS: usize = 2;
 
-/// Writes the status of an object that is as the watch cache has it, by the guard of its revision. `how` is `None` for a
-/// replacement. Returns `None` if the fast path does not apply; the caller uses the generic handler.
+/// Writes the status of an object that is as the watch cache has it, by the guard of its revision. `how` is `None` for
+/// a replacement. Returns `None` if the fast path does not apply; the caller uses the generic handler.
 ///
 /// # Errors
 /// Those of the store.

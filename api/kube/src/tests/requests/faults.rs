@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use kelson_wire::store::{Change, Changes, Got, ListOptions, Listed, StoreError, Written};
 
 use super::*;
@@ -90,6 +90,48 @@ async fn a_panic_in_a_request_gives_500_and_frees_its_seat() {
     assert!(metrics.contains("kelson_panics_total{component=\"apiserver\"} "), "{metrics}");
     let labels = r#"group="",resource="configmaps",scope="resource",subresource="",verb="POST",version="v1"} 2"#;
     assert!(metrics.contains(&format!(r#"{{code="500",component="apiserver",dry_run="",{labels}"#)), "{metrics}");
+}
+
+#[tokio::test]
+async fn an_object_that_the_store_finds_too_large_is_written_again_without_its_entries() {
+    let (store, refuses) = (ModelStore::new(), Arc::new(AtomicBool::new(false)));
+    let next_is_refused = refuses.clone();
+    let hook: Hook = Arc::new(move |called, key| {
+        let is_refused = called == "put" && key.ends_with(b"-large") && next_is_refused.swap(false, Ordering::Relaxed);
+        if is_refused { Err(StoreError::Rejected("etcdserver: request is too large".into())) } else { Ok(()) }
+    });
+    let hooked = Arc::new(HookedStore(store.clone(), hook));
+    let cluster = Cluster { gateway: Gateway::start(hooked, Config::without_controllers()).await.unwrap(), store };
+    cluster.post(MAPS, config_map("old-large")).await.ok();
+    for (method, path, media, name) in [
+        (Method::POST, MAPS.to_owned(), "application/json", "new-large"),
+        (Method::PATCH, format!("{MAPS}/old-large"), "application/merge-patch+json", "old-large"),
+    ] {
+        refuses.store(true, Ordering::Relaxed);
+        let body = json!({"metadata": {"name": name}, "data": {"a": "2"}});
+        cluster.send(method, &path, media, body.to_string()).await.ok();
+        let stored = cluster.stored(&format!("/registry/configmaps/default/{name}")).await.unwrap();
+        assert_eq!((&stored["data"], stored["metadata"].get("managedFields")), (&body["data"], None));
+    }
+}
+
+#[tokio::test]
+async fn a_pod_whose_generated_name_is_taken_gets_another_one() {
+    let (store, is_taken) = (ModelStore::new(), AtomicBool::new(false));
+    let other = store.clone();
+    let hook: Hook = Arc::new(move |called, key| {
+        if called == "put" && key.starts_with(b"/registry/pods/") && !is_taken.swap(true, Ordering::Relaxed) {
+            other.put(Bytes::copy_from_slice(key), pod("other").to_string().into(), 0, 0).now_or_never().unwrap()?;
+        }
+        Ok(())
+    });
+    let hooked = Arc::new(HookedStore(store.clone(), hook));
+    let cluster = Cluster { gateway: Gateway::start(hooked, Config::without_controllers()).await.unwrap(), store };
+    let body = json!({"metadata": {"generateName": "web-"}, "spec": pod("")["spec"]});
+    let reply = cluster.post(PODS, body).await;
+    assert_eq!(String::from_utf8_lossy(&reply.text).matches("managedFields").count(), 1);
+    assert_eq!(reply.ok()["status"]["phase"], "Pending");
+    assert_eq!(cluster.get(PODS).await.ok()["items"].as_array().unwrap().len(), 2);
 }
 
 #[tokio::test]

@@ -143,7 +143,10 @@ impl RocksBackend {
                 false => open_error(path, &text),
             }
         })?;
-        Ok(RocksBackend::of(db, path, pace))
+        let backend = RocksBackend::of(db, path, pace);
+        // The first advice marks the files of earlier starts, which stay cached.
+        backend.advise_working_set(u64::MAX);
+        Ok(backend)
     }
 
     fn of(db: DB, path: &Path, pace: Option<WritePace>) -> RocksBackend {

@@ -195,7 +195,7 @@ impl RocksBackend {
         if let Some(pace) = &self.pace {
             pace.record(buffered.bytes);
         }
-        if let Some(size) = buffered.sizing.record(buffered.bytes, || self.size_bytes()) {
+        if let Some(size) = buffered.sizing.record(buffered.bytes, Instant::now(), || self.size_bytes()) {
             // The former size stays valid after an error. An error of the disk also fails the next flush.
             let _ = self.resize_memtables(size);
         }

@@ -54,6 +54,9 @@ impl Engine {
     /// Trims the index up to the published compaction and adds deletions to the current batch. Reads of older revisions
     /// detect that a compaction overtook them.
     pub(crate) fn run_compaction(&mut self, step: Step) {
+        if !self.compaction_pending() {
+            return;
+        }
         // A streamed range cannot detect a compaction, so nothing is freed while one reads a compacted revision.
         if self.shared.pinned_revisions.any_before(self.shared.snapshot.load().compacted) {
             return;

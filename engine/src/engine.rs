@@ -194,6 +194,7 @@ impl Engine {
     /// Writes the current batch and publishes the new state.
     pub(crate) fn commit(&mut self) -> Result<(), Error> {
         let mut batch = std::mem::take(&mut self.batch);
+        batch.changes.reserve(self.pending.len() + 1);
         for (at, record) in &self.pending {
             batch.put(Space::Revisions, &at.to_bytes(), record.clone());
         }

@@ -32,6 +32,8 @@ const LEVEL0_SLOWDOWN: i32 = 80;
 const LEVEL0_STOP: i32 = 144;
 /// Small batches are collected up to this many bytes and then written together.
 const MAX_BUFFERED_BYTES: usize = 16 << 10;
+/// Number of changes for which the empty buffer keeps its memory.
+const KEPT_CHANGES: usize = 512;
 /// Allocation unit of a memtable in bytes. A small unit keeps the reported size of a small store accurate.
 const ARENA_BLOCK: usize = 64 << 10;
 const BLOCK: usize = 16 << 10;
@@ -199,7 +201,9 @@ impl RocksBackend {
             // The former size stays valid after an error. An error of the disk also fails the next flush.
             let _ = self.resize_memtables(size);
         }
-        (buffered.changes, buffered.bytes) = (Vec::new(), 0);
+        buffered.changes.clear();
+        buffered.changes.shrink_to(KEPT_CHANGES);
+        buffered.bytes = 0;
         self.has_buffered.store(false, Ordering::Release);
         Ok(())
     }

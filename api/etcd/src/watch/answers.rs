@@ -29,6 +29,9 @@ const KIND: u32 = 1;
 const KV: u32 = 2;
 const PREV_KV: u32 = 3;
 
+/// Bytes that the encoding usually adds to the key and the value of an event, at most.
+const USUAL_OVERHEAD: usize = 48;
+
 /// Minimum size of events that are not copied, in bytes.
 const APART: usize = 16 << 10;
 
@@ -127,7 +130,8 @@ impl ResponseBuffer {
 /// Encodes events, each with its tag and length. Events after the revision `previous_after` include the previous value.
 /// The engine provides previous values to all watches if one watch requested them.
 pub(super) fn encode(events: &[Arc<Event>], previous_after: Option<i64>) -> Encoded {
-    let (mut bytes, mut ends) = (Vec::new(), Vec::with_capacity(events.len()));
+    let room = events.iter().map(|event| USUAL_OVERHEAD + event.kv.key.len() + event.kv.value.len()).sum();
+    let (mut bytes, mut ends) = (Vec::with_capacity(room), Vec::with_capacity(events.len()));
     for event in events {
         let has_previous = previous_after.is_some_and(|revision| event.revision() > revision);
         put_event(event, event.prev_kv().filter(|_| has_previous), &mut bytes);

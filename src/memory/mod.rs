@@ -28,7 +28,7 @@ static BEFORE_MAIN: extern "C" fn() = reserve;
 /// Memory that the allocator uses first, in bytes; a multiple of 32 MiB. It has small pages: a small store or cluster
 /// touches about a third of it, and would take all of it in huge ones. Growing on small pages halves the throughput of
 /// puts, because each page is cleared at its first use.
-const SMALL_PAGES: usize = (96 << 20) + ALIGNMENT;
+const SMALL_PAGES: usize = (160 << 20) + ALIGNMENT;
 /// Boundary at which that memory begins, in bytes: what is before it is lost.
 const ALIGNMENT: usize = 64 << 10;
 

@@ -58,7 +58,9 @@ async fn changes_of_others_to_the_endpoints_of_a_service_are_undone() {
         cluster.patch(&Gvr::ENDPOINTS, "web", json!({"subsets": null})).await;
         cluster.until(&Gvr::ENDPOINTS, "web", |found| addresses(found, "addresses") == 1).await;
         let slices = cluster.until_list(&Gvr::ENDPOINT_SLICES, |slices| of_web(slices).iter().any(is_full)).await;
-        let name = of_web(&slices)[0]["metadata"]["name"].as_str().unwrap().to_string();
+        // The placeholder of a Service without endpoints may still exist.
+        let slice = of_web(&slices).into_iter().find(is_full).unwrap();
+        let name = slice["metadata"]["name"].as_str().unwrap().to_string();
         cluster.patch(&Gvr::ENDPOINT_SLICES, &name, json!({"endpoints": []})).await;
         cluster.until(&Gvr::ENDPOINT_SLICES, &name, is_full).await;
     }

@@ -18,8 +18,8 @@ use crate::Revision;
 
 /// Memory in bytes for each record in addition to its content.
 const SLOT_OVERHEAD: u64 = 96;
-/// Size of the cache in bytes until reads miss it. The ring of events keeps the same records at first.
-const FIRST_BYTES: u64 = 2 << 20;
+/// Size of the cache in bytes until reads miss it.
+const FIRST_BYTES: u64 = 4 << 20;
 /// Bytes by which the cache grows for each byte that a read has missed.
 const GROWTH: u64 = 8;
 /// Slots that are allocated together.
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn it_grows_only_when_reads_miss_it_and_then_holds_what_they_read() {
-        let (cache, value) = (Cache::new(8 * FIRST_BYTES), record(1000));
+        let (cache, value) = (Cache::new(4 * FIRST_BYTES), record(1000));
         (1..=20_000).for_each(|main| cache.insert(at(main), value.clone()));
         assert!(cache.used() <= FIRST_BYTES && slots(&cache).count() < cache.max_slots);
         let misses = || {
@@ -207,7 +207,7 @@ mod tests {
         misses();
         assert_eq!(misses(), 0);
         (1..=40_000).for_each(|main| cache.insert_missed(at(main), value.clone()));
-        assert!(cache.used() <= 8 * FIRST_BYTES);
+        assert!(cache.used() <= 4 * FIRST_BYTES);
     }
 
     #[test]

@@ -141,8 +141,8 @@ impl Reconfigurator {
     /// leader runs, and a client may stop this member as soon as it has its response.
     async fn notify_removed(&self, id: u64) {
         let link = self.transport.link(id);
-        // The member may be down, or end before it responds.
-        let _ = link.call(&self.transport, Kind::Removed, self.transport.timing.connect, |_| ()).await;
+        // The member may be frozen, so the wait is short. A notice that was sent still arrives after it.
+        let _ = link.call(&self.transport, Kind::Removed, self.transport.timing.stall / 10, |_| ()).await;
     }
 
     async fn commit(&self, change: &Change) -> Result<u64, Error> {

@@ -96,9 +96,9 @@ mod tests {
     use crate::status::StatusError;
 
     fn event() -> Event {
-        let (key, value) = ("/registry/nodes/a".into(), r#"{"metadata":{}}"#.into());
+        let (key, value) = ("/registry/pods/a/b".into(), r#"{"metadata":{}}"#.into());
         let object = Object { key, value, mod_revision: 1, create_revision: 1, lease: 0 };
-        let entry = Arc::new(Entry::new(&find("", "nodes"), &object).unwrap());
+        let entry = Arc::new(Entry::new(&find("", "pods"), &object).unwrap());
         Event { revision: 1, deleted: false, entry, previous: None, arrived: Instant::now() }
     }
 

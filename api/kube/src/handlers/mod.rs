@@ -26,7 +26,7 @@ mod write_options;
 pub(crate) use apply::configuration;
 pub(crate) use decode::decode;
 pub(crate) use delete::delete_object;
-pub(crate) use encode::{entry, finish, stored, written};
+pub(crate) use encode::{entry, finish, written};
 pub(crate) use generated_name::{MAX_NAMES, generate};
 pub(crate) use guaranteed_update::guaranteed_update;
 pub(crate) use patch::{ParsedPatch, patch_kind};

@@ -23,7 +23,6 @@ use crate::view::{
     ClusterRole, ConfigMap, ControllerRevision, CronJob, DaemonSet, Deployment, DisruptionBudget, EndpointSlice,
     Endpoints, Job, Lease, Namespace, Node, PartialObject, Pod, ReplicaSet, Service, StatefulSet, VolumeClaim,
 };
-use crate::write_rounds::WriteRounds;
 
 /// Objects by the uid of their controller.
 pub(crate) type ByOwner<T> = Arc<DependentIndex<T>>;
@@ -34,7 +33,6 @@ pub(crate) type ByNamespace<T> = Arc<Index<Arc<str>, T>>;
 #[derive(Clone)]
 pub(crate) struct ControllerContext {
     pub client: Client,
-    pub rounds: Arc<WriteRounds>,
     pub discovery: Arc<Discovery>,
     pub definitions: Arc<Informer<PartialObject>>,
     pub api_services: Arc<Informer<PartialObject>>,
@@ -109,7 +107,6 @@ impl ControllerContext {
         });
         ControllerContext {
             client,
-            rounds: WriteRounds::new(),
             discovery,
             definitions,
             api_services,

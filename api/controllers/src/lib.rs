@@ -51,7 +51,6 @@ mod status_delay;
 mod storage;
 mod storage_migration;
 mod view;
-mod write_rounds;
 
 pub use config::{Config, PrivateKeyPem, SigningAuthority};
 pub use credentials::Credentials;

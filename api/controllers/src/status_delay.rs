@@ -7,21 +7,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_wire::kube::work_queue::Key;
+use kelson_wire::pacer::Pacer;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
 /// Longest delay of an intermediate status.
 const MAX_DELAY: Duration = Duration::from_millis(250);
+/// The same under load, where each step of a workload waits for the next batch of a watch.
+const BUSY_DELAY: Duration = Duration::from_millis(500);
+/// Delayed statuses per second above which a controller is under load, after the burst of a [`Pacer`].
+const QUIET_RATE: u16 = 2;
 
 /// The delayed statuses of one controller, with at most one entry for each existing object.
 #[derive(Default)]
 pub(crate) struct StatusDelay {
     /// Times at which delayed statuses are due.
     delayed: Mutex<FxHashMap<Key, Instant>>,
+    /// Counts the delays. `None` if load does not extend them.
+    load: Option<Mutex<Pacer>>,
 }
 
 impl StatusDelay {
+    /// For statuses that no other controller needs for its next step.
+    pub(crate) fn longer_under_load() -> StatusDelay {
+        StatusDelay { load: Some(Mutex::new(Pacer::new(QUIET_RATE, Instant::now()))), ..StatusDelay::default() }
+    }
+
     /// Returns the time after which the key must run again, or `None` if a changed status is written now.
     /// `is_intermediate`: whether the status has changed, in a way that can wait.
     pub(crate) fn remaining(&self, key: &Key, is_intermediate: bool) -> Option<Duration> {
@@ -30,11 +42,22 @@ impl StatusDelay {
 
     fn remaining_at(&self, key: &Key, is_intermediate: bool, now: Instant) -> Option<Duration> {
         let mut delayed = self.delayed.lock();
-        let due = delayed.remove(key).unwrap_or(now + MAX_DELAY);
-        (is_intermediate && due > now).then(|| {
+        let due = delayed.remove(key);
+        if !is_intermediate {
+            return None;
+        }
+        let due = due.unwrap_or_else(|| now + self.new_delay(now));
+        (due > now).then(|| {
             delayed.insert(key.clone(), due);
             due - now
         })
+    }
+
+    fn new_delay(&self, now: Instant) -> Duration {
+        let Some(load) = &self.load else { return MAX_DELAY };
+        let mut load = load.lock();
+        load.count(1, now);
+        if load.is_busy(now) { BUSY_DELAY } else { MAX_DELAY }
     }
 
     /// Removes a deleted object.
@@ -90,6 +113,18 @@ mod tests {
         delay.written(&key, &"2".into());
         assert!(!waits("2", Instant::now() + MAX_DELAY));
         assert!(delay.writes.lock().is_empty());
+    }
+
+    #[test]
+    fn only_load_extends_a_delay() {
+        let (fixed, extended, now) = (StatusDelay::default(), StatusDelay::longer_under_load(), Instant::now());
+        let delays = |number: usize, at| {
+            let key = Key::from(number.to_string());
+            [&fixed, &extended].map(|delay| delay.remaining_at(&key, true, at).unwrap())
+        };
+        let all: Vec<_> = (0..300).map(|number| delays(number, now)).collect();
+        assert_eq!((all[0], all[299]), ([MAX_DELAY; 2], [MAX_DELAY, BUSY_DELAY]));
+        assert_eq!(delays(300, now + Duration::from_secs(2)), [MAX_DELAY; 2]);
     }
 
     #[test]

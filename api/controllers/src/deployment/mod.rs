@@ -28,7 +28,6 @@ use crate::ownership;
 use crate::replicaset::deployment_key;
 use crate::status_delay::{StatusDelay, UnobservedWrites};
 use crate::view::{Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
-use crate::write_rounds::DeferredKeys;
 use plan::Plan;
 use planner::{NewSet, ReplicaSetPlan};
 
@@ -40,8 +39,7 @@ const BURST_OF_RUNS: u32 = 4;
 /// The Deployment controller.
 pub(crate) struct Deployments {
     context: Arc<ControllerContext>,
-    queue: Arc<WorkQueue>,
-    deferred: DeferredKeys,
+    queue: WorkQueue,
     status_delay: StatusDelay,
     /// Statuses by the resource version that they have replaced.
     statuses: UnobservedWrites,
@@ -53,12 +51,10 @@ pub(crate) struct Deployments {
 impl Deployments {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Deployments> {
-        let queue = Arc::new(WorkQueue::with_burst(INTERVAL, BURST_OF_RUNS));
         let this = Arc::new(Deployments {
             context: context.clone(),
-            deferred: DeferredKeys::new(&context.rounds, &queue),
-            queue,
-            status_delay: StatusDelay::default(),
+            queue: WorkQueue::with_burst(INTERVAL, BURST_OF_RUNS),
+            status_delay: StatusDelay::longer_under_load(),
             statuses: UnobservedWrites::default(),
             set_writes: UnobservedWrites::default(),
             events: Events::new(&context.client, "deployment-controller"),
@@ -134,9 +130,6 @@ impl Deployments {
 
     async fn carry_out(&self, key: &Key, deployment: &Deployment, plan: &mut Plan) -> Result<(), Error> {
         let basis = plan.basis();
-        if basis.is_some() {
-            self.context.rounds.start();
-        }
         for member in plan.members.iter().filter(|member| member.is_changed()) {
             self.write_set(member).await?;
         }
@@ -156,14 +149,7 @@ impl Deployments {
             control::delete(&self.context.client, &Gvr::REPLICA_SETS, &plan.members[*at].set.metadata).await?;
         }
         let is_intermediate = plan.revision.is_none() && status::is_intermediate(deployment, &plan.status);
-        let is_final = basis.is_none()
-            && plan.revision.is_none()
-            && plan.remove.is_empty()
-            && plan.status != deployment.status
-            && status::is_complete(deployment, &plan.status);
-        if let Some(delay) =
-            self.status_delay.remaining(key, is_intermediate).or(self.deferred.remaining(key, is_final))
-        {
+        if let Some(delay) = self.status_delay.remaining(key, is_intermediate) {
             plan.recheck = Some(delay);
             return Ok(());
         }
@@ -281,7 +267,6 @@ impl Controller for Deployments {
             self.status_delay.forget(key);
             self.statuses.forget(key);
             self.set_writes.forget(key);
-            self.deferred.forget(key);
             return Ok(None);
         };
         if let Some(delay) = self.statuses.until_observed(key, &deployment.metadata.resource_version) {

@@ -28,7 +28,6 @@ use crate::expectation::Expectations;
 use crate::slow_start::slow_start;
 use crate::status_delay::StatusDelay;
 use crate::view::{Endpoint, EndpointPort, EndpointSlice, EndpointSubset, Endpoints, Node, Pod, Service, digest};
-use crate::write_rounds::DeferredKeys;
 pub(crate) use mirroring::EndpointMirror;
 use own_writes::OwnWrites;
 use routes::{Group, ZONE};
@@ -72,8 +71,7 @@ pub(crate) struct EndpointWriter {
     endpoints: Option<Client>,
     max_endpoints_per_slice: usize,
     selection: Selection,
-    queue: Arc<WorkQueue>,
-    deferred: DeferredKeys,
+    queue: WorkQueue,
     own_writes: OwnWrites,
     /// Endpoints objects whose Service is deleted.
     removal_delay: StatusDelay,
@@ -90,12 +88,10 @@ impl EndpointWriter {
         slices: Option<Client>,
         endpoints: Option<Client>,
     ) -> Arc<EndpointWriter> {
-        let queue = Arc::new(WorkQueue::new(config.endpoint_updates_batch_period.max(MIN_INTERVAL)));
         let this = Arc::new(EndpointWriter {
             context: context.clone(),
             selection: Selection::new(context),
-            deferred: DeferredKeys::new(&context.rounds, &queue),
-            queue,
+            queue: WorkQueue::new(config.endpoint_updates_batch_period.max(MIN_INTERVAL)),
             own_writes: OwnWrites::default(),
             removal_delay: StatusDelay::default(),
             events: Events::new(slices.as_ref().unwrap_or(&context.client), "endpoint-slice-controller"),
@@ -391,7 +387,6 @@ impl Controller for EndpointWriter {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         self.own_writes.clear(key);
         let Some(service) = self.context.services.get(key) else {
-            self.deferred.forget(key);
             // The API server deletes the Endpoints object with its Service, and the event of that can come later.
             if let Some(delay) = self.removal_delay.remaining(key, self.context.endpoints.get(key).is_some()) {
                 return Ok(Some(delay));
@@ -401,9 +396,6 @@ impl Controller for EndpointWriter {
         self.removal_delay.forget(key);
         if service.spec.selector.is_empty() || service.spec.kind == "ExternalName" {
             return Ok(None);
-        }
-        if let Some(delay) = self.deferred.remaining(key, true) {
-            return Ok(Some(delay));
         }
         let pods = self.selection.pods_of(&service);
         let slices = async {

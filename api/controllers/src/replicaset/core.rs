@@ -65,7 +65,7 @@ pub(super) fn next_available(set: &ReplicaSet, pods: &[Arc<Pod>], now: Seconds) 
 }
 
 /// Whether a status shows the desired state.
-pub(super) fn is_settled(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
+fn is_settled(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
     [status.replicas, status.available_replicas] == [set.replicas(); 2] && status.terminating_replicas.unwrap_or(0) == 0
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Delta, Gvr, OwnerReference};
+use kelson_wire::kube::{Delta, Gvr};
 use serde_json::json;
 
 use crate::config::Config;
@@ -24,8 +24,7 @@ use crate::kinds::REPLICATION_CONTROLLERS;
 use crate::ownership::{self, OwnershipChanges};
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::status_delay::{StatusDelay, UnobservedWrites};
-use crate::view::{Pod, ReplicaSet, ReplicaSetStatus, since_epoch};
-use crate::write_rounds::DeferredKeys;
+use crate::view::{Pod, ReplicaSet, since_epoch};
 
 /// Maximum number of pods created or deleted per run. The next run continues when the cache shows them. A large
 /// ReplicaSet doubles in one run, because each run looks at all of its pods.
@@ -45,12 +44,11 @@ pub(crate) struct ReplicaSets {
     gvr: Gvr,
     sets: Arc<Informer<ReplicaSet>>,
     sets_by_namespace: ByNamespace<ReplicaSet>,
-    queue: Arc<WorkQueue>,
+    queue: WorkQueue,
     expectations: Expectations,
     status_delay: StatusDelay,
     /// Statuses by the resource version that they have replaced.
     statuses: UnobservedWrites,
-    deferred: DeferredKeys,
     events: Events,
     /// Whether the deletion cost of pods counts.
     weighs_cost: bool,
@@ -78,14 +76,12 @@ impl ReplicaSets {
         sets: &Arc<Informer<ReplicaSet>>,
         sets_by_namespace: &ByNamespace<ReplicaSet>,
     ) -> Arc<ReplicaSets> {
-        let queue = Arc::new(WorkQueue::with_burst(INTERVAL, BURST_OF_RUNS));
         let this = Arc::new(ReplicaSets {
             context: context.clone(),
             gvr,
             sets: sets.clone(),
             sets_by_namespace: sets_by_namespace.clone(),
-            deferred: DeferredKeys::new(&context.rounds, &queue),
-            queue,
+            queue: WorkQueue::with_burst(INTERVAL, BURST_OF_RUNS),
             expectations: Expectations::default(),
             status_delay: StatusDelay::default(),
             statuses: UnobservedWrites::default(),
@@ -209,23 +205,8 @@ impl ReplicaSets {
         siblings.iter().flat_map(|sibling| self.context.pods_by_owner.get(&sibling.metadata.uid)).collect()
     }
 
-    /// Whether a status shows the desired state, and no rollout needs it for its next step.
-    fn is_final(&self, set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
-        let has_active_sibling = |owner: &OwnerReference| {
-            let is_active = |other: &Arc<ReplicaSet>| other.replicas() > 0 && other.metadata.uid != set.metadata.uid;
-            self.context.replica_sets_by_owner.get(&owner.uid).iter().any(is_active)
-        };
-        set.replicas() > 0
-            && core::is_settled(set, status)
-            && !set.metadata.controller().is_some_and(has_active_sibling)
-    }
-
     async fn scale(&self, key: &Key, set: &ReplicaSet, pods: &[Arc<Pod>]) -> Result<(), Error> {
-        let missing = core::missing(set, pods);
-        if missing != 0 {
-            self.context.rounds.start();
-        }
-        match missing {
+        match core::missing(set, pods) {
             0 => Ok(()),
             missing @ 1.. => self.create(key, set, missing.unsigned_abs().min(pods.len().max(BURST))).await,
             surplus => {
@@ -251,7 +232,6 @@ impl Controller for ReplicaSets {
         let Some(set) = self.sets.get(key) else {
             self.status_delay.forget(key);
             self.statuses.forget(key);
-            self.deferred.forget(key);
             return Ok(None);
         };
         let size = self.context.pods_by_owner.count(&set.metadata.uid);
@@ -273,8 +253,6 @@ impl Controller for ReplicaSets {
         let delay = self.status_delay.remaining(key, may_wait && core::is_intermediate(&set, &status));
         let is_changed = status != set.status;
         let delay = delay.or(self.statuses.until_observed(key, &set.metadata.resource_version).filter(|_| is_changed));
-        let is_final = is_changed && delay.is_none() && may_wait && self.is_final(&set, &status);
-        let delay = delay.or(self.deferred.remaining(key, is_final));
         if is_changed && delay.is_none() {
             let patch = json!({"metadata": {"uid": set.metadata.uid}, "status": {
                 "replicas": status.replicas,

@@ -117,13 +117,6 @@ impl WorkQueue {
         }
     }
 
-    /// Adds a key without regard to the interval.
-    pub fn add_now(&self, key: Key) {
-        if self.state.lock().push(key, Instant::now()) {
-            self.wake.notify_one();
-        }
-    }
-
     /// Adds a key after `delay`, or earlier if it is added otherwise or has an earlier timer.
     pub fn add_after(&self, key: Key, delay: Duration) {
         if delay.is_zero() {

@@ -24,6 +24,10 @@ const TRIAL: Duration = TICK.saturating_mul(2);
 const TRIAL_BATCHES: f32 = 5.0;
 /// Time between the trials that all watches have together, since a client may wait for several of them in turn.
 const TRIAL_PERIOD: Duration = Duration::from_secs(5);
+/// A trial that has begun anew so often was a success. One slow write ends it too, so it is repeated after 1, 2, 4 and
+/// up to so many batches.
+const SUCCESSFUL_RENEWALS: u8 = 2;
+const LAST_RETRY: u8 = 16;
 
 /// The batches of one watch.
 pub struct Pace {
@@ -35,12 +39,23 @@ pub struct Pace {
     was_usual: bool,
     trial_end: Instant,
     trial_changes: usize,
+    renewals: u8,
+    batches_since_success: u8,
 }
 
 impl Pace {
     pub fn new(now: Instant) -> Pace {
         let pacer = Pacer::new(QUIET_RATE, now);
-        Pace { pacer, batch: USUAL_BATCH, batches: 0, was_usual: true, trial_end: now, trial_changes: 0 }
+        Pace {
+            pacer,
+            batch: USUAL_BATCH,
+            batches: 0,
+            was_usual: true,
+            trial_end: now,
+            trial_changes: 0,
+            renewals: 0,
+            batches_since_success: u8::MAX,
+        }
     }
 
     /// Counts changes that were sent together.
@@ -51,12 +66,17 @@ impl Pace {
             self.trial_changes += changes;
             if self.trial_changes as f32 >= TRIAL_BATCHES * self.batch {
                 (self.trial_end, self.trial_changes) = (now + TRIAL, 0);
+                self.renewals = self.renewals.saturating_add(1);
             }
         } else {
             self.batch += ((changes as f32).min(2.0 * LARGE_BATCH) - self.batch) / f32::from(AVERAGED_BATCHES);
             (self.batches, self.trial_changes) = (self.batches.saturating_add(1), 0);
             self.was_usual |= self.batch >= USUAL_BATCH;
-            if self.batch < SMALL_BATCH && std::mem::take(&mut self.was_usual) {
+            let was_success = std::mem::take(&mut self.renewals) >= SUCCESSFUL_RENEWALS;
+            let since_success = if was_success { 1 } else { self.batches_since_success.saturating_add(1) };
+            self.batches_since_success = since_success;
+            let is_retry = since_success.is_power_of_two() && since_success <= LAST_RETRY && self.batch < LARGE_BATCH;
+            if (self.batch < SMALL_BATCH && std::mem::take(&mut self.was_usual)) || is_retry {
                 self.trial_end = now + TRIAL;
             }
         }
@@ -151,6 +171,17 @@ mod tests {
         let mut now = start();
         let (deliveries, longest) = open_loop(&mut Pace::new(now), &mut now, MILLISECOND / 4);
         assert!(deliveries < 2_700 && longest <= TICK / 2, "{deliveries}, {longest:?}");
+    }
+
+    #[test]
+    fn a_slow_write_costs_a_waiting_client_one_batch() {
+        let mut now = start();
+        let mut watch = [Pace::new(now)];
+        closed_loop(&mut watch, &mut now, 1);
+        for _ in 0..5 {
+            now += 200 * MILLISECOND;
+            assert!(closed_loop(&mut watch, &mut now, 1) <= TICK);
+        }
     }
 
     #[test]

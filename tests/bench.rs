@@ -155,6 +155,7 @@ fn the_load_test_starts_every_pod_on_four_processes_and_nodes_with_own_connectio
     assert_eq!(names, ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "nodes"]);
     assert!(processes.iter().all(|process| process["peak_rss_mib"].as_f64() > Some(1.0)), "{side}");
     assert!(side["served"]["POST"]["requests"].as_u64() > Some(22), "{side}");
+    assert_eq!(side["judges_all_clients"], true);
     // Whether they are kept depends on the machine.
     let objectives = side["objectives"].as_array().expect("objectives");
     assert_eq!(objectives.iter().filter(|objective| objective["worst"].is_number()).count(), 4, "{side}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use indicatif::ProgressBar;
 use kelson_wire::kube::Gvr;
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use super::cluster::{Cluster, NODES};
 use super::objectives;
 use super::phases::{LoadTest, Phase};
 use super::report::{Latency, PhaseResult, ProcessResult, Sample, ServerLatency, SideResult};
-use super::server_latency::VerbBuckets;
+use super::server_latency::{CALL_LABELS, VerbBuckets};
 use crate::process::Usage;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -129,8 +129,13 @@ pub async fn run(
     cluster: Option<&mut Cluster>,
     limits: &RunLimits<'_>,
 ) -> Result<SideResult> {
-    // A user may lack the right to read metrics, which leaves the client's latencies.
-    let before = test.client.text("/metrics").await.ok();
+    // The user of a running cluster may lack the right to read metrics, which leaves the client's latencies.
+    let is_own = cluster.is_some();
+    let metrics = async || match test.client.text("/metrics").await {
+        Err(_) if !is_own => Ok(None),
+        page => page.map(Some).context("reading the API server's latencies"),
+    };
+    let before = metrics().await?;
     let mut sampler =
         Sampler { cluster, began: Instant::now(), first: Vec::new(), processes: Vec::new(), samples: Vec::new() };
     sampler.sample(0)?;
@@ -166,7 +171,7 @@ pub async fn run(
     progress.finish_and_clear();
     sampler.sample(0)?;
     let seconds = began.elapsed().as_secs_f64();
-    let pages = before.zip(test.client.text("/metrics").await.ok());
+    let pages = before.zip(metrics().await?);
     let served_by = |labels: &[&str]| -> BTreeMap<String, ServerLatency> {
         let Some((before, after)) = &pages else { return BTreeMap::new() };
         let (before, after) = (VerbBuckets::parse(before, labels), VerbBuckets::parse(after, labels));
@@ -178,10 +183,9 @@ pub async fn run(
     let requests: BTreeMap<_, _> = (test.client.latencies.lock().iter())
         .filter_map(|(verb, times)| Some((format!("{verb:?}").to_uppercase(), Latency::of(times)?)))
         .collect();
-    // The objective is for each resource by itself. Paths outside the API, such as that of the metrics, have none.
-    let calls = served_by(&["resource", "subresource"]);
-    let of_server =
-        calls.iter().filter(|(kind, _)| kind.contains(' ')).map(|(kind, own)| (kind.clone(), own.p99_within_ms));
+    let calls = served_by(&CALL_LABELS);
+    let lease_updates = calls.iter().find(|(kind, _)| kind.starts_with("PUT leases ")).map(|(_, own)| own.requests);
+    let of_server = calls.iter().map(|(kind, own)| (kind.clone(), own.p99_within_ms));
     let of_client = requests.iter().map(|(verb, own)| (format!("{verb} of this client"), own.p99_ms));
     let start = |phase: &PhaseResult| Some((format!("{:?}", phase.phase).to_lowercase(), phase.pod_start?.p99_ms));
     let starts: Vec<_> = phases.iter().filter_map(start).collect();
@@ -194,7 +198,8 @@ pub async fn run(
         processes: sampler.processes,
         requests,
         served: served_by(&[]),
-        lease_updates_per_second: calls.get("PUT leases").map(|own| own.requests as f64 / seconds),
+        lease_updates_per_second: lease_updates.map(|updates| updates as f64 / seconds),
+        judges_all_clients: !calls.is_empty(),
         keeps_objectives: objectives.iter().all(|objective| objective.is_kept),
         objectives,
         samples: sampler.samples,

@@ -36,6 +36,8 @@ pub struct SideResult {
     pub lease_updates_per_second: Option<f64>,
     pub objectives: Vec<Objective>,
     pub keeps_objectives: bool,
+    /// False without the server's metrics: the objectives for calls and lists then cover only this client.
+    pub judges_all_clients: bool,
     pub samples: Vec<Sample>,
 }
 
@@ -148,7 +150,11 @@ impl LoadReport {
                 [format!("objective: {}, at most {}", objective.name, objective.limit)].into_iter().chain(cells),
             );
         }
-        let verdicts = self.sides.iter().map(|side| if side.keeps_objectives { "yes" } else { "no" });
+        let verdicts = self.sides.iter().map(|side| match (side.keeps_objectives, side.judges_all_clients) {
+            (true, true) => "yes",
+            (true, false) => "yes, for this client only",
+            (false, _) => "no",
+        });
         table.add_row(["all objectives kept"].into_iter().chain(verdicts));
         table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         table

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 /// The series of Kubernetes' objective for API latency.
 const SERIES: &str = "apiserver_request_sli_duration_seconds_bucket{";
+/// Kubernetes' objective holds for each combination of these labels and the verb.
+pub const CALL_LABELS: [&str; 3] = ["resource", "subresource", "scope"];
 /// Verbs of requests that stay open.
 const LONG_RUNNING: [&str; 2] = ["WATCH", "CONNECT"];
 
@@ -13,6 +15,7 @@ pub struct VerbBuckets(BTreeMap<String, BTreeMap<u64, f64>>);
 
 impl VerbBuckets {
     /// Sums the buckets in a page of metrics by verb and the labels `apart`, whose values follow the verb in the key.
+    /// With such labels, paths that are no resource are left out.
     pub fn parse(metrics: &str, apart: &[&str]) -> VerbBuckets {
         let mut verbs = VerbBuckets::default();
         for (labels, count) in metrics.lines().filter_map(|line| line.strip_prefix(SERIES)?.rsplit_once("} ")) {
@@ -22,6 +25,7 @@ impl VerbBuckets {
             let bound = label("le").and_then(|bound| bound.parse::<f64>().ok());
             if let (Some(verb), Some(bound), Ok(count)) = (label("verb"), bound, count.parse::<f64>())
                 && !LONG_RUNNING.contains(&verb)
+                && (apart.is_empty() || label("resource").is_some_and(|resource| !resource.is_empty()))
             {
                 let values = apart.iter().filter_map(|name| label(name)).filter(|value| !value.is_empty());
                 let key = [verb].into_iter().chain(values).collect::<Vec<_>>().join(" ");
@@ -59,6 +63,18 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_list_of_the_cluster_does_not_vanish_among_those_of_namespaces() {
+        let rows = [("pods", "", "cluster", 0, 1), ("pods", "", "namespace", 500, 500), ("", "/metrics", "", 0, 1)];
+        let lines = rows.map(|(resource, subresource, scope, fast, all)| {
+            let labels = format!(r#"resource="{resource}",scope="{scope}",subresource="{subresource}",verb="LIST""#);
+            format!("{SERIES}{labels},le=\"1\"}} {fast}\n{SERIES}{labels},le=\"60\"}} {all}\n")
+        });
+        let (before, after) = (VerbBuckets::default(), VerbBuckets::parse(&lines.concat(), &CALL_LABELS));
+        let calls: Vec<_> = after.since(&before).collect();
+        assert_eq!(calls, [("LIST pods cluster", 1, 60.0), ("LIST pods namespace", 500, 1.0)]);
+    }
+
+    #[test]
     fn only_requests_of_the_run_count_and_resources_are_summed() {
         let before = page(&[("GET", "pods", [0, 0, 50]), ("PUT", "pods", [7, 7, 7])]);
         let after = page(&[
@@ -68,7 +84,7 @@ mod tests {
             ("LIST", "pods", [0, 0, 1]),
             ("WATCH", "pods", [0, 0, 9]),
         ]);
-        let [earlier, later] = [&before, &after].map(|page| VerbBuckets::parse(page, &["resource", "subresource"]));
+        let [earlier, later] = [&before, &after].map(|page| VerbBuckets::parse(page, &CALL_LABELS));
         let calls: Vec<_> = later.since(&earlier).take(2).collect();
         assert_eq!(calls, [("GET nodes", 2, 1.0), ("GET pods", 98, 0.05)]);
         let [before, after] = [before, after].map(|page| VerbBuckets::parse(&page, &[]));

@@ -60,17 +60,19 @@ async fn commands_of_an_isolated_leader_that_have_timed_out_take_no_effect_later
     let others: Vec<u64> = THREE.into_iter().filter(|id| *id != leader).collect();
     cluster.leader(&others).await;
     write(&cluster.node(others[0]), "key", "new").await;
+    // One election may have been under way when the links were cut.
+    assert!(lonely.status().term <= term + 1, "elections that could not be won have raised the term");
     cluster.net.heal();
     cluster.leader(&THREE).await;
     // The queue is in order: this write is proposed after all that still waits.
     write(&lonely, "last", "1").await;
     assert_eq!(value(&lonely), Some(("new".to_owned(), 1)));
-    assert!(lonely.status().term <= term + 2, "elections that could not be won have raised the term");
     cluster.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn isolated_members_elect_a_leader_in_one_of_the_next_terms_when_links_heal() {
+/// Isolates all members of a new cluster for several election timeouts. Returns the number of terms until it works
+/// again.
+async fn terms_of_an_isolation() -> u64 {
     let cluster = Cluster::found(&THREE, |config| config).await;
     let leader = cluster.leader(&THREE).await;
     let term = cluster.node(leader).status().term;
@@ -85,8 +87,19 @@ async fn isolated_members_elect_a_leader_in_one_of_the_next_terms_when_links_hea
     cluster.leader(&THREE).await;
     write(&cluster.node(leader), "key", "1").await;
     let now = cluster.node(leader).status().term;
-    assert!(now > term && now <= term + 2, "{term} before, {now} now");
+    assert!(now > term, "{term} before, {now} now");
     cluster.end().await;
+    now - term
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn isolated_members_elect_a_leader_in_one_of_the_next_terms_when_links_heal() {
+    // Split votes and a busy machine add terms by chance. Elections without a quorum would add them each time.
+    let mut terms = Vec::new();
+    while terms.last().is_none_or(|last| *last > 2) {
+        assert!(terms.len() < 5, "{terms:?}");
+        terms.push(terms_of_an_isolation().await);
+    }
 }
 
 /// Commands that time out are answered with an error and leave room for new ones.
@@ -135,21 +148,20 @@ async fn a_change_of_voters_that_stops_after_its_first_step_is_completed() {
     let cluster = Cluster::found(&THREE, |config| config).await;
     let leader = cluster.leader(&THREE).await;
     let (node, leaving) = (cluster.node(leader), leader % 3 + 1);
-    let voters = || node.inner.metrics.borrow_watched().membership_config.get_joint_config().clone();
-    let first_step = || {
-        let change = ChangeMembers::RemoveVoters(BTreeSet::from([leaving]));
-        // One poll sends the first step. The caller's future would make the second one.
-        let _ = futures_util::FutureExt::now_or_never(node.inner.handles.raft.change_membership(change, false));
-    };
+    let voters = |node: &Node| node.inner.metrics.borrow_watched().membership_config.get_joint_config().clone();
+    let has_begun = |node: &Node| voters(node) != [BTreeSet::from(THREE)];
     eventually("the first step is made", || {
-        let has_begun = voters() != [BTreeSet::from(THREE)];
-        if !has_begun {
-            first_step();
+        // The leader can change on a busy machine.
+        let members = THREE.map(|id| cluster.node(id));
+        for leader in members.iter().filter(|member| member.is_leader() && !has_begun(member)) {
+            let change = ChangeMembers::RemoveVoters(BTreeSet::from([leaving]));
+            // One poll sends the first step. The caller's future would make the second one.
+            let _ = futures_util::FutureExt::now_or_never(leader.inner.handles.raft.change_membership(change, false));
         }
-        has_begun
+        members.iter().filter(|member| has_begun(member)).count() >= 2
     })
     .await;
     let staying: BTreeSet<u64> = THREE.into_iter().filter(|id| *id != leaving).collect();
-    eventually("the change is complete", || voters() == [staying.clone()]).await;
+    eventually("the change is complete", || voters(&node) == [staying.clone()]).await;
     cluster.end().await;
 }

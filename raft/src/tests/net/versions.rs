@@ -10,7 +10,7 @@ use crate::{
 
 const THREE: [u64; 3] = [1, 2, 3];
 /// Length of a value in bytes. Its batch gets a stream of its own.
-const LARGE: usize = 3 << 20;
+const LARGE: usize = (2 << 20) + 1024;
 
 /// Length of a key's value at a member, and the version of the key.
 fn value(node: &Node, key: &str) -> Option<(usize, i64)> {

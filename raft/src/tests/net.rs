@@ -15,7 +15,10 @@ use std::{
     time::Duration,
 };
 
-use kelson_engine::MemoryBackend;
+use kelson_engine::{
+    Command, MemoryBackend,
+    command::{Compare, CompareResult, CompareTarget, KeyRange, Op, Put, Txn},
+};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf},
@@ -23,7 +26,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{TestDisk, config, eventually};
+use super::{TestDisk, config, eventually, poll::insist};
 use crate::{
     Config, Dial, Dialing, Error, Member, Node,
     peer::{GREETING, MemoryStaging},
@@ -61,6 +64,16 @@ struct Socket {
 
 pub(super) fn url(id: u64) -> String {
     format!("http://member{id}:2380")
+}
+
+/// Puts a key if it has this version, however often the request times out. For members with a short request timeout.
+async fn write_version(node: &Node, key: &'static str, value: &'static str, version: i64) {
+    let range = KeyRange { start: key.into(), end: "".into() };
+    let compares = vec![Compare { range, result: CompareResult::Equal, target: CompareTarget::Version(version) }];
+    let success = vec![Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() })];
+    let txn = Txn { compares, success, failure: Vec::new() };
+    let write = async || node.propose(Command::Txn(txn.clone())).await.map_err(drop);
+    insist("a write is answered", (), write).await.unwrap();
 }
 
 impl Net {

@@ -4,12 +4,12 @@ use std::{
     collections::BTreeSet,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
 
-use super::{super::write, Cluster};
+use super::{super::write, Cluster, write_version};
 use crate::{
     Config, Inbox, Node,
     tests::{dump, poll::eventually, put},
@@ -59,13 +59,13 @@ async fn commands_of_an_isolated_leader_that_have_timed_out_take_no_effect_later
     assert!(!lonely.is_leader() && !lonely.has_leader(), "it leads no more");
     let others: Vec<u64> = THREE.into_iter().filter(|id| *id != leader).collect();
     cluster.leader(&others).await;
-    write(&cluster.node(others[0]), "key", "new").await;
+    write_version(&cluster.node(others[0]), "key", "new", 0).await;
     // One election may have been under way when the links were cut.
     assert!(lonely.status().term <= term + 1, "elections that could not be won have raised the term");
     cluster.net.heal();
     cluster.leader(&THREE).await;
     // The queue is in order: this write is proposed after all that still waits.
-    write(&lonely, "last", "1").await;
+    write_version(&lonely, "last", "1", 0).await;
     assert_eq!(value(&lonely), Some(("new".to_owned(), 1)));
     cluster.end().await;
 }
@@ -150,10 +150,13 @@ async fn a_change_of_voters_that_stops_after_its_first_step_is_completed() {
     let (node, leaving) = (cluster.node(leader), leader % 3 + 1);
     let voters = |node: &Node| node.inner.metrics.borrow_watched().membership_config.get_joint_config().clone();
     let has_begun = |node: &Node| voters(node) != [BTreeSet::from(THREE)];
+    let mut next_attempt = Instant::now();
     eventually("the first step is made", || {
-        // The leader can change on a busy machine.
+        // The leader can change on a busy machine. An attempt at each look would leave it no time to commit.
         let members = THREE.map(|id| cluster.node(id));
-        for leader in members.iter().filter(|member| member.is_leader() && !has_begun(member)) {
+        let leader = members.iter().find(|member| member.is_leader() && !has_begun(member));
+        if let Some(leader) = leader.filter(|_| Instant::now() >= next_attempt) {
+            next_attempt = Instant::now() + Duration::from_millis(100);
             let change = ChangeMembers::RemoveVoters(BTreeSet::from([leaving]));
             // One poll sends the first step. The caller's future would make the second one.
             let _ = futures_util::FutureExt::now_or_never(leader.inner.handles.raft.change_membership(change, false));

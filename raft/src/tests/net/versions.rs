@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{super::write, Cluster};
+use super::{super::write, Cluster, write_version};
 use crate::{
     Config, Node,
     tests::{dump, poll::eventually, put},
@@ -49,15 +49,15 @@ async fn a_forwarded_write_that_arrives_after_its_client_was_refused_is_not_prop
     let leader = cluster.leader(&THREE).await;
     let follower = cluster.node(leader % 3 + 1);
     // Opens the stream for batches.
-    write(&follower, "key", "1").await;
+    write_version(&follower, "key", "1", 0).await;
     cluster.net.isolate(leader % 3 + 1, &[leader]);
     let refused = follower.propose(put("key", "22")).await;
     assert!(refused.is_err(), "{refused:?}");
-    write(&cluster.node(leader), "key", "333").await;
+    write_version(&cluster.node(leader), "key", "333", 1).await;
     cluster.net.heal();
     // The stream is in order, so these writes arrive after the abandoned one.
-    write(&follower, "last", "1").await;
-    write(&follower, "last", "2").await;
+    write_version(&follower, "last", "1", 0).await;
+    write_version(&follower, "last", "2", 1).await;
     eventually("the last write arrives", || value(&cluster.node(leader), "last") == Some((1, 2))).await;
     assert_eq!(value(&cluster.node(leader), "key"), Some((3, 2)), "an abandoned write has replaced a newer one");
     cluster.end().await;

@@ -50,7 +50,8 @@ async fn a_forwarded_write_that_arrives_after_its_client_was_refused_is_not_prop
     let follower = cluster.node(leader % 3 + 1);
     // Opens the stream for batches.
     write_version(&follower, "key", "1", 0).await;
-    cluster.net.isolate(leader % 3 + 1, &[leader]);
+    // All links are cut, because the third member may become the leader on a busy machine.
+    cluster.net.isolate(leader % 3 + 1, &THREE);
     let refused = follower.propose(put("key", "22")).await;
     assert!(refused.is_err(), "{refused:?}");
     write_version(&cluster.node(leader), "key", "333", 1).await;

@@ -33,8 +33,8 @@ const SMALL_PAGES: usize = (160 << 20) + ALIGNMENT;
 const ALIGNMENT: usize = 64 << 10;
 
 /// Asks the system for huge pages beyond [`SMALL_PAGES`]. Reads of an index of millions of keys are spread over all of
-/// its memory, and with small pages most of the time of a write is TLB misses. `MIMALLOC_ALLOW_THP=0` in the environment
-/// turns it off.
+/// its memory, and with small pages most of the time of a write is TLB misses. `MIMALLOC_ALLOW_THP=0` in the
+/// environment turns it off.
 extern "C" fn reserve() {
     // SAFETY: the functions write the allocator's own options and list of arenas, which are initialized statically; no
     // other thread exists before `main`. The memory is fresh, zero, and never unmapped.

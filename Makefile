@@ -3,6 +3,7 @@
 # earlier one compiled. Our own crates are not shared (.ci/share-target).
 #
 # Profiles (Cargo.toml): `dev` for running and testing, `release` for installing, `dist` for packages and benchmarks.
+# PGO=1 adds profile-guided optimisation to the last two (.ci/pgo).
 
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kelson
 export CARGO_TARGET_DIR ?= $(CACHE)/target
@@ -53,8 +54,8 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 compile: export RUSTFLAGS =
 compile: setup
 	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about 20 minutes on two cores)"
-	@cargo build --locked --profile $(PROFILE)
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
+	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --locked --profile $(PROFILE))
 
 install: compile files ## program, shell completions and man pages below PREFIX, which is ~/.local
 	@echo "installed $(INSTALLED)/bin/kelson"

@@ -30,8 +30,8 @@ pub(crate) fn ask_to_end(child: &Child) -> Result<()> {
     Ok(())
 }
 
-/// Ends a child with SIGTERM, or with SIGKILL after `grace`. A program with coverage or profile counters writes them
-/// only if it ends by itself.
+/// Ends a child with SIGTERM, or with SIGKILL after `grace`. An instrumented program writes its profile only if it ends
+/// by itself.
 pub(crate) fn end(child: &mut Child, grace: Duration) {
     let deadline = Instant::now() + grace;
     if matches!(child.try_wait(), Ok(None)) && ask_to_end(child).is_ok() {

@@ -92,6 +92,8 @@ async fn update(
             Ok(Outcome::Written(result)) => return Ok(result),
             Ok(Outcome::Conflict(now)) => Err(now),
             Ok(Outcome::Unwritten(result)) => Ok(Ok(result)),
+            // The write may have taken place, and must not be repeated on its own result.
+            Err(error) if error.code() == http::StatusCode::SERVICE_UNAVAILABLE => return Err(error),
             Err(error) => Ok(Err(error)),
         };
         let mut now = match settled {

@@ -111,7 +111,12 @@ impl EndpointWriter {
         let that = this.clone();
         context.slices.on_change(move |delta| {
             let slice = delta.latest();
-            let Some(service) = slice.metadata.labels.get(SERVICE_NAME) else { return };
+            let service = slice.metadata.labels.get(SERVICE_NAME);
+            let before = delta.old.as_ref().and_then(|old| old.metadata.labels.get(SERVICE_NAME));
+            if let Some(before) = before.filter(|before| Some(*before) != service) {
+                that.queue.add(join(&slice.metadata.namespace, before));
+            }
+            let Some(service) = service else { return };
             let key = join(&slice.metadata.namespace, service);
             if delta.old.is_none() {
                 that.expectations.created(&key, 1);
@@ -137,7 +142,9 @@ impl EndpointWriter {
             // A run that did not see the last write yet may have found nothing to change. Without a Service, that was
             // deleted while no controller was running.
             let needs_run = || delta.old.is_none() || that.context.services.get(&meta.key()).is_some();
-            if delta.new.is_none() || is_own && needs_run() {
+            // A user's new object may have made the creation by a run fail.
+            let is_rival = || delta.old.is_none() && that.context.services.get(&meta.key()).is_some();
+            if delta.new.is_none() || is_own && needs_run() || is_rival() {
                 that.queue.add(meta.key().into());
             }
         });

@@ -67,6 +67,19 @@ async fn changes_of_others_to_the_endpoints_of_a_service_are_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slice_that_loses_the_label_of_its_service_is_replaced() {
+    let cluster = Cluster::start(0).await;
+    cluster.create(&Gvr::SERVICES, service()).await;
+    // A run that the Service's creation caused may replace the first one.
+    for _ in 0..3 {
+        let slices = of_web(&cluster.until_list(&Gvr::ENDPOINT_SLICES, |slices| of_web(slices).len() == 1).await);
+        let unlabelled = json!({"metadata": {"labels": {"kubernetes.io/service-name": null}}});
+        cluster.patch(&Gvr::ENDPOINT_SLICES, slices[0]["metadata"]["name"].as_str().unwrap(), unlabelled).await;
+    }
+    cluster.until_list(&Gvr::ENDPOINT_SLICES, |slices| of_web(slices).len() == 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn endpoints_of_users_go_with_their_service() {
     let cluster = Cluster::start(0).await;
     for name in ["manual", "kept"] {

@@ -176,6 +176,27 @@ async fn deleting_a_running_job_frees_its_pods() {
     cluster.until_list(&Gvr::PODS, <[Value]>::is_empty).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminating_pod_of_a_deleted_job_loses_only_its_tracking_finalizer() {
+    // The controllers start last, so that they first see the pod when it is terminating.
+    let client = api_server().await;
+    let owner = create(&client, &Gvr::JOBS, job("gone", "0", json!({}))).await;
+    let mut pod = template("v1");
+    pod["metadata"]["name"] = json!("left");
+    pod["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking", "example.com/hold"]);
+    pod["metadata"]["ownerReferences"] = json!([{
+        "apiVersion": "batch/v1", "kind": "Job", "name": "gone", "uid": owner["metadata"]["uid"], "controller": true,
+    }]);
+    create(&client, &Gvr::PODS, pod).await;
+    let background = json!({"propagationPolicy": "Background"});
+    client.delete(&Gvr::JOBS, "default", "gone", &background).await.unwrap();
+    client.delete(&Gvr::PODS, "default", "left", &background).await.unwrap();
+    let cluster = Cluster::on(client, 0, Config::default()).await;
+    let is_released = |pod: &Value| pod["metadata"]["finalizers"] == json!(["example.com/hold"]);
+    let released = cluster.until(&Gvr::PODS, "left", is_released).await;
+    assert!(released["metadata"]["deletionTimestamp"].is_string(), "{released}");
+}
+
 /// Removes a default from all stored pod templates, as if a release had added the default later.
 async fn forget_a_default(store: &ModelStore) {
     for prefix in ["deployments", "replicasets", "daemonsets", "controllerrevisions"] {

@@ -1,6 +1,7 @@
 """Network namespaces, processes and API servers for the drivers of the long suites."""
 
 import contextlib
+import http.client
 import json
 import os
 import socket
@@ -82,6 +83,36 @@ def link_programs(folder: Path, kelson: Path, real: Path | None = None) -> Path:
     if real and not (real / "kube-apiserver").exists():
         sys.exit(f"{real} has no kube-apiserver")
     return folder
+
+
+class Connection:
+    """A connection of one user to an API server that signs its own certificate."""
+
+    def __init__(self, url: str, token: str) -> None:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        self.http = http.client.HTTPSConnection(url.removeprefix("https://"), context=context, timeout=60)
+        self.token = token
+
+    def exchange(self, method: str, path: str, body: Any, kind: str, accept: str = "*/*") -> tuple[int, bytes]:
+        """Returns status code and body. A body that is no string is sent as JSON."""
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind, "Accept": accept}
+        self.http.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers)
+        response = self.http.getresponse()
+        return response.status, response.read()
+
+    def succeeds(self, method: str, path: str, body: Any = None) -> bool:
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        return self.exchange(method, path, body, kind)[0] < 300
+
+    def send(
+        self, method: str, path: str, body: Any = None, kind: str = "application/json", accept: str = "*/*"
+    ) -> bytes:
+        """Returns the body of the response, and ends the program if the request fails."""
+        status, answer = self.exchange(method, path, body, kind, accept)
+        if status >= 300:
+            sys.exit(f"{method} {path}: {status} {answer.decode()}")
+        return answer
 
 
 def answers(url: str) -> bool:

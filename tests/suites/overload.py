@@ -2,12 +2,10 @@
 """One user sends ten times what the API server can handle. Leases and other users keep a p99 under 1 s."""
 
 import argparse
-import http.client
 import json
 import math
 import os
 import re
-import ssl
 import subprocess
 import sys
 import time
@@ -15,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from control_plane import REPOSITORY, TOKEN, api_server, is_isolated, link_programs, poll, restart_isolated
+from control_plane import REPOSITORY, TOKEN, Connection, api_server, is_isolated, link_programs, poll, restart_isolated
 
 FACTOR = 10
 P99_SECONDS = 1.0
@@ -45,24 +43,6 @@ PROBES = {
     "read of another user": Probe("other", "GET", f"{CONFIG_MAPS}/probe"),
     "write of another user": Probe("other", "PATCH", f"{CONFIG_MAPS}/probe"),
 }
-
-
-class Connection:
-    """A connection of one user."""
-
-    def __init__(self, url: str, token: str) -> None:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        self.http = http.client.HTTPSConnection(url.removeprefix("https://"), context=context, timeout=60)
-        self.token = token
-
-    def succeeds(self, method: str, path: str, body: Any = None) -> bool:
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind}
-        self.http.request(method, path, body and json.dumps(body), headers)
-        response = self.http.getresponse()
-        response.read()
-        return response.status < 300
 
 
 def prepare(url: str) -> None:

@@ -441,10 +441,10 @@ impl From<StoreError> for StatusError {
                 "RequestEntityTooLarge",
                 format!("Request entity too large: {message}"),
             ),
-            StoreError::Unavailable(message) => {
-                let mut failure = StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message);
-                failure.0.retry_after = 1;
-                failure
+            // Retry-After makes client-go repeat any request. It replaces kube-apiserver's wait for a connection.
+            down @ StoreError::Unavailable(_) => {
+                StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", down.to_string())
+                    .with_retry_after(u32::from(!down.may_have_written()))
             }
             // What kube-apiserver makes of an error that it does not know: etcd's text, and no reason.
             full @ StoreError::NoSpace => StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", full.to_string()),

@@ -86,11 +86,14 @@ impl RemoteStore {
                     Err(_) => Status::unavailable("etcdserver: request timed out").into(),
                 };
             tries -= 1;
-            if !endpoint::is_unavailable(&status) {
-                return Err(store_error(&status));
+            let is_unavailable = endpoint::is_unavailable(&status);
+            if is_unavailable {
+                endpoints.move_on(at);
             }
-            endpoints.move_on(at);
-            if tries == 0 || may_have_effect && !is_repeatable {
+            if may_have_effect && !is_repeatable {
+                return Err(store_error(&status).of_sent_write());
+            }
+            if tries == 0 || !is_unavailable {
                 return Err(store_error(&status));
             }
         }
@@ -384,7 +387,8 @@ mod tests {
     async fn an_unreachable_cluster_is_unavailable() {
         let store = RemoteStore::new(RemoteOptions::new(["http://127.0.0.1:1", "http://127.0.0.1:2"])).unwrap();
         assert!(matches!(store.get("k".into()).await, Err(StoreError::Unavailable(_))));
-        assert!(matches!(store.put("k".into(), "v".into(), 0, 0).await, Err(StoreError::Unavailable(_))));
+        let unsent = store.put("k".into(), "v".into(), 0, 0).await.unwrap_err();
+        assert!(matches!(unsent, StoreError::Unavailable(_)) && !unsent.may_have_written(), "{unsent}");
         assert!(matches!(store.watch("k".into(), 0).await, Err(StoreError::Unavailable(_))));
     }
 }

@@ -101,6 +101,25 @@ pub enum StoreError {
     NoSpace,
 }
 
+/// The end of the message of a write that reached the store. `StoreError` is released, so it gets no new variant.
+const UNKNOWN_OUTCOME: &str = "; the write may have taken place";
+
+impl StoreError {
+    /// Marks the error of a write that has reached the store. Refusals stay as they are.
+    #[must_use]
+    pub fn of_sent_write(self) -> StoreError {
+        match self {
+            StoreError::Unavailable(message) => StoreError::Unavailable(message + UNKNOWN_OUTCOME),
+            refusal => refusal,
+        }
+    }
+
+    /// Whether a repetition of the call could apply a write twice.
+    pub fn may_have_written(&self) -> bool {
+        matches!(self, StoreError::Unavailable(message) if message.ends_with(UNKNOWN_OUTCOME))
+    }
+}
+
 /// The seam. Cheap to share behind an `Arc`; every method may be called concurrently.
 #[async_trait::async_trait]
 pub trait Store: Send + Sync + 'static {

@@ -78,7 +78,11 @@ impl LocalStore {
             target: CompareTarget::ModRevision(expected),
         };
         let txn = Txn { compares: vec![guard], success: vec![write], failure: vec![Op::Range(newest(range))] };
-        match self.propose(Command::Txn(txn)).await.map_err(|error| self.refused(error))? {
+        let failed = |error: Error| match error {
+            Error::TooManyRequests => self.refused(error),
+            _ => self.refused(error).of_sent_write(),
+        };
+        match self.propose(Command::Txn(txn)).await.map_err(failed)? {
             Outcome::Txn { revision, response } if response.succeeded => Ok(Written::Done { revision }),
             Outcome::Txn { revision, response } => {
                 let current = match response.responses.into_iter().next() {

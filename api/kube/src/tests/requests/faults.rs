@@ -7,7 +7,7 @@ use kelson_wire::store::{Change, Changes, Got, ListOptions, Listed, StoreError, 
 
 use super::*;
 
-/// Gets the operation, `put` or `event`, and the key.
+/// Gets the operation and the key. `put` precedes a write, `written` follows it, and `event` precedes its delivery.
 type Hook = Arc<dyn Fn(&str, &[u8]) -> Result<(), StoreError> + Send + Sync>;
 
 pub(super) struct HookedStore(pub ModelStore, pub Hook);
@@ -28,7 +28,8 @@ impl Store for HookedStore {
 
     async fn put(&self, key: Bytes, value: Bytes, expected: i64, lease: i64) -> Result<Written, StoreError> {
         (self.1)("put", &key)?;
-        self.0.put(key, value, expected, lease).await
+        let written = self.0.put(key.clone(), value, expected, lease).await?;
+        (self.1)("written", &key).map(|()| written)
     }
 
     async fn delete(&self, key: Bytes, expected: i64) -> Result<Written, StoreError> {
@@ -112,6 +113,38 @@ async fn an_object_that_the_store_finds_too_large_is_written_again_without_its_e
         cluster.send(method, &path, media, body.to_string()).await.ok();
         let stored = cluster.stored(&format!("/registry/configmaps/default/{name}")).await.unwrap();
         assert_eq!((&stored["data"], stored["metadata"].get("managedFields")), (&body["data"], None));
+    }
+}
+
+#[tokio::test]
+async fn only_a_write_that_has_not_reached_the_store_is_repeated() {
+    let (store, failing) = (ModelStore::new(), Arc::new(parking_lot::Mutex::new(None)));
+    let next = failing.clone();
+    let hook: Hook = Arc::new(move |called, key| {
+        let lost = StoreError::Unavailable("connection lost".into());
+        match next.lock().take_if(|operation: &mut &str| *operation == called && key.ends_with(b"/held")) {
+            Some("written") => Err(lost.of_sent_write()),
+            Some(_) => Err(lost),
+            None => Ok(()),
+        }
+    });
+    let hooked = Arc::new(HookedStore(store.clone(), hook));
+    let cluster = Cluster { gateway: Gateway::start(hooked, Config::without_controllers()).await.unwrap(), store };
+    let finalizers = ["example.com/a", "example.com/b", "example.com/c"];
+    cluster.post(MAPS, json!({"metadata": {"name": "held", "finalizers": finalizers}})).await.ok();
+    // The cache has the object after a list.
+    cluster.get(MAPS).await.ok();
+    for (operation, may_be_repeated, left) in [("put", true, &finalizers[..]), ("written", false, &finalizers[1..])] {
+        *failing.lock() = Some(operation);
+        let patch = Request::patch(format!("{MAPS}/held")).header("content-type", "application/json-patch+json");
+        let patch = patch.body(Bytes::from_static(br#"[{"op":"remove","path":"/metadata/finalizers/0"}]"#));
+        let response = cluster.gateway.handle(&admin(), patch.unwrap()).await;
+        assert_eq!(
+            (response.status().as_u16(), response.headers().contains_key("retry-after")),
+            (503, may_be_repeated)
+        );
+        let stored = cluster.stored("/registry/configmaps/default/held").await.unwrap();
+        assert_eq!(stored["metadata"]["finalizers"], json!(left), "{operation}");
     }
 }
 

@@ -11,7 +11,8 @@ use serde_json::Value;
 use crate::cel::types::Type;
 use crate::cel::{self, Budget, Checked, Dialect, Expression, Sizes};
 use crate::protobuf::{self, encode};
-use crate::schema;
+use crate::subresources::status_body::StatusBody;
+use crate::{field_manager, schema, validate};
 
 pub use custom::custom_resource;
 
@@ -67,6 +68,28 @@ pub fn object(data: &[u8]) {
 /// None may panic or end with 500, and whatever is stored can be read in every form and deleted.
 pub fn gateway(data: &[u8]) {
     cluster::run(&mut choices::Choices(&data[..data.len().min(MAX_CHOICES)]));
+}
+
+/// Checks the readers of status bodies. A replacement that they accept is, for the full parser, the served object with
+/// another status and other annotations. It may lack the entries of `managedFields`.
+pub fn status_body(data: &[u8]) {
+    const SERVED: &str = concat!(
+        r#"{"kind":"K","metadata":{"resourceVersion":"7","annotations":{"a":"1"},"managedFields":[{}],"name":"n"},"#,
+        r#""spec":{"b":[1]},"status":{"c":2}}"#,
+    );
+    let _ = StatusBody::of_patch(data);
+    let Some(body) = StatusBody::of_replacement(data, SERVED) else { return };
+    let (sent, duplicates) = validate::parse_strict(data).expect("the full parser reads it too");
+    assert!(duplicates.is_empty());
+    let mut expected: Value = serde_json::from_str(SERVED).expect("it is JSON");
+    expected["status"] = body.status;
+    if let Some(annotations) = body.annotations {
+        expected["metadata"]["annotations"] = annotations.into();
+    }
+    if sent["metadata"].get("managedFields").is_none() {
+        field_manager::take_entries(&mut expected);
+    }
+    assert_eq!(sent, expected);
 }
 
 /// Checks that any text is refused, or is an expression in CEL whose evaluation ends within its budget.
@@ -133,6 +156,11 @@ mod tests {
         #[test]
         fn any_object_is_read_or_refused(bytes in changed("object")) {
             object(&bytes);
+        }
+
+        #[test]
+        fn any_status_body_is_refused_or_read_like_a_whole_object(bytes in changed("status_body")) {
+            status_body(&bytes);
         }
 
         #[test]

@@ -8,5 +8,5 @@ pub mod log;
 pub mod proxy;
 pub mod scale;
 pub mod status;
-mod status_body;
+pub(crate) mod status_body;
 pub mod token;

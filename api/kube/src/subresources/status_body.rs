@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use crate::{json_scan, validate};
 
 /// What such a body has.
-pub(super) struct StatusBody {
+pub(crate) struct StatusBody {
     /// Preconditions that are still to be checked.
     pub uid: Option<Value>,
     pub version: Option<Value>,

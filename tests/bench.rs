@@ -162,3 +162,12 @@ fn the_load_test_starts_every_pod_on_four_processes_and_nodes_with_own_connectio
     assert_eq!(side["keeps_objectives"], objectives.iter().all(|objective| objective["is_kept"] == true));
     assert!(std::fs::read_to_string(&plot).expect("a picture").contains("running pods"));
 }
+
+#[test]
+fn a_load_test_that_exceeds_its_deadline_prints_no_result_and_removes_its_data() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let dir = folder.path().display().to_string();
+    let (success, output, said) = benchmark(&["load", "--dev", "--nodes=2", "--rate=1", "--deadline=2", "--dir", &dir]);
+    assert!(!success && output.is_empty() && said.contains("not finished after 2 s (--deadline)"), "{said}");
+    assert_eq!(std::fs::read_dir(folder.path()).expect("the folder").count(), 0);
+}

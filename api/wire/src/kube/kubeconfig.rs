@@ -159,11 +159,19 @@ impl Kubeconfig {
 
 fn read(file: &Path) -> Result<File, String> {
     let content = std::fs::read(file).map_err(|error| error.to_string())?;
-    let mut parsed: File = kelson_common::yaml::decode(&content).map_err(|error| error.to_string())?;
+    let mut parsed: File = kelson_common::yaml::decode(&content).map_err(|error| without_text(error.to_string()))?;
     for entry in parsed.clusters.iter_mut().chain(&mut parsed.users) {
         entry.folder = file.parent().unwrap_or(Path::new(".")).into();
     }
     Ok(parsed)
+}
+
+/// Removes the quoted text from an error of the decoder. A token or key that was passed by mistake is one such text.
+fn without_text(error: String) -> String {
+    match error.split_once("invalid type: string ").and_then(|(_, rest)| rest.rsplit_once(", expected ")) {
+        Some((_, expected)) => format!("not a kubeconfig: found a string, expected {expected}"),
+        None => error,
+    }
 }
 
 fn resolve(parsed: &File, name: &str) -> Result<KubeContext, String> {

@@ -171,3 +171,15 @@ fn a_load_test_that_exceeds_its_deadline_prints_no_result_and_removes_its_data()
     assert!(!success && output.is_empty() && said.contains("not finished after 2 s (--deadline)"), "{said}");
     assert_eq!(std::fs::read_dir(folder.path()).expect("the folder").count(), 0);
 }
+
+#[test]
+fn the_load_test_refuses_wrong_files_before_it_starts_and_does_not_print_them() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let [token, plot] = ["token", "missing/load.svg"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&token, "a-secret-token\n").expect("a file");
+    for (flag, file, cause) in [("--kubeconfig", &token, "not a kubeconfig"), ("--plot", &plot, "--plot")] {
+        let (success, output, said) = benchmark(&["load", flag, file]);
+        assert!(!success && output.is_empty() && said.contains(cause), "{said}");
+        assert!(!said.contains("starting") && !said.contains("a-secret-token"), "{said}");
+    }
+}

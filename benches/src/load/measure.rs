@@ -131,10 +131,11 @@ pub async fn run(
 ) -> Result<SideResult> {
     // The user of a running cluster may lack the right to read metrics, which leaves the client's latencies.
     let is_own = cluster.is_some();
-    let metrics = async || match test.client.text("/metrics").await {
+    let read_metrics = async || match test.client.text("/metrics").await {
         Err(_) if !is_own => Ok(None),
         page => page.map(Some).context("reading the API server's latencies"),
     };
+    let metrics = async || limits.run(read_metrics(), || "the metrics were read".into()).await;
     let before = metrics().await?;
     let mut sampler =
         Sampler { cluster, began: Instant::now(), first: Vec::new(), processes: Vec::new(), samples: Vec::new() };

@@ -75,7 +75,7 @@ pub struct LoadBench {
     /// Seed of the order of the workloads and of their sizes after the scaling.
     #[arg(long, default_value_t = 1, value_name = "N")]
     seed: u64,
-    /// Time limit for each side in seconds, with its start [default: 600, and ten times what the rate takes].
+    /// Time limit for each side in seconds, with its start [default: 600 plus ten times the load's duration].
     #[arg(long, value_name = "S", value_parser = value_parser!(u32).range(1..))]
     deadline: Option<u32>,
     /// Where the stores keep their data [default: the folder for temporary files].
@@ -178,6 +178,11 @@ impl LoadBench {
 /// If a program ends, a request fails, or the pods do not reach their state in time; no result is printed then. An
 /// objective that is missed is a result.
 pub async fn run(options: LoadBench, credentials: IssueCredentials, stop: CancellationToken) -> Result<()> {
+    // A wrong path is reported before the run.
+    if let Some(file) = &options.plot {
+        let opened = std::fs::OpenOptions::new().create(true).append(true).open(file);
+        opened.with_context(|| format!("--plot {}", file.display()))?;
+    }
     let (nodes, sides) = match &options.kubeconfig {
         Some(file) => {
             let (nodes, result) = options.on_running_cluster(&Kubeconfig::load(file)?, &stop).await?;

@@ -143,7 +143,7 @@ impl LoadReport {
             row(format!("{verb} of all clients: requests"), 0, &|side| Some(side.served.get(verb)?.requests as f64));
             row(format!("{verb} of all clients: p99 within ms"), 0, &|side| Some(side.served.get(verb)?.p99_within_ms));
         }
-        row("lease updates per second".into(), 0, &|side| side.lease_updates_per_second);
+        row("lease updates per second".into(), 1, &|side| side.lease_updates_per_second);
         for (at, objective) in self.sides.iter().take(1).flat_map(|side| &side.objectives).enumerate() {
             let cells = self.sides.iter().filter_map(|side| side.objectives.get(at)).map(Objective::summary);
             table.add_row(

@@ -10,6 +10,9 @@ kelson=$(realpath "$1") peers=$(realpath "$2") results=$(mkdir -p "$3" && realpa
 left_out=(
   # These read or damage etcd's database file.
   Corrupt 'TestCtlV3DefragOffline' 'TestBreakConsistentIndex' 'TestForceNewCluster_MemberCount' 'TestHTTPLivezReadyzHandler/corrupt'
+  'TestEtctlutlMigrate'
+  # It wants every metric of etcd, also those of Go's runtime, of bbolt and of the proxy.
+  'TestNoMetricsMissing'
   # These wait for the exact words of etcd's log, or for the debug output of Go's HTTP/2.
   'TestAuthority' 'TestEtcdPeer(Multi)?CNAuth' 'TestEtcdPeerNameAuth' 'TestEtcdPeerLocalAddr' 'Deprecat' 'TestConnectionRejectMessage'
   'TestSnapshotCatchupEntriesFlag' 'TestBootstrapDefragFlag'

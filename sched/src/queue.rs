@@ -243,6 +243,14 @@ impl SchedulingQueue {
         }
     }
 
+    /// Activates a pod that waits for an event, after the rest of its backoff.
+    pub fn wake_pod(&mut self, id: PodId, now: u64) {
+        if let Some(Part::Unschedulable { since }) = self.entries.get(&id).map(|entry| entry.part) {
+            self.unschedulable.remove(&(since, id));
+            self.wake(id, now);
+        }
+    }
+
     /// Activates the pods that the events may make schedulable, after the rest of their backoff.
     pub fn notice(&mut self, events: ClusterEvents, now: u64) {
         if events.is_empty() || self.unschedulable.is_empty() {

@@ -385,6 +385,24 @@ impl ClusterState {
         }
     }
 
+    /// Reserves capacity and volumes for a nominated pod. Constraints between pods do not count it.
+    pub fn add_nominee(&mut self, id: NodeId, class: &PodClass) {
+        self.ledger.force_claim(id, &class.demand.amounts);
+        if class.template.has_volumes() {
+            self.volumes.count(class, id, 1);
+        }
+        self.record_change(id, false);
+    }
+
+    /// Reverts [`ClusterState::add_nominee`]. The row of the node stays.
+    pub fn hide_nominee(&mut self, id: NodeId, class: &PodClass) {
+        self.ledger.release(id, &class.demand.amounts);
+        if class.template.has_volumes() {
+            self.volumes.count(class, id, -1);
+        }
+        self.record_change(id, false);
+    }
+
     /// Marks a pod as terminating.
     pub fn mark_terminating(&mut self, id: NodeId, class: &PodClass) {
         self.pod_counts.mark_terminating(class.pod_terms.label_set, id);
@@ -392,7 +410,7 @@ impl ClusterState {
     }
 
     /// Frees the row of an absent node without pods.
-    fn free_row(&mut self, id: NodeId) {
+    pub fn free_row(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         if !node.present && self.ledger.used(PODS, id) == 0 && self.rows.remove(&node.name).is_some() {
             self.taint_sets.release(self.nodes[id.index()].taints);

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::binding::Eviction;
 use crate::binding::{BindingResult, PodBinding, StatusReport};
-use crate::view::PodView;
+use crate::view::{PREEMPTED, PodView};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -95,7 +95,7 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
     let condition = json!({
         "type": "DisruptionTarget",
         "status": "True",
-        "reason": "PreemptionByScheduler",
+        "reason": PREEMPTED,
         "message": format!("{}: preempting to accommodate a higher priority pod", eviction.scheduler),
         "lastTransitionTime": timestamp::format(SystemTime::now()),
     });
@@ -130,7 +130,10 @@ pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiErr
     if report.view.condition.as_ref().is_none_or(|condition| &*condition.status != "False") {
         condition["lastTransitionTime"] = json!(timestamp::format(SystemTime::now()));
     }
-    let mut patch = json!({ "metadata": { "uid": &*meta.uid }, "status": { "conditions": [condition] } });
+    let mut patch = json!({ "metadata": { "uid": &*meta.uid }, "status": {} });
+    if report.has_condition() {
+        patch["status"]["conditions"] = json!([condition]);
+    }
     if let Some(node) = &report.nominated {
         patch["status"]["nominatedNodeName"] = json!(&**node);
     }

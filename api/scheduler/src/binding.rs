@@ -12,6 +12,8 @@ use crate::view::PodView;
 /// Scheduler name of pods without `spec.schedulerName`.
 pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
 pub const UNSCHEDULABLE: &str = "Unschedulable";
+/// Message for a pod that loses its node to a pod of higher priority before it is bound.
+pub const PREEMPTED_IN_MEMORY: &str = "preempted by DefaultPreemption";
 
 /// A pod to bind to a node.
 #[derive(Clone, Debug)]
@@ -88,9 +90,17 @@ pub struct StatusReport {
     pub view: Arc<PodView>,
     /// `Unschedulable`, or `SchedulerError` if the API server rejected the binding.
     pub reason: &'static str,
+    /// Empty if only the nomination changes.
     pub message: Arc<str>,
     /// Node on which other pods are preempted for this pod. An empty name removes the nomination.
     pub nominated: Option<Arc<str>>,
+}
+
+impl StatusReport {
+    /// Whether the report is about a failed attempt.
+    pub fn has_condition(&self) -> bool {
+        !self.message.is_empty()
+    }
 }
 
 /// A pod to evict for another pod.

@@ -399,7 +399,7 @@ impl Driver {
             }
             Ok((eviction, Err(error))) => {
                 tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
-                self.model.eviction_ended(eviction.id);
+                self.model.eviction_failed(eviction.id, self.now());
             }
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             Err(_) => {}
@@ -407,7 +407,9 @@ impl Driver {
     }
 
     fn send_report(&mut self, report: StatusReport) {
-        self.failed_events.event(&report.view.reference(), "Warning", "FailedScheduling", &report.message);
+        if report.has_condition() {
+            self.failed_events.event(&report.view.reference(), "Warning", "FailedScheduling", &report.message);
+        }
         let client = self.client.clone();
         self.reports.spawn(async move {
             binder::report(&client, &report).await.map_err(|error| {

@@ -14,6 +14,9 @@ use crate::convert::{meta, term, toleration};
 use crate::devices::extended::{self, ContainerResource};
 use crate::{convert, devices, pod_constraints, raw, volumes};
 
+/// Reason of the condition `DisruptionTarget` of a preempted pod.
+pub const PREEMPTED: &str = "PreemptionByScheduler";
+
 /// Pods of one owner have equal templates.
 static TEMPLATES: LazyLock<Interner<PodTemplate>> = LazyLock::new(Interner::new);
 /// Pods without a name, node and status, by [`PodText::shared`].
@@ -47,6 +50,8 @@ pub struct PodView {
     pub never_preempts: bool,
     /// `status.nominatedNodeName`.
     pub nominated: Option<Box<str>>,
+    /// The pod terminates because a scheduler has preempted it.
+    pub preempted: bool,
     /// `PodScheduled` condition, if its status is not `True` and the pod is not bound.
     pub condition: Option<Box<Condition>>,
     pub template: Arc<PodTemplate>,
@@ -90,7 +95,7 @@ impl PodView {
         if sibling.template.uid.is_some() || !sibling.template.claims.is_empty() {
             return None;
         }
-        if pod.node_name.is_empty() {
+        if pod.node_name.is_empty() || conditions.contains(PREEMPTED) {
             status.conditions = serde_json::from_str(conditions).ok()?;
         }
         let meta = pod.metadata(sibling.meta.namespace.clone());
@@ -106,6 +111,9 @@ impl PodView {
         self.started = status.start_time.as_deref().map_or(0, millis);
         self.nominated = Some(&*status.nominated_node_name).filter(|name| !name.is_empty()).map(Into::into);
         self.names_extended_claim = status.extended_resource_claim_status.is_some();
+        let target = status.conditions.iter().find(|one| one.kind == "DisruptionTarget");
+        self.preempted =
+            self.meta.is_terminating() && target.is_some_and(|one| one.status == "True" && one.reason == PREEMPTED);
         if !self.node_name.is_empty() {
             self.extended = Box::default();
             return;
@@ -260,6 +268,7 @@ impl From<raw::Pod<'_>> for PodView {
             started: 0,
             never_preempts: pod.spec.preemption_policy == "Never",
             nominated: None,
+            preempted: false,
             condition: None,
             template: TEMPLATES.share(template),
             owner: owner(&pod.metadata),

@@ -34,6 +34,9 @@ use crate::worker::{PlacementWorker, score_all};
 const MIN_PARALLEL_BATCH: usize = 4096;
 /// Number of pods that a worker takes from the batch at a time.
 const PODS_PER_TURN: usize = 64;
+/// Number of nominated pods per batch that get a diagnosis of their own, which examines all nodes. The others share
+/// that of their class, in which their own reservation counts.
+const MAX_NOMINEE_DIAGNOSES: usize = 64;
 
 /// Scheduling result of one pod.
 #[derive(Clone, Debug)]
@@ -61,11 +64,10 @@ pub struct NodeUsage {
 }
 
 /// A pod class for which no node was feasible in the current batch.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct FailedClass {
     /// Number of placed pods at the time of the last attempt.
     pods: usize,
-    diagnosis: Option<Arc<Diagnosis>>,
 }
 
 /// Nodes, placed pods, and everything else that scheduling decisions depend on. It does no I/O and reads no clock.
@@ -77,10 +79,14 @@ pub struct Cluster {
     pub(crate) pods: PlacedPods,
     workers: Vec<PlacementWorker>,
     pub(crate) nominees: FxHashMap<PodId, NominatedPod>,
+    pub(crate) nominees_by_node: FxHashMap<NodeId, Vec<PodId>>,
+    pub(crate) has_released_nomination: bool,
+    /// Placed pods that terminate because a scheduler has preempted them.
+    pub(crate) preempted: FxHashSet<PodId>,
     pub(crate) budgets: Vec<DisruptionBudget>,
     pub(crate) budgets_epoch: u64,
     pub(crate) preemption_rankings: Vec<PreemptionRanking>,
-    /// Pods by node row. Built by the first preemption.
+    /// Pods by node row. Built by the first preemption or nomination.
     pub(crate) pods_by_node: Option<Vec<Vec<PodId>>>,
 }
 
@@ -108,6 +114,9 @@ impl Cluster {
             pods: PlacedPods::default(),
             workers: (0..workers.max(1) as u64).map(|at| PlacementWorker::new(seed.wrapping_add(at + 1))).collect(),
             nominees: FxHashMap::default(),
+            nominees_by_node: FxHashMap::default(),
+            has_released_nomination: false,
+            preempted: FxHashSet::default(),
             budgets: Vec::new(),
             budgets_epoch: 0,
             preemption_rankings: Vec::new(),
@@ -237,7 +246,7 @@ impl Cluster {
             self.unindex_pod(id, before.node);
             self.state.remove_pod(before.node, &before.class, !before.pod_state.terminating);
         }
-        self.clear_nomination(id);
+        self.end_nomination(id, Some(node));
         node
     }
 
@@ -250,6 +259,9 @@ impl Cluster {
     pub fn remove_pod(&mut self, id: PodId) -> Option<NodeId> {
         self.clear_nomination(id);
         let placed = self.pods.remove(id)?;
+        if placed.pod_state.terminating {
+            self.preempted.remove(&id);
+        }
         self.unreserve(&placed);
         self.unindex_pod(id, placed.node);
         self.state.remove_pod(placed.node, &placed.class, !placed.pod_state.terminating);
@@ -284,11 +296,17 @@ impl Cluster {
                 *chosen = self.place_one(pod, &mut failed);
             }
         }
+        let mut diagnoses: FxHashMap<_, Arc<Diagnosis>> = FxHashMap::default();
+        let mut nominees = 0;
         let decide = |(pod, chosen): (&Pod, Option<NodeId>)| match chosen {
             Some(node) => Decision::Bound(node),
             None => {
-                let diagnosis = &mut failed.entry(pod.class.id).or_default().diagnosis;
-                Decision::Unschedulable(diagnosis.get_or_insert_with(|| Arc::new(self.diagnose(&pod.class))).clone())
+                // The nominated pods that a pod sees depend on its priority.
+                let priority = (!self.nominees.is_empty()).then_some(pod.priority);
+                let own = Some(pod.id).filter(|id| nominees < MAX_NOMINEE_DIAGNOSES && self.nominees.contains_key(id));
+                nominees += usize::from(own.is_some());
+                let diagnosis = diagnoses.entry((pod.class.id, priority, own));
+                Decision::Unschedulable(diagnosis.or_insert_with(|| Arc::new(self.diagnose_pod(pod, own))).clone())
             }
         };
         pods.iter().zip(chosen).map(decide).collect()
@@ -303,20 +321,28 @@ impl Cluster {
         let hopeless = |failure: &FailedClass| {
             failure.pods == self.pods.len() || !domains::has_pod_constraints(&self.state, &pod.class)
         };
-        if failed.get(&pod.class.id).is_some_and(hopeless) {
+        let is_nominated = self.nominees.contains_key(&pod.id);
+        if !is_nominated && failed.get(&pod.class.id).is_some_and(hopeless) {
             return None;
         }
         let hidden = self.hide_nominees(pod.priority, Some(pod.id));
         // Hiding nominated pods used journal entries that were reserved for claims.
         self.state.reserve_journal(1);
-        let node = self.place_nominee(pod).or_else(|| self.workers[0].place(&self.state, &pod.class));
+        let node = self.place_nominee(pod).or_else(|| match self.may_conflict_with_nominees(&pod.class) {
+            true => self.place_beside_nominees(&pod.class),
+            false => self.workers[0].place(&self.state, &pod.class),
+        });
+        if is_nominated && node.is_some() {
+            // The end of the reservation may free capacity.
+            failed.clear();
+        }
         match node {
             Some(node) => self.assume(pod, node),
             // Which nominated pods are hidden depends on the pod, so this failure says nothing about other pods of the
             // class.
             None if !hidden.is_empty() => {}
             None => {
-                failed.insert(pod.class.id, FailedClass { pods: self.pods.len(), diagnosis: None });
+                failed.insert(pod.class.id, FailedClass { pods: self.pods.len() });
             }
         }
         self.restore_nominees(hidden);
@@ -326,12 +352,42 @@ impl Cluster {
     /// Places a nominated pod on the node that preemption made room on, if it fits there.
     fn place_nominee(&mut self, pod: &Pod) -> Option<NodeId> {
         let node = self.nominated(pod.id)?;
-        let mut pipeline = FilterPipeline::new(&self.state, &pod.class);
-        let fits = self.state.node(node).present
-            && pipeline.refusal(&pod.class).is_none()
-            && pipeline.reasons(&self.state, &pod.class, node).is_empty()
-            && self.state.claim(node, &pod.class);
-        fits.then_some(node)
+        self.claim_first(&pod.class, [node])
+    }
+
+    /// Claims the first of some nodes that passes all filters.
+    fn claim_first(&mut self, class: &PodClass, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
+        // A pipeline can cost a pass over all nodes, so it is built only if a node has room.
+        let mut pipeline = None;
+        for node in nodes {
+            if !self.state.node(node).present || !self.state.ledger.fits(node, class.checked_amounts()) {
+                continue;
+            }
+            let pipeline = pipeline.get_or_insert_with(|| FilterPipeline::new(&self.state, class));
+            if pipeline.refusal(class).is_some() {
+                return None;
+            }
+            if self.rejections(pipeline, class, node).is_empty() && self.state.claim(node, class) {
+                return Some(node);
+            }
+        }
+        None
+    }
+
+    /// Places a pod on the first of some nodes that passes all filters, regardless of scores. A pod that is placed
+    /// already keeps its node.
+    pub fn schedule_on(&mut self, pod: &Pod, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
+        if let Some(placed) = self.pods.get(pod.id) {
+            return Some(placed.node);
+        }
+        let hidden = self.hide_nominees(pod.priority, Some(pod.id));
+        self.state.reserve_journal(1);
+        let node = self.claim_first(&pod.class, nodes);
+        if let Some(node) = node {
+            self.assume(pod, node);
+        }
+        self.restore_nominees(hidden);
+        node
     }
 
     fn index_pod(&mut self, id: PodId, node: NodeId) {
@@ -377,8 +433,7 @@ impl Cluster {
         let pod_state = PodState { priority: pod.priority, ..PodState::default() };
         self.index_pod(pod.id, node);
         self.pods.insert(pod.id, PlacedPod { node, class: pod.class.clone(), pod_state, reservations });
-        // The nomination is hidden during placement. A placed pod does not need it any more.
-        self.nominees.remove(&pod.id);
+        self.end_nomination(pod.id, Some(node));
     }
 
     fn place_in_parallel(&mut self, pods: &[Pod], chosen: &mut [Option<NodeId>]) {
@@ -416,6 +471,25 @@ impl Cluster {
             self.assume(pod, node);
             chosen[at] = Some(node);
         }
+    }
+
+    /// Explains why no node is feasible for a pod, with the nominated pods that it has to respect.
+    fn diagnose_pod(&mut self, pod: &Pod, own: Option<PodId>) -> Diagnosis {
+        let hidden = self.hide_nominees(pod.priority, own);
+        let mut diagnosis = self.diagnose(&pod.class);
+        if diagnosis.refusal.is_none() && self.may_conflict_with_nominees(&pod.class) {
+            let mut pipeline = FilterPipeline::new(&self.state, &pod.class);
+            let nodes: Vec<NodeId> = self.nominees_by_node.keys().copied().collect();
+            for node in nodes {
+                if self.state.node(node).present && pipeline.reasons(&self.state, &pod.class, node).is_empty() {
+                    for reason in self.rejections(&mut pipeline, &pod.class, node) {
+                        *diagnosis.reasons.entry(reason).or_default() += 1;
+                    }
+                }
+            }
+        }
+        self.restore_nominees(hidden);
+        diagnosis
     }
 
     /// Explains why no node is feasible for a class. Feasible nodes are not included.

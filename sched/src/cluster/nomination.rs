@@ -1,44 +1,92 @@
 //! Nominated pods: pods that wait on one node until preempted pods have left.
 //!
 //! A nominated pod reserves its capacity against pods of the same and of lower priority. Pods of higher priority ignore
-//! it.
+//! it. It may end up on another node, so it satisfies no affinity, and its anti-affinity and spread count only when its
+//! own node is examined.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use crate::cluster::Cluster;
 use crate::nodes::ledger::NodeId;
+use crate::pipeline::FilterPipeline;
 use crate::pods::class::{Pod, PodClass};
 use crate::pods::template::PodId;
+use crate::reason::Reason;
+use crate::topology::domains;
+use crate::worker::score_all;
 
 #[derive(Debug)]
 pub(crate) struct NominatedPod {
     pub node: NodeId,
     class: Arc<PodClass>,
     priority: i32,
+    /// The reservation is lifted while a pod that ignores it is examined.
+    is_hidden: bool,
 }
 
 impl Cluster {
     /// Reserves capacity on a node for a pod that waits for preempted pods to terminate. A pod has at most one
     /// nominated node. Placing the pod ends its nomination.
     pub fn nominate(&mut self, pod: &Pod, node: NodeId) {
-        self.clear_nomination(pod.id);
         if self.pods.contains(pod.id) {
             return;
         }
-        self.state.add_pod(node, &pod.class, true);
-        self.nominees.insert(pod.id, NominatedPod { node, class: pod.class.clone(), priority: pod.priority });
+        self.index_pods_by_node();
+        // The new reservation comes first: the row of an absent node exists only as long as it has pods.
+        self.state.add_nominee(node, &pod.class);
+        self.end_nomination(pod.id, Some(node));
+        let nominee = NominatedPod { node, class: pod.class.clone(), priority: pod.priority, is_hidden: false };
+        self.nominees.insert(pod.id, nominee);
+        self.nominees_by_node.entry(node).or_default().push(pod.id);
+    }
+
+    /// Like [`Cluster::nominate`], for a node that may not be known yet.
+    pub fn nominate_by_name(&mut self, pod: &Pod, name: &Arc<str>) {
+        if !self.pods.contains(pod.id) {
+            let node = self.state.find_or_insert(name);
+            self.nominate(pod, node);
+        }
     }
 
     /// Releases the capacity that is reserved for a nominated pod. Returns the node.
     pub fn clear_nomination(&mut self, id: PodId) -> Option<NodeId> {
-        let nominee = self.nominees.remove(&id)?;
-        self.state.remove_pod(nominee.node, &nominee.class, true);
-        Some(nominee.node)
+        self.end_nomination(id, None)
+    }
+
+    /// Ends a nomination. `successor` is the node that the pod holds from now on.
+    pub(crate) fn end_nomination(&mut self, id: PodId, successor: Option<NodeId>) -> Option<NodeId> {
+        let NominatedPod { node, class, is_hidden, .. } = self.nominees.remove(&id)?;
+        if let Some(on_node) = self.nominees_by_node.get_mut(&node) {
+            on_node.retain(|other| *other != id);
+            if on_node.is_empty() {
+                self.nominees_by_node.remove(&node);
+            }
+        }
+        if !is_hidden {
+            self.state.hide_nominee(node, &class);
+        }
+        if !self.nominees_by_node.contains_key(&node) {
+            self.state.free_row(node);
+        }
+        self.has_released_nomination |= successor != Some(node);
+        Some(node)
+    }
+
+    /// Whether a nomination has given up its capacity since the last call. Rejected pods may fit then.
+    pub fn take_released_nomination(&mut self) -> bool {
+        std::mem::take(&mut self.has_released_nomination)
     }
 
     /// Returns the nominated node of a pod.
     pub fn nominated(&self, id: PodId) -> Option<NodeId> {
         self.nominees.get(&id).map(|nominee| nominee.node)
+    }
+
+    /// Lists the pods that are nominated to a node with a priority below `priority`.
+    pub fn nominees_below(&self, node: NodeId, priority: i32) -> Vec<PodId> {
+        let on_node = self.nominees_by_node.get(&node).into_iter().flatten();
+        on_node.copied().filter(|id| self.nominees[id].priority < priority).collect()
     }
 
     /// Hides nominated pods of lower priority than `priority`, and the nomination of pod `own`. Returns the hidden
@@ -51,8 +99,10 @@ impl Cluster {
         let mut unseen: Vec<PodId> = unseen.map(|(id, _)| *id).collect();
         unseen.sort_unstable();
         for id in &unseen {
-            let NominatedPod { node, class, .. } = &self.nominees[id];
-            self.state.remove_pod(*node, class, true);
+            if let Some(nominee) = self.nominees.get_mut(id) {
+                nominee.is_hidden = true;
+                self.state.hide_nominee(nominee.node, &nominee.class);
+            }
         }
         unseen
     }
@@ -60,10 +110,53 @@ impl Cluster {
     /// Restores hidden nominations, except those that have ended.
     pub(crate) fn restore_nominees(&mut self, hidden: Vec<PodId>) {
         for id in hidden {
-            if let Some(NominatedPod { node, class, .. }) = self.nominees.get(&id) {
-                self.state.add_pod(*node, class, true);
+            if let Some(nominee) = self.nominees.get_mut(&id) {
+                nominee.is_hidden = false;
+                self.state.add_nominee(nominee.node, &nominee.class);
             }
         }
+    }
+
+    /// Returns the reasons of the first filter that rejects a node, without or with the pods nominated to it.
+    pub(crate) fn rejections(&mut self, pipeline: &mut FilterPipeline, class: &PodClass, node: NodeId) -> Vec<Reason> {
+        let reasons = pipeline.reasons(&self.state, class, node);
+        if !reasons.is_empty() || pipeline.topology.is_empty() || !self.nominees_by_node.contains_key(&node) {
+            return reasons;
+        }
+        self.count_nominees(pipeline, node, 1);
+        let reasons = pipeline.reasons(&self.state, class, node);
+        self.count_nominees(pipeline, node, -1);
+        reasons
+    }
+
+    /// Adds (`by` = 1) or removes (-1) the visible nominees of a node in the counts that constraints use.
+    fn count_nominees(&mut self, pipeline: &mut FilterPipeline, node: NodeId, by: i32) {
+        let on_node = self.nominees_by_node.get(&node).into_iter().flatten();
+        for nominee in on_node.map(|id| &self.nominees[id]).filter(|nominee| !nominee.is_hidden) {
+            let terms = &nominee.class.pod_terms;
+            self.state.pod_counts.count(terms.label_set, &terms.carried_terms, node, true, by);
+        }
+        pipeline.topology.refresh(&self.state, node);
+    }
+
+    /// Whether a nominated pod can reject a node that has room for a pod of this class.
+    pub(crate) fn may_conflict_with_nominees(&self, class: &PodClass) -> bool {
+        if self.nominees.is_empty() || !domains::has_pod_constraints(&self.state, class) {
+            return false;
+        }
+        let repels = |class: &PodClass| !class.template.anti_affinity.is_empty();
+        repels(class)
+            || !class.pod_terms.hard_spread.is_empty()
+            || self.nominees.values().any(|nominee| repels(&nominee.class))
+    }
+
+    /// Claims the best node that stays feasible with its nominated pods. All nodes are examined.
+    pub(crate) fn place_beside_nominees(&mut self, class: &PodClass) -> Option<NodeId> {
+        let mut feasible = score_all(&self.state, class);
+        feasible.sort_by_key(|(_, scores, _)| Reverse(scores.total(&class.profile.weights)));
+        let mut pipeline = FilterPipeline::new(&self.state, class);
+        let mut nodes = feasible.into_iter().map(|(node, ..)| node);
+        nodes.find(|node| self.rejections(&mut pipeline, class, *node).is_empty() && self.state.claim(*node, class))
     }
 }
 

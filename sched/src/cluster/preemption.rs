@@ -137,23 +137,40 @@ impl Cluster {
     /// Finds the node where preemption costs least, and the pods to evict.
     ///
     /// # Errors
-    /// Returns why preemption is not possible: evictions help on no node, or pods are already terminating on the
-    /// nominated node.
+    /// Returns why preemption is not possible: evictions help on no node, or the pod
+    /// [awaits its victims](Cluster::awaits_victims).
     pub fn preempt(&mut self, pod: &Pod) -> Result<Preemption, PreemptionFailure> {
-        if self.awaits_victims(pod) {
-            return Err(PreemptionFailure::Ineligible("not eligible due to a terminating pod on the nominated node."));
-        }
         self.index_pods_by_node();
         let hidden = self.hide_nominees(pod.priority, Some(pod.id));
-        let found = self.cheapest(pod);
+        let found = if self.awaits_victims(pod) {
+            Err(PreemptionFailure::Ineligible("not eligible due to a terminating pod on the nominated node."))
+        } else {
+            let nodes = self.state.present;
+            self.cheapest(pod).map_err(|hindrances| PreemptionFailure::Hindered { nodes, hindrances })
+        };
         self.restore_nominees(hidden);
-        found.map_err(|hindrances| PreemptionFailure::Hindered { nodes: self.state.present, hindrances })
+        found
     }
 
-    /// Whether pods of lower priority are terminating on the nominated node of a pod.
+    /// Records that a terminating pod was preempted by a scheduler. Only such pods make a nominated pod wait.
+    pub fn mark_preempted(&mut self, id: PodId) {
+        if self.pods.get(id).is_some_and(|placed| placed.pod_state.terminating) {
+            self.preempted.insert(id);
+        }
+    }
+
+    /// Whether preempted pods of lower priority are terminating on the nominated node of a pod, and that node can still
+    /// take the pod.
     pub fn awaits_victims(&self, pod: &Pod) -> bool {
-        let leaving = |node: NodeId| self.candidates(node, pod.priority).iter().any(|candidate| !candidate.live);
-        self.nominated(pod.id).is_some_and(leaving)
+        let Some(node) = self.nominated(pod.id).filter(|node| self.state.node(*node).present) else { return false };
+        if !self.candidates(node, pod.priority).iter().any(|candidate| self.preempted.contains(&candidate.id)) {
+            return false;
+        }
+        let mut pipeline = FilterPipeline::new(&self.state, &pod.class);
+        let reasons = pipeline.reasons(&self.state, &pod.class, node);
+        pipeline.refusal(&pod.class).is_none()
+            && reasons.first().is_none_or(Reason::is_resolvable)
+            && !self.exceeds_capacity(&pod.class, node)
     }
 
     fn cheapest(&mut self, pod: &Pod) -> Result<Preemption, BTreeMap<PreemptionObstacle, usize>> {
@@ -264,7 +281,7 @@ impl Cluster {
 
     /// Checks whether evictions can make a node feasible, based on the first filter that rejects it.
     fn may_help(
-        &self,
+        &mut self,
         pipeline: &mut FilterPipeline,
         class: &PodClass,
         node: NodeId,
@@ -282,21 +299,22 @@ impl Cluster {
                 return Err(Vec::new());
             }
         } else {
-            match pipeline.reasons(state, class, node).first() {
+            match self.rejections(pipeline, class, node).first() {
                 None => return Err(Vec::new()),
                 Some(reason) if !reason.is_resolvable() => return unhelpful,
                 Some(_) => {}
             }
         }
-        // Evictions do not help if the request exceeds the total capacity of the node.
+        if self.exceeds_capacity(class, node) { unhelpful } else { Ok(()) }
+    }
+
+    /// Whether the first filter that fails is a request above the total capacity of a node, which no eviction changes.
+    fn exceeds_capacity(&self, class: &PodClass, node: NodeId) -> bool {
+        let state = &self.state;
         let beyond =
             |take: &ColumnAmount| take.column != PODS && take.amount > state.ledger.capacity(take.column, node);
-        let beyond = filter::amounts_on(state, class, node).any(beyond);
-        if beyond && !filter::missing_resources(state, class, node).contains(&Reason::Ports) {
-            unhelpful
-        } else {
-            Ok(())
-        }
+        filter::amounts_on(state, class, node).any(beyond)
+            && !filter::missing_resources(state, class, node).contains(&Reason::Ports)
     }
 
     /// Evaluates preemption on one node. Returns the cost and the victims. The cluster is unchanged afterwards.
@@ -319,7 +337,7 @@ impl Cluster {
         let feasible = self.would_fit(class, node, pipeline);
         let mut still = Vec::new();
         if !feasible {
-            still = pipeline.reasons(&self.state, class, node).into_iter().map(PreemptionObstacle::Still).collect();
+            still = self.rejections(pipeline, class, node).into_iter().map(PreemptionObstacle::Still).collect();
         } else {
             let over_budget = self.over_budget(&candidates);
             let ranking = (0..candidates.len()).filter(|at| over_budget[*at]);
@@ -354,7 +372,7 @@ impl Cluster {
         Ok((cost, gone.iter().map(|one| one.id).collect()))
     }
 
-    fn would_fit(&self, class: &PodClass, node: NodeId, pipeline: &mut FilterPipeline) -> bool {
+    fn would_fit(&mut self, class: &PodClass, node: NodeId, pipeline: &mut FilterPipeline) -> bool {
         if !self.state.ledger.fits(node, class.checked_amounts()) {
             return false;
         }
@@ -362,7 +380,7 @@ impl Cluster {
             return true;
         }
         pipeline.topology.refresh(&self.state, node);
-        pipeline.reasons(&self.state, class, node).is_empty()
+        self.rejections(pipeline, class, node).is_empty()
     }
 
     /// Removes a pod temporarily. The change is not written to the journal because it is reverted before any other
@@ -405,8 +423,8 @@ impl Cluster {
         candidates.iter().map(violates).collect()
     }
 
-    /// Builds the index of pods by node on the first preemption.
-    fn index_pods_by_node(&mut self) {
+    /// Builds the index of pods by node on its first use.
+    pub(super) fn index_pods_by_node(&mut self) {
         if self.pods_by_node.is_some() {
             return;
         }

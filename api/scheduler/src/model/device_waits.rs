@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_sched::PodId;
 use kelson_wire::kube::Keyed;
 
-use crate::binding::{BindingCycle, PodBinding};
+use crate::binding::{BindingCycle, PREEMPTED_IN_MEMORY, PodBinding};
 use crate::devices::readiness::Readiness;
 use crate::model::Model;
 
@@ -17,6 +18,7 @@ struct DeviceWait {
     cycle: BindingCycle,
     /// Start of the wait, in the model's milliseconds.
     since: u64,
+    is_preempted: bool,
 }
 
 /// The waiting pods. Each holds a place on a node, which bounds their number.
@@ -31,6 +33,14 @@ impl DeviceWaits {
     /// Makes the next check due.
     pub fn claim_changed(&mut self) {
         self.next_check = self.next_check.map(|_| 0);
+    }
+
+    /// Makes the wait of a pod fail at once. Returns false if the pod does not wait.
+    pub fn preempt(&mut self, id: PodId) -> bool {
+        let Some(wait) = self.waits.iter_mut().find(|wait| wait.cycle.binding.id == id) else { return false };
+        wait.is_preempted = true;
+        self.next_check = Some(0);
+        true
     }
 
     pub fn next_check(&self) -> Option<u64> {
@@ -80,7 +90,7 @@ impl Model {
 
     /// Suspends a binding cycle until [`Model::finished_device_waits`] returns it.
     pub fn wait_for_devices(&mut self, cycle: BindingCycle, now: u64) {
-        self.device_waits.waits.push(DeviceWait { cycle, since: now });
+        self.device_waits.waits.push(DeviceWait { cycle, since: now, is_preempted: false });
         self.device_waits.next_check = Some(now);
     }
 
@@ -92,6 +102,10 @@ impl Model {
         let mut finished = Vec::new();
         for wait in std::mem::take(&mut self.device_waits.waits) {
             if !self.is_binding(&wait.cycle.binding) {
+                continue;
+            }
+            if wait.is_preempted {
+                finished.push((wait.cycle, Err(PREEMPTED_IN_MEMORY.into())));
                 continue;
             }
             match self.device_wait(&wait.cycle.binding, Duration::from_millis(now - wait.since)) {

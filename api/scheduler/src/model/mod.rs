@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use kelson_sched::{
     Cluster, ClusterEvents, Decision, Diagnosis, DisruptionBudget, NodeId, Pod, PodClass, PodId, PodTemplate,
-    QueueConfig, SchedulingQueue,
+    PreemptionFailure, QueueConfig, SchedulingQueue,
 };
 use kelson_wire::kube::{Delta, Keyed};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -60,6 +60,8 @@ pub(super) struct TrackedPod {
     profile_template: Option<Arc<PodTemplate>>,
     /// Number of pods that are being evicted for this pod.
     pub victims: u32,
+    /// An attempt could not preempt because of these evictions. Their end activates the pod.
+    awaits_evictions: bool,
     /// Number of scheduling attempts.
     attempts: u32,
     /// Time at which the pod first became schedulable.
@@ -94,6 +96,8 @@ pub struct Model {
     /// Pods that are being evicted, each with the pod that preempts it.
     pub(super) evicting: FxHashMap<PodId, PodId>,
     pub(super) evictions: VecDeque<Eviction>,
+    /// A preemption of the current batch has taken a node from a pod that was not bound yet.
+    has_displaced_pod: bool,
     pub(super) budgets: BTreeMap<(Arc<str>, Arc<str>), DisruptionBudget>,
     pub(super) default_spread: DefaultSpread,
     pub(super) pod_groups: PodGroups,
@@ -130,6 +134,7 @@ impl Model {
             report_queue: VecDeque::new(),
             evicting: FxHashMap::default(),
             evictions: VecDeque::new(),
+            has_displaced_pod: false,
             budgets: BTreeMap::new(),
             default_spread: DefaultSpread::default(),
             pod_groups: PodGroups::default(),
@@ -168,6 +173,7 @@ impl Model {
         if let Some(view) = &delta.new {
             self.update_pod(view, now);
         }
+        self.wake_for_freed_capacity(now);
     }
 
     /// Returns an unused pod id.
@@ -193,6 +199,7 @@ impl Model {
                 stage: PodStage::Idle,
                 profile_template: None,
                 victims: 0,
+                awaits_evictions: false,
                 attempts: 0,
                 since: None,
                 reported: None,
@@ -208,7 +215,7 @@ impl Model {
             tracked.profile_template = None;
         }
         if view.meta().is_terminating() {
-            self.eviction_ended(id);
+            self.eviction_ended(id, now);
         }
         let Some(tracked) = self.pods.get_mut(&id) else { return };
         if !view.node_name.is_empty() {
@@ -221,6 +228,9 @@ impl Model {
             let template = profile_template.unwrap_or_else(|| view.template.clone());
             let before = self.cluster.placed(id);
             let node = self.cluster.add_pod(id, &view.node_name, &template, view.state());
+            if view.preempted {
+                self.cluster.mark_preempted(id);
+            }
             let mut events = ClusterEvents::default();
             if before.is_some_and(|before| before != node) {
                 events |= ClusterEvents::POD_REMOVED;
@@ -236,7 +246,14 @@ impl Model {
         match tracked.stage {
             // The watch is behind the binding.
             PodStage::Binding | PodStage::Assumed | PodStage::Bound => {}
-            PodStage::Idle | PodStage::Pending => self.enqueue(id, now),
+            PodStage::Idle | PodStage::Pending => {
+                let was_idle = tracked.stage == PodStage::Idle;
+                self.enqueue(id, now);
+                // An update that leaves the field as it is may be older than the nomination in memory.
+                if before.nominated != view.nominated || was_idle && view.nominated.is_some() {
+                    self.follow_nomination(id);
+                }
+            }
         }
     }
 
@@ -264,14 +281,6 @@ impl Model {
         let Some(tracked) = self.pods.get_mut(&id) else { return };
         tracked.stage = PodStage::Pending;
         let class = self.cluster.class(&view.template);
-        if let Some(name) = &view.nominated
-            && tracked.attempts == 0
-            && self.cluster.nominated(id).is_none()
-            && let Some(node) = self.cluster.node(name)
-        {
-            // Nominated by an earlier scheduler process.
-            self.cluster.nominate(&Pod { id, class: class.clone(), priority: view.priority }, node);
-        }
         let before = self.queue.depths();
         self.queue.add(id, class, view.priority, view.created(), now);
         self.count_incoming("PodAdd", before);
@@ -314,7 +323,7 @@ impl Model {
 
     fn delete_pod(&mut self, uid: &Arc<str>, now: u64) {
         let Some(id) = self.by_uid.remove(uid) else { return };
-        self.eviction_ended(id);
+        self.eviction_ended(id, now);
         if let Some(tracked) = self.pods.remove(&id) {
             self.leave_group(&tracked.view, id);
         }
@@ -357,6 +366,7 @@ impl Model {
             }
         }
         self.schedule_alone(alone, now, &mut batch);
+        self.wake_for_freed_capacity(now);
         batch
     }
 
@@ -399,13 +409,15 @@ impl Model {
         let mut message: Option<(Arc<Diagnosis>, Arc<str>)> = None;
         for (pod, decision) in pods.iter().zip(decisions) {
             match decision {
+                // An earlier pod of the batch has preempted it.
+                Decision::Bound(_) if self.cluster.placed(pod.id).is_none() => self.queue.retry(pod.id, now),
                 Decision::Bound(node) => {
                     counted |= self.cluster.is_counted(&pod.class);
                     batch.bindings.extend(self.bind(pod, node));
                 }
                 Decision::Unschedulable(diagnosis) => {
                     // Preemption needs at least one node.
-                    let room = if diagnosis.nodes == 0 { Err(None) } else { self.preempt(pod) };
+                    let room = if diagnosis.nodes == 0 { Err(None) } else { self.preempt(pod, now) };
                     let (deallocation, said) = self.find_deallocation(pod, &diagnosis);
                     batch.deallocations.extend(deallocation);
                     let before = self.queue.depths();
@@ -420,10 +432,12 @@ impl Model {
                     }));
                     let (text, nominated) = match room {
                         Ok(node) => (text.clone(), Some(node)),
-                        Err(None) => (text.clone(), None),
+                        Err(None) => (text.clone(), self.withdraw_nomination(pod.id)),
                         Err(Some(outlook)) => {
                             let said = said.map_or_else(String::new, |said| format!("{said}, "));
-                            (format!("{text} {said}{outlook}").into(), None)
+                            let is_kept = matches!(outlook, PreemptionFailure::Ineligible(_));
+                            let nominated = if is_kept { None } else { self.withdraw_nomination(pod.id) };
+                            (format!("{text} {said}{outlook}").into(), nominated)
                         }
                     };
                     self.report(pod.id, UNSCHEDULABLE, &text, nominated);
@@ -470,6 +484,11 @@ impl Model {
         // An unsent report is replaced, but its change of the nominated node is kept.
         let nominated = nominated.or_else(|| self.reports.get(&id)?.nominated.clone());
         let report = StatusReport { id, view: tracked.view.clone(), reason, message: message.clone(), nominated };
+        self.queue_report(report);
+    }
+
+    fn queue_report(&mut self, report: StatusReport) {
+        let id = report.id;
         if self.reports.insert(id, report).is_none() {
             self.report_queue.push_back(id);
         }
@@ -516,7 +535,8 @@ impl Model {
             BindingResult::Refused(why) => {
                 self.unreserve(id, now);
                 let was_announced = self.pods.get_mut(&id).is_some_and(|pod| std::mem::take(&mut pod.is_announced));
-                self.report(id, SCHEDULER_ERROR, &why.into(), was_announced.then(|| "".into()));
+                let nominated = self.withdraw_nomination(id).or_else(|| was_announced.then(|| "".into()));
+                self.report(id, SCHEDULER_ERROR, &why.into(), nominated);
                 None
             }
             BindingResult::Changed(view) if view.meta().uid == binding.view.meta().uid => {

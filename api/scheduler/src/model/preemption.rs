@@ -1,12 +1,12 @@
-//! Preemption, and updates of namespaces and disruption budgets.
+//! Preemption and nominations, and updates of namespaces and disruption budgets.
 
 use std::sync::Arc;
 
-use kelson_sched::{DisruptionBudget, Pod, PodId, PreemptionFailure};
+use kelson_sched::{ClusterEvents, DisruptionBudget, Pod, PodId, PreemptionFailure};
 use kelson_wire::kube::{Delta, Keyed};
 
-use crate::binding::{DEFAULT_SCHEDULER, Eviction};
-use crate::model::Model;
+use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, PREEMPTED_IN_MEMORY, StatusReport, UNSCHEDULABLE};
+use crate::model::{Model, PodStage};
 use crate::view::{BudgetView, NamespaceView};
 
 /// Message for a pod whose victims are terminating.
@@ -17,7 +17,7 @@ impl Model {
     ///
     /// # Errors
     /// Returns why preemption is not possible. `None` if the pod's profile disables preemption.
-    pub(super) fn preempt(&mut self, pod: &Pod) -> Result<Arc<str>, Option<PreemptionFailure>> {
+    pub(super) fn preempt(&mut self, pod: &Pod, now: u64) -> Result<Arc<str>, Option<PreemptionFailure>> {
         let tracked = self.pods.get(&pod.id).ok_or(None)?;
         let profile = self.profile(&tracked.view).and_then(|at| self.profiles.get(at));
         if profile.is_none_or(|profile| !profile.preempts) {
@@ -27,6 +27,7 @@ impl Model {
             return Err(Some(PreemptionFailure::NEVER));
         }
         if tracked.victims > 0 {
+            self.pods.entry(pod.id).and_modify(|tracked| tracked.awaits_evictions = true);
             return Err(Some(PreemptionFailure::Ineligible(LEAVING)));
         }
         let preemptor = tracked.view.meta().uid.clone();
@@ -34,22 +35,22 @@ impl Model {
         let scheduler = named.cloned().unwrap_or_else(|| DEFAULT_SCHEDULER.into());
         let found = self.cluster.preempt(pod);
         self.metrics.preempted(found.as_ref().ok().map(|found| found.victims.len()));
-        let found = match found {
-            Ok(found) => found,
-            Err(outlook) => {
-                if !self.cluster.awaits_victims(pod) {
-                    self.cluster.clear_nomination(pod.id);
-                }
-                return Err(Some(outlook));
-            }
-        };
+        let found = found.map_err(Some)?;
         let node = self.cluster.node_name(found.node).clone();
         self.cluster.nominate(pod, found.node);
-        for id in found.victims {
-            let Some(victim) = self.pods.get(&id).map(|tracked| tracked.view.clone()) else { continue };
-            if victim.meta().is_terminating() || self.evicting.insert(id, pod.id).is_some() {
+        let victims = found.victims.iter().filter_map(|id| Some((*id, self.pods.get(id)?.view.clone())));
+        let victims: Vec<_> = victims.filter(|(_, victim)| !victim.meta().is_terminating()).collect();
+        if !victims.is_empty() {
+            // They may not fit any more, and look for another node.
+            for id in self.cluster.nominees_below(found.node, pod.priority) {
+                self.revoke_nomination(id);
+            }
+        }
+        for (id, victim) in victims {
+            if self.evicting.contains_key(&id) || self.displace(id, now) {
                 continue;
             }
+            self.evicting.insert(id, pod.id);
             if let Some(tracked) = self.pods.get_mut(&pod.id) {
                 tracked.victims += 1;
             }
@@ -69,14 +70,81 @@ impl Model {
         self.evictions.pop_front()
     }
 
-    /// Handles a victim that is deleted or terminating, or could not be evicted. The pod that preempted it can then
-    /// preempt again.
-    pub fn eviction_ended(&mut self, victim: PodId) {
+    /// Takes the node from a victim whose binding is not sent yet, so that it need not be deleted. Returns false for
+    /// other pods.
+    fn displace(&mut self, id: PodId, now: u64) -> bool {
+        match self.pods.get(&id).map(|tracked| tracked.stage) {
+            // The current batch has placed it.
+            Some(PodStage::Pending) => {
+                self.cluster.remove_pod(id);
+            }
+            Some(PodStage::Binding) => {
+                let Some(cycle) = self.volume_binder.cancel(id) else { return self.device_waits.preempt(id) };
+                self.binding_ended(cycle.binding, BindingResult::Refused(PREEMPTED_IN_MEMORY.into()), now, now);
+            }
+            _ => return false,
+        }
+        self.has_displaced_pod = true;
+        true
+    }
+
+    /// Activates rejected pods if a nomination or a displaced pod has given up capacity.
+    pub(super) fn wake_for_freed_capacity(&mut self, now: u64) {
+        if self.cluster.take_released_nomination() | std::mem::take(&mut self.has_displaced_pod) {
+            self.wake_pods("AssignedPodDelete", ClusterEvents::POD_REMOVED, now);
+        }
+    }
+
+    /// Takes over `status.nominatedNodeName` of a pending pod, which an earlier scheduler process or another component
+    /// may have written.
+    pub(super) fn follow_nomination(&mut self, id: PodId) {
+        let Some(tracked) = self.pods.get(&id) else { return };
+        let view = tracked.view.clone();
+        match view.nominated.as_deref().filter(|_| tracked.stage == PodStage::Pending) {
+            Some(name) => {
+                let pod = Pod { id, class: self.cluster.class(&view.template), priority: view.priority };
+                self.cluster.nominate_by_name(&pod, &name.into());
+            }
+            None => {
+                self.cluster.clear_nomination(id);
+            }
+        }
+    }
+
+    /// Ends the nomination of a pod. Returns the value that removes it from the API, if there was one.
+    pub(super) fn withdraw_nomination(&mut self, id: PodId) -> Option<Arc<str>> {
+        let is_shown = self.pods.get(&id).is_some_and(|tracked| tracked.view.nominated.is_some());
+        (self.cluster.clear_nomination(id).is_some() || is_shown).then(|| "".into())
+    }
+
+    /// Ends the nomination of a pod outside of its own attempt, and removes it from the API.
+    fn revoke_nomination(&mut self, id: PodId) {
+        let nominated = self.withdraw_nomination(id);
+        if let Some(unsent) = self.reports.get_mut(&id) {
+            unsent.nominated = nominated;
+        } else if let Some(view) = self.pods.get(&id).map(|tracked| tracked.view.clone()) {
+            self.queue_report(StatusReport { id, view, reason: UNSCHEDULABLE, message: "".into(), nominated });
+        }
+    }
+
+    /// Handles a victim that is deleted or terminating. The pod that preempted it can then preempt again.
+    pub(super) fn eviction_ended(&mut self, victim: PodId, now: u64) {
         if let Some(preemptor) = self.evicting.remove(&victim)
             && let Some(tracked) = self.pods.get_mut(&preemptor)
         {
             tracked.victims = tracked.victims.saturating_sub(1);
+            if tracked.victims == 0 && std::mem::take(&mut tracked.awaits_evictions) {
+                self.queue.wake_pod(preemptor, now);
+            }
         }
+    }
+
+    /// Handles a victim that could not be evicted. No event follows, so the pod that preempted it is activated.
+    pub fn eviction_failed(&mut self, victim: PodId, now: u64) {
+        if let Some(tracked) = self.evicting.get(&victim).and_then(|preemptor| self.pods.get_mut(preemptor)) {
+            tracked.awaits_evictions = true;
+        }
+        self.eviction_ended(victim, now);
     }
 
     /// Applies an update of a namespace.

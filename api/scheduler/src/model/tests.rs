@@ -267,8 +267,8 @@ fn an_eviction_that_failed_is_tried_again() {
     world.see(&ranked("high", 10, "}"), 0);
     world.schedule(0);
     let eviction = world.model.next_eviction().expect("the lower one goes");
-    world.model.eviction_ended(eviction.id);
-    world.schedule(400_000);
+    world.model.eviction_failed(eviction.id, 0);
+    world.schedule(1_000);
     assert!(world.model.next_eviction().is_some());
 }
 
@@ -448,3 +448,6 @@ fn pods_go_to_the_profile_that_they_name() {
     assert_eq!(names(&sent), ["second", ""]);
     assert_eq!(world.model.profile_template(&sent[0].view).unwrap().profile, 1);
 }
+
+#[path = "nomination_tests.rs"]
+mod nominations;

@@ -262,3 +262,15 @@ fn limits_of_volumes_are_respected() {
     world.model.limits_changed(&Delta { old: Some(read(limits)), new: Some(read(&more)) }, 2_000);
     world.write(2_000);
 }
+
+#[test]
+fn a_victim_that_waits_for_its_volume_loses_its_node_and_is_not_deleted() {
+    let mut world = World::new(&["n"], "disks");
+    world.see_claim(claim(1, "{}", ""), 0);
+    world.see(&pod("low", "}"), 0);
+    world.write(0);
+    world.see(&pod("high", r#","priority":10}"#), 0);
+    assert!(world.schedule(0).is_empty() && world.model.next_eviction().is_none());
+    let placed = world.schedule(20_000);
+    assert_eq!(placed.iter().map(|(cycle, _)| &*cycle.binding.view.meta().name).collect::<Vec<_>>(), ["high"]);
+}

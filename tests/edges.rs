@@ -30,7 +30,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Only for the deprecated path `kelson_controllers::scheduler`.
     ("kelson-controllers", &["kelson-common", "kelson-wire", "kelson-scheduler"]),
     ("kelson-scheduler", &["kelson-common", "kelson-wire", "kelson-cel", "kelson-sched"]),
-    ("kelson-managed", &["kelson-common", "kelson-wire", "kelson-kql", "kelson-compose"]),
+    // The autoscaler asks the scheduler whether pods fit.
+    ("kelson-managed", &["kelson-common", "kelson-wire", "kelson-kql", "kelson-compose", "kelson-scheduler"]),
     ("kelson-host", &["kelson-common", "kelson-wire", "kelson-schema", "kelson-managed"]),
     ("kelson-vm", &["kelson-common", "kelson-wire", "kelson-managed", "kelson-node"]),
     ("kelson-client", &["kelson-common", "kelson-wire", "kelson-managed"]),

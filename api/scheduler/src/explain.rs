@@ -78,9 +78,6 @@ pub async fn explain(client: &Client, namespace: &str, name: &str) -> Result<Exp
     let pod: PodView = client.get(&Gvr::PODS, namespace, name).await?;
     let mut model = Model::new(vec![ProfileSettings::default()], 1, 0, QueueConfig::default(), Metrics::new(""));
     let no = 0;
-    for view in all(client, &Gvr::NAMESPACES).await? {
-        model.namespace_changed(&view, no);
-    }
     all(client, &BUDGETS).await?.iter().for_each(|delta| model.budget_changed(delta));
     all(client, &Gvr::SERVICES).await?.iter().for_each(|delta| model.default_spread.service_changed(delta));
     for delta in all(client, &REPLICATION_CONTROLLERS).await? {
@@ -90,16 +87,7 @@ pub async fn explain(client: &Client, namespace: &str, name: &str) -> Result<Exp
         all(client, &gvr).await?.iter().for_each(|delta| model.default_spread.selector_owner_changed(kind, delta));
     }
     all(client, &Gvr::NODES).await?.iter().for_each(|delta| model.node_changed(delta, no));
-    all(client, &STORAGE_CLASSES).await?.iter().for_each(|delta| model.class_changed(delta, no));
-    all(client, &CSI_DRIVERS).await?.iter().for_each(|delta| model.driver_changed(delta, no));
-    all(client, &CSI_NODES).await?.iter().for_each(|delta| model.limits_changed(delta, no));
-    all(client, &CAPACITIES).await?.iter().for_each(|delta| model.capacity_changed(delta, no));
-    all(client, &ATTACHMENTS).await?.iter().for_each(|delta| model.attachment_changed(delta, no));
-    all(client, &VOLUMES).await?.iter().for_each(|delta| model.volume_changed(delta, no));
-    all(client, &CLAIMS).await?.iter().for_each(|delta| model.claim_changed(delta, no));
-    all(client, &RESOURCE_SLICES).await?.iter().for_each(|delta| model.resource_slice_changed(delta, no));
-    all(client, &DEVICE_CLASSES).await?.iter().for_each(|delta| model.device_class_changed(delta, no));
-    all(client, &RESOURCE_CLAIMS).await?.iter().for_each(|delta| model.resource_claim_changed(delta, no));
+    model.load_filter_inputs(client).await?;
     for delta in all::<PodView>(client, &Gvr::PODS).await? {
         if delta.latest().meta().uid != pod.meta().uid {
             model.pod_changed(&delta, no);
@@ -126,6 +114,22 @@ async fn all<T: Keyed>(client: &Client, gvr: &Gvr) -> Result<Vec<Delta<T>>, ApiE
 }
 
 impl Model {
+    /// Reads what filters depend on besides nodes and pods: namespaces, volumes and devices.
+    pub(crate) async fn load_filter_inputs(&mut self, client: &Client) -> Result<(), ApiError> {
+        all(client, &Gvr::NAMESPACES).await?.iter().for_each(|delta| self.namespace_changed(delta, 0));
+        all(client, &STORAGE_CLASSES).await?.iter().for_each(|delta| self.class_changed(delta, 0));
+        all(client, &CSI_DRIVERS).await?.iter().for_each(|delta| self.driver_changed(delta, 0));
+        all(client, &CSI_NODES).await?.iter().for_each(|delta| self.limits_changed(delta, 0));
+        all(client, &CAPACITIES).await?.iter().for_each(|delta| self.capacity_changed(delta, 0));
+        all(client, &ATTACHMENTS).await?.iter().for_each(|delta| self.attachment_changed(delta, 0));
+        all(client, &VOLUMES).await?.iter().for_each(|delta| self.volume_changed(delta, 0));
+        all(client, &CLAIMS).await?.iter().for_each(|delta| self.claim_changed(delta, 0));
+        all(client, &RESOURCE_SLICES).await?.iter().for_each(|delta| self.resource_slice_changed(delta, 0));
+        all(client, &DEVICE_CLASSES).await?.iter().for_each(|delta| self.device_class_changed(delta, 0));
+        all(client, &RESOURCE_CLAIMS).await?.iter().for_each(|delta| self.resource_claim_changed(delta, 0));
+        Ok(())
+    }
+
     /// Evaluates all nodes for a pod that is not in the model.
     fn explain(&mut self, pod: &PodView) -> Explanation {
         let template = self.profile_template(pod).unwrap_or_else(|| pod.template.clone());

@@ -27,6 +27,7 @@ mod request_tests;
 mod retry;
 #[cfg(test)]
 mod scripted_api;
+pub mod simulation;
 mod updates;
 mod view;
 mod volumes;

@@ -2,28 +2,31 @@
 //!
 //! The nodes of each size are a pool of the service, which shrinks like any pool with an autoscaler.
 
-use std::collections::HashSet;
+use std::cmp::Reverse;
+use std::time::Instant;
 
+use kelson_scheduler::simulation::PodId;
 use serde_json::json;
 
-use super::plan::{self, Candidate};
-use super::pod::Pod;
+use super::observation::Observation;
+use super::scale_up::{self, Growth, Quota};
+use super::snapshot::Snapshot;
 use crate::catalogue::{Catalogue, Os, VmSize};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::PoolOwner;
 
-/// Most pending pods that one scan plans for. The others follow in later scans.
+/// Most pending pods that one scan plans for, apart from one of each kind. The others follow in later scans.
 const MAX_PODS: usize = 200;
 /// Most nodes of one size.
 const MAX_NODES: usize = 1000;
 
 /// Nodes that a cluster is to get.
-pub struct Purchase<'a> {
+pub struct Purchase {
     pub size: &'static VmSize,
     pub count: usize,
     /// The pods that they take.
-    pub pods: Vec<&'a Pod>,
+    pub pods: Vec<PodId>,
 }
 
 /// `napd4asv5` for `Standard_D4as_v5`.
@@ -50,35 +53,52 @@ pub fn add_nodes(cluster: &mut Cluster, size: &VmSize, count: usize, catalogue: 
 }
 
 /// Chooses among the general-purpose amd64 sizes: the one that takes the most pods, and of those the cheapest.
-/// `node` returns a node of a size, if the cluster can have that many more of them.
-pub fn choose<'a>(
-    catalogue: &'static Catalogue,
-    location: &str,
-    pending: &[&'a Pod],
-    node: impl Fn(&VmSize, usize) -> Option<Candidate<'a>>,
-) -> Option<Purchase<'a>> {
+/// `has_failed` says whether a pool is kept from growing. The snapshot is unchanged afterwards.
+pub fn choose(
+    snapshot: &mut Snapshot,
+    observation: &Observation,
+    pending: &[PodId],
+    quota: Quota<'_>,
+    has_failed: impl Fn(&str) -> bool,
+) -> Option<Purchase> {
+    let Observation { catalogue, cluster, .. } = observation;
+    let catalogue: &'static Catalogue = catalogue;
+    let location = &cluster.location;
     let sizes = catalogue.sizes_in(location).filter(|size| size.name.starts_with("Standard_D") && size.arch == "amd64");
     let priced = sizes.filter_map(|size| Some((catalogue.price(&size.name, location, Os::Linux)?.on_demand, size)));
-    let mut priced: Vec<_> = priced.collect();
+    let mut priced: Vec<_> = priced.filter(|(_, size)| !has_failed(&pool_name(size))).collect();
     priced.sort_by_key(|(price, _)| *price);
-    let mut tried = HashSet::new();
-    let options = priced.into_iter().filter_map(|(price, size)| {
-        let template = node(size, 1)?;
-        let pods: Vec<&Pod> = pending.iter().take(MAX_PODS).copied().filter(|pod| template.takes(pod)).collect();
-        // A dearer size of the same shape is only of use to pods that select it.
-        if pods.is_empty() || !tried.insert((size.vcpus, size.memory_mib, pods.len())) {
-            return None;
+
+    // Pods that no size takes must not keep the others out of the plan.
+    let groups = snapshot.groups(pending);
+    let share = (MAX_PODS / groups.len().max(1)).max(1);
+    let pending: Vec<PodId> = groups.into_iter().flat_map(|group| group.into_iter().take(share)).collect();
+
+    let deadline = Instant::now() + scale_up::MAX_ESTIMATION_TIME;
+    let mut best: Option<(i128, Purchase)> = None;
+    for (price, size) in priced {
+        let is_complete =
+            |(cost, purchase): &(i128, Purchase)| purchase.pods.len() == pending.len() && *cost <= i128::from(price);
+        if best.as_ref().is_some_and(|best| is_complete(best) || Instant::now() > deadline) {
+            break;
         }
-        let mut nodes = Vec::new();
-        for pod in &pods {
-            if !plan::place(&[*pod], &mut nodes).is_empty() {
-                nodes.push(Candidate { pods: vec![*pod], ..template.clone() });
-            }
+        let mut grown = cluster.clone();
+        if add_nodes(&mut grown, size, 0, catalogue, observation.wall_millis()).is_err() {
+            continue;
         }
-        // The quota may allow only some of them.
-        let count = (1..=nodes.len()).rev().find(|count| node(size, *count).is_some())?;
-        let pods: Vec<&Pod> = nodes.into_iter().take(count).flat_map(|node| node.pods).collect();
-        Some((i128::from(price) * count as i128, Purchase { size, count, pods }))
-    });
-    options.min_by_key(|(cost, purchase)| (std::cmp::Reverse(purchase.pods.len()), *cost)).map(|(_, best)| best)
+        let record = grown.pool(&pool_name(size));
+        let Some(growth) = record.and_then(|record| Growth::of(observation, &grown, record, quota)) else { continue };
+
+        let checkpoint = snapshot.simulation.checkpoint();
+        let estimate = scale_up::estimate(snapshot, &pending, &[&growth], deadline);
+        snapshot.simulation.roll_back(checkpoint);
+
+        let count = estimate.nodes();
+        let cost = i128::from(price) * count as i128;
+        let rank = (Reverse(estimate.pods.len()), cost);
+        if count > 0 && best.as_ref().is_none_or(|(cost, best)| rank < (Reverse(best.pods.len()), *cost)) {
+            best = Some((cost, Purchase { size, count, pods: estimate.pods }));
+        }
+    }
+    best.map(|(_, purchase)| purchase)
 }

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write as _;
+use std::sync::Arc;
 
 use kelson_wire::kube::{Gvr, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::pod::Pod;
+use super::objects::{Node, Pod};
 use crate::cluster::Cluster;
 use crate::cluster::addons::NAMESPACE;
 use crate::cluster::events::Event;
-use crate::cluster::kubernetes::{Kubernetes, Node};
+use crate::cluster::kubernetes::Kubernetes;
 
 /// Source of the events, and component of the lines in the logs of a cluster.
 pub const COMPONENT: &str = "cluster-autoscaler";
@@ -29,7 +30,7 @@ pub struct Reporter {
 
 impl Reporter {
     /// Records once for each pending pod that no pool can grow for it.
-    pub async fn no_scale_up(&mut self, kubernetes: &Kubernetes, pending: &[&Pod]) {
+    pub async fn no_scale_up(&mut self, kubernetes: &Kubernetes, pending: &[Arc<Pod>]) {
         let uids: HashSet<&str> = pending.iter().map(|pod| &*pod.metadata.uid).collect();
         self.stuck.retain(|uid| uids.contains(uid.as_str()));
         let new = pending.iter().filter(|pod| !self.stuck.contains(&*pod.metadata.uid));
@@ -42,8 +43,14 @@ impl Reporter {
     }
 
     /// Writes the ConfigMap if its content has changed. After a failure the next scan writes it.
-    pub async fn write_status(&mut self, kubernetes: &Kubernetes, cluster: &Cluster, nodes: &BTreeMap<String, Node>) {
-        let status = status_text(cluster, nodes);
+    pub async fn write_status(
+        &mut self,
+        kubernetes: &Kubernetes,
+        cluster: &Cluster,
+        nodes: &BTreeMap<Arc<str>, Node>,
+        is_healthy: bool,
+    ) {
+        let status = status_text(cluster, nodes, is_healthy);
         if status == self.status {
             return;
         }
@@ -61,10 +68,10 @@ impl Reporter {
     }
 }
 
-/// Records that a pool grows for these pods.
-pub async fn scaled_up(kubernetes: &Kubernetes, pods: &[&Pod], pool: &str, count: usize) {
+/// Records that pools grow for these pods. `growth` says which, and by how many nodes.
+pub async fn scaled_up(kubernetes: &Kubernetes, pods: &[Arc<Pod>], growth: &str) {
     for pod in pods.iter().take(MAX_EVENTS) {
-        let message = format!("pod triggered scale-up: agent pool {pool} grows by {count} nodes");
+        let message = format!("pod triggered scale-up: {growth}");
         Event { source: COMPONENT, reason: "TriggeredScaleUp", message }.record(kubernetes, "Pod", &pod.metadata).await;
     }
 }
@@ -76,17 +83,24 @@ pub async fn remove(kubernetes: &Kubernetes) {
     }
 }
 
+/// The name of a pool as a node group: that of its scale set.
+pub fn group_name(cluster: &Cluster, pool: &str) -> String {
+    format!("aks-{pool}-{}-vmss", cluster.uid)
+}
+
 /// YAML with the counts and bounds that the Kubernetes project's autoscaler shows, under the same keys.
-fn status_text(cluster: &Cluster, nodes: &BTreeMap<String, Node>) -> String {
+fn status_text(cluster: &Cluster, nodes: &BTreeMap<Arc<str>, Node>, is_healthy: bool) -> String {
     let counts = |pool: Option<&String>| {
         let is_member = |node: &&Node| pool.is_none() || node.metadata.labels.get("agentpool") == pool;
         let members = || nodes.values().filter(is_member);
-        let (total, ready) = (members().count(), members().filter(|node| node.is_ready()).count());
+        let (total, ready) = (members().count(), members().filter(|node| node.is_ready).count());
         format!("    nodeCounts:\n      registered:\n        total: {total}\n        ready: {ready}\n")
     };
-    let mut text = format!("autoscalerStatus: Running\nclusterWide:\n  health:\n{}nodeGroups:\n", counts(None));
+    let health = if is_healthy { "Healthy" } else { "Unhealthy" };
+    let mut text = format!("autoscalerStatus: Running\nclusterWide:\n  health:\n    status: {health}\n");
+    let _ = writeln!(text, "{}nodeGroups:", counts(None));
     for pool in cluster.live_pools().map(|record| &record.pool).filter(|pool| pool.enable_auto_scaling) {
-        let _ = write!(text, "- name: aks-{}-{}-vmss\n  health:\n{}", pool.name, cluster.uid, counts(Some(&pool.name)));
+        let _ = write!(text, "- name: {}\n  health:\n{}", group_name(cluster, &pool.name), counts(Some(&pool.name)));
         let (min, max) = (pool.min_count.unwrap_or(0), pool.max_count.unwrap_or(0));
         let _ = writeln!(text, "    cloudProviderTarget: {}\n    minSize: {min}\n    maxSize: {max}", pool.count);
     }

@@ -16,7 +16,10 @@ const COUNT: Format = Format(|text| text.parse::<u32>().is_ok(), "a whole number
 const FLAG: Format = Format(|text| text.to_lowercase().parse::<bool>().is_ok(), "true or false");
 const SHARE: Format = Format(|text| text.parse().is_ok_and(|share: f64| (0.0..=1.0).contains(&share)), "from 0 to 1");
 const PERCENT: Format = Format(|text| text.parse().is_ok_and(|part: f64| (0.0..=100.0).contains(&part)), "0 to 100");
-const EXPANDER: Format = Format(|text| text != "priority", "random, least-waste or most-pods");
+const EXPANDER: Format = Format(
+    |text| ["random", "least-waste", "most-pods", "priority"].contains(&text),
+    "random, least-waste, most-pods or priority",
+);
 
 /// Name, default and format. The delay after a deletion defaults to the scan interval.
 const SETTINGS: [(&str, &str, Format); 17] = [
@@ -37,6 +40,13 @@ const SETTINGS: [(&str, &str, Format); 17] = [
     ("scale-down-utilization-threshold", "0.5", SHARE),
     ("skip-nodes-with-local-storage", "false", FLAG),
     ("skip-nodes-with-system-pods", "true", FLAG),
+];
+
+/// Settings whose values are booleans instead of texts, with their defaults.
+const SWITCHES: [(&str, bool); 3] = [
+    ("daemonset-eviction-for-empty-nodes", false),
+    ("daemonset-eviction-for-occupied-nodes", true),
+    ("ignore-daemonsets-utilization", false),
 ];
 
 /// A bare number is in seconds.
@@ -65,6 +75,9 @@ impl Cluster {
         for (name, default, _) in &SETTINGS {
             let interval = profile.get("scan-interval").cloned().filter(|_| default.is_empty());
             profile.entry(*name).or_insert(interval.unwrap_or_else(|| (*default).into()));
+        }
+        for (name, default) in SWITCHES {
+            profile.entry(name).or_insert(default.into());
         }
         self.properties.insert(PROFILE.into(), profile.into());
         Ok(())

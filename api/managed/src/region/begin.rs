@@ -8,6 +8,7 @@ use super::operation::{Operation, OperationKind, Target};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
+use crate::pool::NodeVm;
 
 /// Longest time that a request waits for the autoscaler's change.
 const AUTOSCALER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -71,6 +72,19 @@ impl Region {
         kind: OperationKind,
         change: impl FnOnce(&mut Cluster) -> ArmResult<()>,
     ) -> ArmResult<(Cluster, String)> {
+        self.begin_with_vms(key, pool, kind, Vec::new(), change).await
+    }
+
+    /// The same with new VMs of the pool, which the caller has named and given zones. If their records are lost, the
+    /// operation creates VMs of its own choice.
+    pub(crate) async fn begin_with_vms(
+        &self,
+        key: &str,
+        pool: &str,
+        kind: OperationKind,
+        vms: Vec<NodeVm>,
+        change: impl FnOnce(&mut Cluster) -> ArmResult<()>,
+    ) -> ArmResult<(Cluster, String)> {
         if kind != OperationKind::Autoscale {
             self.wait_for_autoscaler(key, Some(pool)).await;
         }
@@ -89,6 +103,11 @@ impl Region {
             Ok(cluster.clone())
         });
         let cluster = cluster.await?;
+        for vm in vms {
+            if let Err(error) = self.put_vm(&cluster, vm).await {
+                tracing::warn!(%error, "the record of a new VM cannot be stored");
+            }
+        }
         self.start(&id).await;
         Ok((cluster, id))
     }

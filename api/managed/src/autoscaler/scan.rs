@@ -1,0 +1,224 @@
+//! One scan of a cluster: reads it, asks the planner, and acts.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Instant;
+
+use tokio::task::JoinSet;
+
+use super::objects::{self, Pod};
+use super::observation::Observation;
+use super::planner::{Action, Planner};
+use super::provision;
+use super::removal::{self, Removal};
+use super::scale_down::Departure;
+use super::scale_up::Increase;
+use super::status::{self, COMPONENT, Reporter};
+use super::taints::{self, DELETION_CANDIDATE, TO_BE_DELETED};
+use crate::catalogue::VmSize;
+use crate::cluster::Cluster;
+use crate::cluster::kubernetes::Kubernetes;
+use crate::error::{ArmError, ArmResult};
+use crate::region::{OperationKind, Region, now};
+
+/// Most nodes that get or lose the taint of a deletion candidate in one scan.
+const MAX_SOFT_TAINTS: usize = 10;
+
+/// The autoscaler of one cluster.
+pub struct Scanner {
+    region: Arc<Region>,
+    /// Key of the cluster.
+    key: String,
+    planner: Planner,
+    reporter: Reporter,
+    /// At most one scale-down runs beside the scans, so that a slow drain delays no scale-up.
+    removal: JoinSet<ArmResult<()>>,
+    /// The nodes of that scale-down.
+    departing: Vec<Arc<str>>,
+}
+
+impl Scanner {
+    pub fn new(region: Arc<Region>, key: String) -> Scanner {
+        let (planner, reporter) = Default::default();
+        Scanner { region, key, planner, reporter, removal: JoinSet::new(), departing: Vec::new() }
+    }
+
+    fn log(&self, text: &str) {
+        if let Some(cluster) = self.region.clusters.get(&self.key) {
+            self.region.host.log(&cluster.uid, COMPONENT, text);
+        }
+    }
+
+    pub async fn scan(&mut self) -> ArmResult<()> {
+        // Comes first: a removal that has ended has begun its operation.
+        self.reap_removal();
+        let cluster = self.region.cluster(&self.key)?;
+        // Another operation has the cluster: it may add or remove nodes itself.
+        if cluster.is_busy() {
+            return Ok(());
+        }
+        let Some(kubernetes) = self.region.kubernetes(&cluster)? else { return Ok(()) };
+        let client = kubernetes.client.clone().without_managed_fields();
+        let vms = self.region.vms(&cluster);
+        let mut observation = Observation::read(self.region.catalogue, &cluster, vms, &client).await?;
+        if self.release_abandoned_nodes(&kubernetes, &observation).await? {
+            return Ok(());
+        }
+        if !observation.is_idle() {
+            observation.read_workloads(&client).await?;
+        }
+
+        let (region, key) = (self.region.clone(), self.key.clone());
+        let mut planner = std::mem::take(&mut self.planner);
+        planner.is_removing = !self.removal.is_empty();
+        let planned = tokio::task::spawn_blocking(move || {
+            let quota = |cluster: &Cluster| region.check_quota(&key, cluster).is_ok();
+            let plan = planner.plan(&mut observation, &quota, RandomState::new().hash_one(()) as usize);
+            (planner, observation, plan)
+        });
+        let (planner, observation, plan) = planned.await.map_err(|error| ArmError::internal(error.to_string()))?;
+        self.planner = planner;
+
+        let is_healthy = !matches!(plan.action, Action::Halt);
+        self.reporter.write_status(&kubernetes, &cluster, &observation.nodes, is_healthy).await;
+        self.reporter.no_scale_up(&kubernetes, &plan.stuck).await;
+        if !plan.stuck.is_empty() {
+            self.log(&format!("NotTriggerScaleUp: no agent pool can grow for {} pending pods", plan.stuck.len()));
+        }
+        // A change of a pool outdates the plan.
+        if self.region.cluster(&self.key)?.pools != cluster.pools {
+            return Ok(());
+        }
+        match plan.action {
+            Action::None => {}
+            Action::Halt => self.log("ClusterUnhealthy: too many nodes are not ready, so no pool grows or shrinks"),
+            Action::Grow(increases, pods) => self.grow(&kubernetes, &cluster, &increases, &pods).await?,
+            Action::Provision(size, count, pods) => self.provision(&kubernetes, size, count, &pods).await?,
+            Action::Remove(departures) => self.remove(&kubernetes, &observation, departures),
+        }
+        self.mark_unneeded_nodes(&kubernetes, &observation).await
+    }
+
+    fn reap_removal(&mut self) {
+        let Some(ended) = self.removal.try_join_next() else { return };
+        let departed = std::mem::take(&mut self.departing);
+        if let Err(error) = ended.unwrap_or_else(|error| Err(ArmError::internal(error.to_string()))) {
+            self.log(&format!("ScaleDownFailed: {}", error.message));
+            self.planner.failed = Some(Instant::now());
+            // Other nodes get their turn before these are tried again.
+            self.planner.unneeded.retain(|name, _| !departed.contains(name));
+        }
+    }
+
+    /// Makes the nodes usable again whose removal has failed, or has ended with an earlier process. Returns whether
+    /// there were any.
+    async fn release_abandoned_nodes(&self, kubernetes: &Kubernetes, observation: &Observation) -> ArmResult<bool> {
+        let mut has_released = false;
+        for (name, node) in observation.nodes.iter().chain(&observation.deallocated) {
+            if node.has_taint(TO_BE_DELETED) && !self.departing.contains(name) {
+                taints::set(&kubernetes.client, name, TO_BE_DELETED, false).await?;
+                has_released = true;
+            }
+        }
+        Ok(has_released)
+    }
+
+    /// Makes new pods prefer the nodes that stay.
+    async fn mark_unneeded_nodes(&self, kubernetes: &Kubernetes, observation: &Observation) -> ArmResult<()> {
+        let is_unneeded = |name: &str| self.planner.unneeded.contains_key(name);
+        let mut outdated = Vec::new();
+        for (name, node) in observation.nodes.iter().chain(&observation.deallocated) {
+            if node.has_taint(DELETION_CANDIDATE) != is_unneeded(name) && !self.departing.contains(name) {
+                outdated.push(name);
+            }
+        }
+        outdated.truncate(MAX_SOFT_TAINTS);
+        for name in outdated {
+            taints::set(&kubernetes.client, name, DELETION_CANDIDATE, is_unneeded(name)).await?;
+        }
+        Ok(())
+    }
+
+    async fn grow(
+        &mut self,
+        kubernetes: &Kubernetes,
+        planned: &Cluster,
+        increases: &[Increase],
+        pods: &[Arc<Pod>],
+    ) -> ArmResult<()> {
+        let mut growths = Vec::new();
+        for increase in increases {
+            let (pool, count, vms) = (&increase.pool, increase.count(), increase.new_vms.clone());
+            let begun = self.region.begin_with_vms(&self.key, pool, OperationKind::Autoscale, vms, |cluster| {
+                removal::check_scaled(cluster, pool)?;
+                // The names of the VMs and the bounds are those of the record that was planned with.
+                if cluster.pool(pool) != planned.pool(pool) {
+                    return Err(ArmError::conflict("OperationNotAllowed", "The agent pool has changed."));
+                }
+                cluster.pool_mut(pool).into_iter().for_each(|record| increase.apply(record));
+                self.region.check_quota(&self.key, cluster)
+            });
+            begun.await?;
+            self.planner.added = Some(Instant::now());
+            let growth = format!("agent pool {pool} grows by {count} nodes");
+            self.log(&format!("ScaleUp: {} pending pods, {growth}", pods.len()));
+            growths.push(growth);
+        }
+        status::scaled_up(kubernetes, pods, &growths.join(", ")).await;
+        Ok(())
+    }
+
+    async fn provision(
+        &mut self,
+        kubernetes: &Kubernetes,
+        size: &VmSize,
+        count: usize,
+        pods: &[Arc<Pod>],
+    ) -> ArmResult<()> {
+        let pool = provision::pool_name(size);
+        let begun = self.region.begin_on_pool(&self.key, &pool, OperationKind::Autoscale, |cluster| {
+            if cluster.stopped || !cluster.is_autoprovisioned() {
+                return Err(ArmError::conflict("OperationNotAllowed", "Node autoprovisioning has ended."));
+            }
+            provision::add_nodes(cluster, size, count, self.region.catalogue, now())?;
+            self.region.check_quota(&self.key, cluster)
+        });
+        begun.await?;
+        self.planner.added = Some(Instant::now());
+        self.log(&format!("ScaleUp: {count} nodes of the size {} are provisioned", size.name));
+        status::scaled_up(kubernetes, pods, &format!("agent pool {pool} grows by {count} nodes")).await;
+        Ok(())
+    }
+
+    fn remove(&mut self, kubernetes: &Kubernetes, observation: &Observation, departures: Vec<Departure>) {
+        for Departure { name, pool, .. } in &departures {
+            self.log(&format!("ScaleDown: removing node {name} of agent pool {pool}"));
+        }
+        self.departing = departures.iter().map(|departure| departure.name.clone()).collect();
+        self.planner.deleted = Some(Instant::now());
+        let removal = Removal {
+            region: self.region.clone(),
+            key: self.key.clone(),
+            kubernetes: kubernetes.clone(),
+            profile: observation.profile.clone(),
+            departures,
+        };
+        self.removal.spawn(removal.run());
+    }
+
+    /// Removes what the autoscaler has put into a cluster that it no longer scales.
+    pub async fn finish(mut self) -> ArmResult<()> {
+        // A removal ends by itself when its pool is not scaled.
+        self.removal.join_next().await;
+        let Some(kubernetes) = self.region.kubernetes(&self.region.cluster(&self.key)?)? else { return Ok(()) };
+        status::remove(&kubernetes).await;
+        for (name, node) in &objects::list_nodes(&kubernetes.client).await? {
+            for key in [TO_BE_DELETED, DELETION_CANDIDATE] {
+                if node.has_taint(key) {
+                    taints::set(&kubernetes.client, name, key, false).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -203,6 +203,8 @@ impl Pod {
 pub struct Node {
     pub metadata: ObjectMeta,
     pub is_ready: bool,
+    /// `status.nodeInfo.kubeletVersion`, only of a deallocated VM.
+    pub kubelet_version: String,
     pub scheduling: NodeSpec,
 }
 
@@ -213,7 +215,13 @@ impl Node {
         let is_ready = node.is_ready()
             && !conditions.any(|one| one.status == "True" && UNREADY_CONDITIONS.contains(&one.r#type.as_str()))
             && !node.spec.taints.iter().any(|taint| UNREADY_TAINTS.contains(&taint.key.as_str()));
-        Ok(Node { metadata: node.metadata, is_ready, scheduling: simulation::decode_node(text)? })
+        let scheduling = simulation::decode_node(text)?;
+        let mut node = Node { metadata: node.metadata, is_ready, kubelet_version: String::new(), scheduling };
+        if node.is_deallocated() {
+            let whole: Value = serde_json::from_str(text)?;
+            node.kubelet_version = whole["status"]["nodeInfo"]["kubeletVersion"].as_str().unwrap_or_default().into();
+        }
+        Ok(node)
     }
 
     pub fn has_taint(&self, key: &str) -> bool {

@@ -3,6 +3,7 @@
 //! Nodes are added to the snapshot one at a time, each as the region would create it. A node stays only if a pending
 //! pod is placed on it.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use kelson_scheduler::simulation::{PodId, Resources};
@@ -12,9 +13,9 @@ use super::objects::Node;
 use super::observation::Observation;
 use super::snapshot::{Group, Snapshot};
 use super::status::group_name;
-use super::template::{NodeTemplate, ZONE};
+use super::template::NodeTemplate;
 use crate::cluster::Cluster;
-use crate::pool::{NodeVm, PoolRecord};
+use crate::pool::{self, NodeVm, PoolRecord};
 
 /// Time after which the estimates of a scan add no second node. The next scan goes on.
 pub const MAX_ESTIMATION_TIME: Duration = Duration::from_secs(10);
@@ -28,7 +29,7 @@ pub struct Growth<'a> {
     /// Nodes that it may still get, at least 1.
     room: usize,
     vms: Vec<NodeVm>,
-    /// Its deallocated VMs, in the order in which the region starts them.
+    /// Its deallocated VMs, as they would start.
     deallocated: Vec<NodeVm>,
 }
 
@@ -53,10 +54,7 @@ impl<'a> Growth<'a> {
         let template = NodeTemplate::of(observation, cluster, record)?;
         let vms = observation.vms.iter().filter(|vm| vm.pool == pool.name).cloned().collect();
         let of_pool = |node: &&Node| node.metadata.labels.get("agentpool") == Some(&pool.name);
-        let as_vm = |node: &Node| {
-            let zone = node.metadata.labels.get(ZONE).and_then(|zone| zone.rsplit('-').next()).unwrap_or_default();
-            NodeVm { name: node.metadata.name.to_string(), ..template.new_vm(0, zone) }
-        };
+        let as_vm = |node: &Node| template.restarted_vm(node);
         let deallocated = observation.deallocated.values().filter(of_pool).map(as_vm).collect();
         (room > 0).then_some(Growth { template, room: room as usize, vms, deallocated })
     }
@@ -66,14 +64,23 @@ impl<'a> Growth<'a> {
 #[derive(Debug, Default)]
 pub struct Increase {
     pub pool: String,
-    /// Number of deallocated VMs that start again.
-    pub restarts: usize,
+    /// The deallocated VMs that start again.
+    pub restarts: Vec<NodeVm>,
     pub new_vms: Vec<NodeVm>,
 }
 
 impl Increase {
     pub fn count(&self) -> usize {
-        self.restarts + self.new_vms.len()
+        self.restarts.len() + self.new_vms.len()
+    }
+
+    /// The records to store. Users can write Nodes, so a name that the pool has never given is left out.
+    pub fn vms(&self, cluster: &Cluster) -> Vec<NodeVm> {
+        let mut given = HashSet::new();
+        if let Some(record) = cluster.pool(&self.pool).filter(|_| !self.restarts.is_empty()) {
+            given.extend((0..record.next_node).map(|number| pool::node_name(&record.pool, &cluster.uid, number)));
+        }
+        self.restarts.iter().filter(|vm| given.contains(&vm.name)).chain(&self.new_vms).cloned().collect()
     }
 
     /// Makes the record of the pool count these VMs.
@@ -170,8 +177,8 @@ fn sort_by_decreasing_size(snapshot: &Snapshot, groups: &mut [Group], node: &Res
     groups.sort_by(|one, other| size(other).total_cmp(&size(one)));
 }
 
-/// Adds a node to a pool if it takes a pod, and returns the pods that it takes. The next deallocated VM is tried first,
-/// then a new one in each zone, from the smallest.
+/// Adds a node to a pool if it takes a pod, and returns the pods that it takes. A deallocated VM of each zone is tried
+/// first, then a new one, both from the smallest zone.
 fn add_node(
     snapshot: &mut Snapshot,
     groups: &mut Vec<Group>,
@@ -189,13 +196,18 @@ fn add_node(
         }
         Some(taken)
     };
-    if let Some(taken) = growth.deallocated.get(increase.restarts).and_then(&mut try_vm) {
-        increase.restarts += 1;
-        return Some(taken);
+    let zones = template.zones(growth.vms.iter().chain(&increase.restarts).chain(&increase.new_vms));
+    for zone in &zones {
+        let started = increase.restarts.iter().filter(|vm| vm.zone == *zone).count();
+        if let Some(vm) = growth.deallocated.iter().filter(|vm| vm.zone == *zone).nth(started)
+            && let Some(taken) = try_vm(vm)
+        {
+            increase.restarts.push(vm.clone());
+            return Some(taken);
+        }
     }
 
-    let present = growth.vms.iter().chain(&growth.deallocated[..increase.restarts]).chain(&increase.new_vms);
-    for zone in template.zones(present) {
+    for zone in zones {
         let vm = template.new_vm(increase.new_vms.len(), zone);
         if let Some(taken) = try_vm(&vm) {
             increase.new_vms.push(vm);

@@ -148,7 +148,7 @@ impl Scanner {
     ) -> ArmResult<()> {
         let mut growths = Vec::new();
         for increase in increases {
-            let (pool, count, vms) = (&increase.pool, increase.count(), increase.new_vms.clone());
+            let (pool, count, vms) = (&increase.pool, increase.count(), increase.vms(planned));
             let begun = self.region.begin_with_vms(&self.key, pool, OperationKind::Autoscale, vms, |cluster| {
                 removal::check_scaled(cluster, pool)?;
                 // The names of the VMs and the bounds are those of the record that was planned with.

@@ -24,9 +24,10 @@ impl Snapshot {
     /// The observed nodes with these pods. A nominated pod is on its nominated node.
     pub fn new(simulation: Simulation, observation: &Observation, pods: impl Iterator<Item = Arc<Pod>>) -> Snapshot {
         let mut snapshot = Snapshot { simulation, pods: Vec::new(), daemons: daemon_pods(observation) };
-        for node in observation.nodes.values() {
+        // The scheduler counts the Nodes of deallocated VMs as domains of topology spread.
+        for node in observation.nodes.values().chain(observation.deallocated.values()) {
             snapshot.simulation.set_node(node.scheduling.clone());
-            if !node.is_ready {
+            if !node.is_ready || node.is_deallocated() {
                 snapshot.close(&node.metadata.name);
             }
         }

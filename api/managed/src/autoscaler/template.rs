@@ -2,7 +2,7 @@
 
 use kelson_scheduler::simulation::{NodeSpec, Resources, Taint, TaintEffect};
 
-use super::objects::GPU;
+use super::objects::{GPU, Node};
 use super::observation::Observation;
 use crate::catalogue::VmSize;
 use crate::cluster::Cluster;
@@ -11,14 +11,10 @@ use crate::region::now;
 
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
+const IMAGE_VERSION: &str = "kubernetes.azure.com/node-image-version";
 /// Labels in which the nodes of similar pools may differ.
-const UNCOMPARED_LABELS: [&str; 5] = [
-    "agentpool",
-    "kubernetes.azure.com/agentpool",
-    "kubernetes.azure.com/node-image-version",
-    "kubernetes.io/hostname",
-    ZONE,
-];
+const UNCOMPARED_LABELS: [&str; 5] =
+    ["agentpool", "kubernetes.azure.com/agentpool", IMAGE_VERSION, "kubernetes.io/hostname", ZONE];
 /// Share of the OS disk that pods can use, in percent. The kubelet evicts pods to keep the rest free.
 const USABLE_DISK: i64 = 90;
 
@@ -74,6 +70,17 @@ impl<'a> NodeTemplate<'a> {
             created: now(),
             network_policy: self.cluster.network_policy().into(),
         }
+    }
+
+    /// The deallocated VM of a node, once it starts again. One that has missed an upgrade is reimaged.
+    pub fn restarted_vm(&self, node: &Node) -> NodeVm {
+        let label = |key: &str| node.metadata.labels.get(key).map_or("", String::as_str);
+        let vm = self.new_vm(0, label(ZONE).rsplit('-').next().unwrap_or_default());
+        let is_current = node.kubelet_version.strip_prefix('v') == Some(vm.version.as_str())
+            && label(IMAGE_VERSION) == vm.image
+            && label(pool::POLICY_LABEL) == vm.network_policy;
+        let phase = if is_current { NodePhase::Running } else { NodePhase::Replacing };
+        NodeVm { name: node.metadata.name.to_string(), phase, ..vm }
     }
 
     /// The zones of the pool, first those with the fewest of these VMs. One empty text for a pool without zones.

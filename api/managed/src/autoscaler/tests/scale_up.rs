@@ -158,7 +158,59 @@ async fn deallocated_nodes_are_neither_broken_nor_room_and_start_before_new_ones
     world.cluster.pool_mut("a").unwrap().pool.count = 0;
     pending(&mut world, 5, &[cpu("3"), json!({"spec": {"tolerations": [{"operator": "Exists"}]}})]);
     let Action::Grow(increases, _) = world.plan().await.action else { panic!("the pool grows") };
-    assert_eq!((increases[0].restarts, increases[0].new_vms.len()), (4, 1));
+    assert_eq!((increases[0].restarts.len(), increases[0].new_vms.len()), (4, 1));
+}
+
+/// A pool of three zones with a node that runs in the first, and a deallocated one in each of the others. Returns the
+/// name of that in the last zone too.
+fn with_deallocated_zones() -> (World, String) {
+    let mut world = World::new(json!({}), &[json!({"name": "a", "availabilityZones": ["1", "2", "3"]})]);
+    let record = world.cluster.pool("a").unwrap().clone();
+    let mut name = String::new();
+    for zone in 1..=3 {
+        let labels = json!({
+            ZONE: format!("westus2-{zone}"), "kubernetes.azure.com/node-image-version": record.target_image,
+            crate::pool::POLICY_LABEL: world.cluster.network_policy(),
+        });
+        let version = if zone == 3 { format!("v{}", record.target_version) } else { "v1.20.0".into() };
+        let mut node = json!({"metadata": {"labels": labels}, "status": {"nodeInfo": {"kubeletVersion": version}}});
+        if zone > 1 {
+            node["spec"]["taints"] =
+                json!([{"key": "node.cloudprovider.kubernetes.io/shutdown", "effect": "NoSchedule"}]);
+        }
+        name = crate::pool::node_name(&record.pool, &world.cluster.uid, zone - 1);
+        world.node("a", &name, node);
+    }
+    let record = world.cluster.pool_mut("a").unwrap();
+    record.pool.count = 1;
+    record.next_node = 3;
+    (world, name)
+}
+
+#[tokio::test]
+async fn the_deallocated_vm_of_the_wanted_zone_starts() {
+    let (mut world, last) = with_deallocated_zones();
+    world.pod("p", "", &[json!({"spec": {"nodeSelector": {ZONE: "westus2-3"}}})]);
+    let Action::Grow(increases, _) = world.plan().await.action else { panic!("the pool grows") };
+    let stored: Vec<_> = increases[0].vms(&world.cluster).into_iter().map(|vm| (vm.name, vm.phase)).collect();
+    assert_eq!(stored, [(last, NodePhase::Running)]);
+
+    world.cluster.pool_mut("a").unwrap().next_node = 2;
+    assert!(increases[0].vms(&world.cluster).is_empty(), "the pool has never had a VM of this name");
+}
+
+#[tokio::test]
+async fn deallocated_nodes_are_domains_of_topology_spread() {
+    let (mut world, _) = with_deallocated_zones();
+    let spread = json!({"spec": {"topologySpreadConstraints": [{
+        "maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": {"matchLabels": {"app": "web"}},
+    }]}});
+    pending(&mut world, 3, &[spread]);
+    let Action::Grow(increases, _) = world.plan().await.action else { panic!("the pool grows") };
+    let started: Vec<_> = increases[0].restarts.iter().map(|vm| (vm.zone.as_str(), vm.phase)).collect();
+    assert_eq!(started, [("2", NodePhase::Replacing), ("3", NodePhase::Running)]);
+    assert!(increases[0].new_vms.is_empty());
 }
 
 #[tokio::test]

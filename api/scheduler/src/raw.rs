@@ -1,6 +1,7 @@
 //! Fields of pods and nodes that the scheduler reads. Strings are borrowed from the JSON text.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -551,6 +552,8 @@ pub struct BudgetSpec<'a> {
 pub struct BudgetStatus {
     #[serde(deserialize_with = "null_default")]
     pub disruptions_allowed: i32,
+    #[serde(deserialize_with = "null_default")]
+    pub disrupted_pods: BTreeMap<String, IgnoredAny>,
 }
 
 /// A Service or ReplicationController.

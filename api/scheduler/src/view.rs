@@ -208,6 +208,8 @@ impl<'de> Deserialize<'de> for NamespaceView {
 pub struct BudgetView {
     meta: ObjectMeta,
     pub budget: DisruptionBudget,
+    /// The names in `status.disruptedPods`.
+    pub disrupted: Vec<String>,
 }
 
 impl Keyed for BudgetView {
@@ -224,7 +226,8 @@ impl<'de> Deserialize<'de> for BudgetView {
             selector: raw.spec.selector.as_ref().map(convert::selector),
             allowed: raw.status.disruptions_allowed,
         };
-        Ok(BudgetView { meta: meta(&raw.metadata), budget })
+        let disrupted = raw.status.disrupted_pods.keys().cloned().collect();
+        Ok(BudgetView { meta: meta(&raw.metadata), budget, disrupted })
     }
 }
 

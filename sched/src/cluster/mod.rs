@@ -84,6 +84,8 @@ pub struct Cluster {
     /// Placed pods that terminate because a scheduler has preempted them.
     pub(crate) preempted: FxHashSet<PodId>,
     pub(crate) budgets: Vec<DisruptionBudget>,
+    /// Pods whose eviction their budget has counted already.
+    pub(crate) disrupted: FxHashSet<PodId>,
     pub(crate) budgets_epoch: u64,
     pub(crate) preemption_rankings: Vec<PreemptionRanking>,
     /// Pods by node row. Built by the first preemption or nomination.
@@ -118,6 +120,7 @@ impl Cluster {
             has_released_nomination: false,
             preempted: FxHashSet::default(),
             budgets: Vec::new(),
+            disrupted: FxHashSet::default(),
             budgets_epoch: 0,
             preemption_rankings: Vec::new(),
             pods_by_node: None,

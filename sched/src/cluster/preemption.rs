@@ -134,6 +134,13 @@ impl Cluster {
         }
     }
 
+    /// Replaces the pods that budgets list in `status.disruptedPods`. Their eviction violates no budget.
+    pub fn set_disrupted_pods(&mut self, pods: impl IntoIterator<Item = PodId>) {
+        let before = std::mem::take(&mut self.disrupted);
+        self.disrupted.extend(pods);
+        self.budgets_epoch += u64::from(self.disrupted != before);
+    }
+
     /// Finds the node where preemption costs least, and the pods to evict.
     ///
     /// # Errors
@@ -413,7 +420,7 @@ impl Cluster {
                 let covers = budget.namespace == template.namespace
                     && !template.labels.is_empty()
                     && budget.selector.as_ref().is_some_and(selects);
-                if covers {
+                if covers && !self.disrupted.contains(&candidate.id) {
                     *allowed -= 1;
                     violates |= *allowed < 0;
                 }

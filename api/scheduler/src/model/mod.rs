@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use kelson_sched::{
-    Cluster, ClusterEvents, Decision, Diagnosis, DisruptionBudget, NodeId, Pod, PodClass, PodId, PodTemplate,
-    PreemptionFailure, QueueConfig, SchedulingQueue,
+    Cluster, ClusterEvents, Decision, Diagnosis, NodeId, Pod, PodClass, PodId, PodTemplate, PreemptionFailure,
+    QueueConfig, SchedulingQueue,
 };
 use kelson_wire::kube::{Delta, Keyed};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -30,7 +30,7 @@ use crate::devices::cel::Cel;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
-use crate::view::{Condition, NodeView, PodView};
+use crate::view::{BudgetView, Condition, NodeView, PodView};
 use crate::volumes::binder::VolumeBinder;
 
 const SCHEDULER_ERROR: &str = "SchedulerError";
@@ -98,7 +98,9 @@ pub struct Model {
     pub(super) evictions: VecDeque<Eviction>,
     /// A preemption of the current batch has taken a node from a pod that was not bound yet.
     has_displaced_pod: bool,
-    pub(super) budgets: BTreeMap<(Arc<str>, Arc<str>), DisruptionBudget>,
+    pub(super) budgets: BTreeMap<(Arc<str>, Arc<str>), Arc<BudgetView>>,
+    /// A budget has changed since the core got the disrupted pods.
+    has_changed_budget: bool,
     pub(super) default_spread: DefaultSpread,
     pub(super) pod_groups: PodGroups,
     pub(super) volume_binder: VolumeBinder,
@@ -136,6 +138,7 @@ impl Model {
             evictions: VecDeque::new(),
             has_displaced_pod: false,
             budgets: BTreeMap::new(),
+            has_changed_budget: false,
             default_spread: DefaultSpread::default(),
             pod_groups: PodGroups::default(),
             volume_binder: VolumeBinder::default(),

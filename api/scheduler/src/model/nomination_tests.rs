@@ -204,3 +204,21 @@ fn a_refused_binding_removes_the_nomination() {
     world.end(&sent[0], BindingResult::Refused("no".into()), 0);
     assert_eq!(world.nominations(), ["pod="]);
 }
+
+#[test]
+fn a_pod_that_its_budget_lists_as_disrupted_does_not_violate_it() {
+    for (disrupted, victim) in [(Value::Null, "second"), (json!({"first": "2026-01-02T03:04:05Z"}), "first")] {
+        let mut world = World::new(&["a", "b"]);
+        world.see(&view("first", 1, 600, &[("spec/nodeName", json!("a")), ("metadata/labels", json!({"k": "v"}))]), 0);
+        world.see(&running("second", 2, "b"), 0);
+        let budget = json!({
+            "metadata": {"name": "b", "namespace": "d"}, "spec": {"selector": {"matchLabels": {"k": "v"}}},
+            "status": {"disruptionsAllowed": 0, "disruptedPods": disrupted},
+        });
+        let budget = Arc::new(serde_json::from_str(&budget.to_string()).unwrap());
+        world.model.budget_changed(&Delta { old: None, new: Some(budget) });
+        world.see(&view("urgent", 10, 600, &[]), 0);
+        world.schedule(0);
+        assert_eq!(world.victims(), [victim]);
+    }
+}

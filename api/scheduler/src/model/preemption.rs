@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kelson_sched::{ClusterEvents, DisruptionBudget, Pod, PodId, PreemptionFailure};
 use kelson_wire::kube::{Delta, Keyed};
+use rustc_hash::FxHashSet;
 
 use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, PREEMPTED_IN_MEMORY, StatusReport, UNSCHEDULABLE};
 use crate::model::{Model, PodStage};
@@ -33,6 +34,7 @@ impl Model {
         let preemptor = tracked.view.meta().uid.clone();
         let named = Some(&tracked.view.scheduler_name).filter(|name| !name.is_empty());
         let scheduler = named.cloned().unwrap_or_else(|| DEFAULT_SCHEDULER.into());
+        self.update_disrupted_pods();
         let found = self.cluster.preempt(pod);
         self.metrics.preempted(found.as_ref().ok().map(|found| found.victims.len()));
         let found = found.map_err(Some)?;
@@ -159,10 +161,33 @@ impl Model {
         let meta = delta.latest().meta();
         let key = (meta.namespace.clone(), meta.name.clone());
         match &delta.new {
-            Some(view) => self.budgets.insert(key, view.budget.clone()),
+            Some(view) => self.budgets.insert(key, view.clone()),
             None => self.budgets.remove(&key),
         };
-        let budgets: Vec<DisruptionBudget> = self.budgets.values().cloned().collect();
+        let budgets: Vec<DisruptionBudget> = self.budgets.values().map(|view| view.budget.clone()).collect();
         self.cluster.set_budgets(budgets);
+        self.has_changed_budget = true;
+    }
+
+    /// Passes the pods that budgets list as disrupted to the core. It takes a pass over all pods if there are any.
+    fn update_disrupted_pods(&mut self) {
+        if !std::mem::take(&mut self.has_changed_budget) {
+            return;
+        }
+        let mut listed: FxHashSet<(&str, &str)> = FxHashSet::default();
+        for view in self.budgets.values() {
+            listed.extend(view.disrupted.iter().map(|name| (&*view.budget.namespace, name.as_str())));
+        }
+
+        let mut disrupted = Vec::new();
+        if !listed.is_empty() {
+            for (id, tracked) in self.pods.iter() {
+                let meta = tracked.view.meta();
+                if listed.contains(&(&*meta.namespace, &*meta.name)) {
+                    disrupted.push(*id);
+                }
+            }
+        }
+        self.cluster.set_disrupted_pods(disrupted);
     }
 }

@@ -3,9 +3,9 @@
 //! Each object is kept as the bytes that clients get, resource version included, never as a parsed tree. Each event is
 //! encoded once, and all watchers send the same bytes. One ring has the recent events, which watchers of the whole
 //! resource read by cursor. A watcher of a narrower scope (a namespace, one object, the pods of one node) has an inbox,
-//! so that an event costs nothing to watchers of other scopes. Both are bounded. A watcher that falls behind gets 410
-//! Expired and lists again; it never blocks the reflector or other watchers. Past states, and objects that have not
-//! changed for a while, are compressed.
+//! so that an event costs nothing to watchers of other scopes. Both are bounded. A watcher that falls behind the ring
+//! gets 410 Expired and lists again; it never blocks the reflector or other watchers. Past states, and objects that
+//! have not changed for a while, are compressed.
 //!
 //! A stored value that cannot be decoded is no deletion. The cache keeps the last state that it could decode for the
 //! API server's own use, ends all watches, and reports the key to lists and watches whose range contains it.
@@ -89,6 +89,11 @@ impl Scope {
             Scope::Object(key) => entry.key == *key,
             Scope::Field(value) => entry.indexed() == Some(&value[..]),
         }
+    }
+
+    /// Whether an object is inside before or after a change.
+    fn concerns(&self, event: &Event) -> bool {
+        self.contains(&event.entry) || event.previous.as_ref().is_some_and(|old| self.contains(old))
     }
 }
 
@@ -543,6 +548,7 @@ impl State {
     }
 
     fn publish(&mut self, event: Arc<Event>, dropped: &mut Vec<Arc<Event>>) {
+        let cursor = self.ring.end();
         self.ring.push(event.clone(), dropped);
         if let Some(dropped) = dropped.last() {
             self.oldest = dropped.revision;
@@ -553,7 +559,8 @@ impl State {
         let entry = &event.entry;
         let previous = event.previous.as_ref();
         let send = |map: usize, key: &[u8]| {
-            self.channels[map].get(key).into_iter().flat_map(FxHashMap::values).for_each(|inbox| inbox.push(&event));
+            let inboxes = self.channels[map].get(key).into_iter().flat_map(FxHashMap::values);
+            inboxes.for_each(|inbox| inbox.push(&event, cursor));
         };
         send(0, entry.namespace().as_bytes());
         send(1, &entry.key);

@@ -63,16 +63,59 @@ fn a_slow_watcher_is_lost_and_a_quiet_one_is_not() {
     let mut busy = cache.open(Scope::Namespace("busy".into()), Start::After(1), b"").unwrap().0;
     let mut quiet = cache.open(Scope::Namespace("quiet".into()), Start::After(1), b"").unwrap().0;
     cache.apply(vec![put("first", "quiet", "", 2, 2)]);
-    let last = 2 + ring::MAX_EVENTS as i64 + 1;
+    let last = 2 + (inbox::MAX_EVENTS + ring::MAX_EVENTS) as i64 + 1;
     for revision in 3..=last {
         cache.apply(vec![put("x", "busy", "", revision, 3)]);
     }
     assert_eq!(revisions(&mut slow), [-1]);
+    assert_eq!(revisions(&mut busy), Vec::from_iter((3..).take(inbox::MAX_EVENTS)));
     assert_eq!(revisions(&mut busy), [-1]);
     assert_eq!(revisions(&mut quiet), [2]);
     // What is kept can still be asked for; what is not is refused.
-    assert!(cache.open(Scope::All, Start::After(3), b"").is_ok());
+    assert!(cache.open(Scope::All, Start::After(last - ring::MAX_EVENTS as i64), b"").is_ok());
     assert_eq!(cache.open(Scope::All, Start::After(1), b"").err().map(|failure| failure.code().as_u16()), Some(410));
+}
+
+#[test]
+fn a_slow_watcher_of_any_scope_gets_each_event_once_while_the_ring_has_it() {
+    use rand::{Rng, SeedableRng};
+
+    let cache = cache();
+    let scopes = [Scope::Namespace("a".into()), Scope::Object("/registry/pods/a/x".into()), Scope::Field("n".into())];
+    let mut watchers = scopes.map(|scope| cache.open(scope, Start::After(1), b"").unwrap().0);
+    let mut random = rand::rngs::StdRng::seed_from_u64(6);
+    let mut wanted = Vec::new();
+    let mut received = [const { Vec::new() }; 3];
+    for revision in 2..12_000 {
+        let is_inside = random.random_ratio(2, 3);
+        wanted.extend(is_inside.then_some(revision));
+        cache.apply(vec![if is_inside { put("x", "a", "n", revision, 2) } else { put("y", "b", "m", revision, 2) }]);
+
+        // The watchers pause for thousands of changes, and catch up while more arrive.
+        for (watcher, received) in watchers.iter_mut().zip(&mut received).filter(|_| revision % 4_000 >= 3_000) {
+            match watcher.pull(random.random_range(1..10)) {
+                PullResult::Events(events) => received.extend(events.iter().map(|event| event.revision)),
+                PullResult::Idle(reached) => assert_eq!((reached, received.len()), (revision, wanted.len())),
+                PullResult::Lost => panic!("lost at revision {revision}"),
+            }
+        }
+    }
+    assert!(received.iter().all(|received| *received == wanted));
+}
+
+#[test]
+fn events_of_other_scopes_do_not_end_a_watcher_that_catches_up() {
+    let cache = cache();
+    let mut watcher = cache.open(Scope::Namespace("a".into()), Start::After(1), b"").unwrap().0;
+    let overflow = 2 + inbox::MAX_EVENTS as i64;
+    let last = overflow + ring::MAX_EVENTS as i64 - 1;
+    let namespace = |revision| if revision <= overflow || revision == last { "a" } else { "b" };
+    cache.apply((2..=last).map(|revision| put("x", namespace(revision), "", revision, 2)).collect());
+    assert_eq!(revisions(&mut watcher).len(), inbox::MAX_EVENTS);
+    assert!(matches!(watcher.pull(1), PullResult::Events(events) if events[0].revision == overflow));
+
+    cache.apply((last + 1..last + 100).map(|revision| put("x", "b", "", revision, 2)).collect());
+    assert_eq!(revisions(&mut watcher), [last]);
 }
 
 #[test]

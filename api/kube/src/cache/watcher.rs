@@ -113,10 +113,7 @@ impl Cache {
                 if scope == Scope::All {
                     cursor = from;
                 } else if let Some(events) = state.ring.read(from, usize::MAX) {
-                    let concerns = |event: &&Arc<Event>| {
-                        scope.contains(&event.entry) || event.previous.as_ref().is_some_and(|old| scope.contains(old))
-                    };
-                    backlog = events.filter(concerns).cloned().collect();
+                    backlog = events.filter(|event| scope.concerns(event)).cloned().collect();
                 }
             }
         }
@@ -147,9 +144,9 @@ impl Watcher {
                     .map(|events| events.cloned().collect::<Vec<_>>())
                     .inspect(|events| *cursor += events.len() as u64)
             }
-            Source::Inbox { backlog, inbox, .. } if backlog.is_empty() => {
+            Source::Inbox { scope, backlog, inbox } if backlog.is_empty() => {
                 backlog.shrink_to_fit();
-                inbox.take(limit)
+                inbox.take(limit, &state.ring, |event| scope.concerns(event))
             }
             Source::Inbox { backlog, .. } => Some(backlog.drain(..limit.min(backlog.len())).collect()),
         };

@@ -166,7 +166,7 @@ fn initial_events(request: &ApiRequest<'_>) -> Option<bool> {
 struct Open {
     watcher: Watcher,
     encoder: EventEncoder,
-    /// `None` for a narrower scope, whose inbox has little room for waiting changes.
+    /// `None` for a narrower scope, whose changes are sent at once.
     pace: Option<Pace>,
     is_control_plane: bool,
     /// Pulls that may still follow a pause before the end of the watch is checked.

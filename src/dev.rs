@@ -10,6 +10,7 @@ use clap::Args;
 use comfy_table::{Table, presets};
 use kelson_client::kubeconfig;
 use kelson_client::region::wait_for_default_namespace;
+use kelson_common::shell_words::quote_path;
 use kelson_common::tasks::Tasks;
 use kelson_common::umask;
 use kelson_etcd::{LocalStore, ServerOptions};
@@ -274,7 +275,6 @@ async fn announce(
     folder: &Folder,
     stop: &CancellationToken,
 ) {
-    let kubeconfig = kubeconfig.display().to_string();
     let data = match folder {
         Folder::Kept(path) => path.display().to_string(),
         Folder::Temporary(_) => "in memory (--ephemeral)".into(),
@@ -284,7 +284,7 @@ async fn announce(
     for (name, address) in addresses {
         table.add_row([name, address]);
     }
-    table.add_row(["kubeconfig", &kubeconfig]);
+    table.add_row(["kubeconfig", &kubeconfig.display().to_string()]);
     table.add_row(["data", &data]);
     table.add_row(["nodes", &format!("{ready_nodes} Ready")]);
     if let Some(StartingNode { name, ready }) = real {
@@ -294,8 +294,9 @@ async fn announce(
         }
         table.add_row(["real node", &name]);
     }
-    println!("{table}\n\ntry\n  kubectl --kubeconfig {kubeconfig} get nodes");
-    println!("  kubectl --kubeconfig {kubeconfig} create deployment web --image=nginx --replicas=50\n\nready");
+    let kubectl = format!("kubectl --kubeconfig {}", quote_path(kubeconfig));
+    println!("{table}\n\ntry\n  {kubectl} get nodes");
+    println!("  {kubectl} create deployment web --image=nginx --replicas=50\n\nready");
     stop.cancelled().await;
 }
 

@@ -28,6 +28,26 @@ fn prints_where_things_are_and_ends_cleanly() {
 }
 
 #[test]
+fn the_printed_commands_keep_a_path_with_spaces_and_quotes_in_one_word() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let kubeconfig = folder.path().join("ann's $HOME (old)");
+    let mut command = Command::new(KELSON);
+    command.args(["dev", "--nodes=0", "--ephemeral", "--client-listen=127.0.0.1:0", "--api-listen=127.0.0.1:0"]);
+    command.arg("--kubeconfig").arg(&kubeconfig).env("TMPDIR", folder.path()).env("HOME", folder.path());
+    let mut program = Program::start("kelson dev", &mut command);
+    program.wait_until_ready(START);
+
+    let printed = program.output();
+    let commands: Vec<&str> = printed.lines().filter(|line| line.starts_with("  kubectl ")).collect();
+    assert_eq!(commands.len(), 2, "{printed}");
+    for line in commands {
+        let script = format!("kubectl() {{ printf %s \"$2\"; }}; {line}");
+        let ran = Command::new("sh").args(["-c", &script]).output().expect("a shell");
+        assert_eq!(String::from_utf8_lossy(&ran.stdout), kubeconfig.to_string_lossy(), "{line}");
+    }
+}
+
+#[test]
 fn ephemeral_leaves_nothing_behind() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let kubeconfig = folder.path().join("kubeconfig");

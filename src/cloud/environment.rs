@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use kelson_client::region::{CONNECTION, Connection, install_az_extension};
 use kelson_common::file::replace_private;
+use kelson_common::shell_words::{quote, quote_path};
 use kelson_managed::login::Identity;
 
 /// Names of the scripts for shells.
@@ -13,11 +14,6 @@ const SCRIPT: &str = "az.sh";
 const TERRAFORM: &str = "terraform.sh";
 /// Name of the file from which the Azure CLI reads the secret. Other users can see the arguments of a process.
 const SECRET: &str = "secret";
-
-/// A word for a shell.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
 
 /// Writes all of them, readable by their owner alone.
 ///
@@ -40,8 +36,9 @@ pub fn write(folder: &Path, url: &str, identity: &Identity) -> Result<()> {
 }
 
 fn script(folder: &Path, url: &str, identity: &Identity) -> String {
-    let at = |name: &str| quoted(&folder.join(name).display().to_string());
+    let at = |name: &str| quote_path(&folder.join(name));
     let (id, secret, tenant) = (&identity.client_id, at(SECRET), &identity.tenant);
+    let url = quote(url);
     format!(
         "# Leads the Azure CLI of a shell to this region: source it. Other shells keep their configuration.
 export AZURE_CONFIG_DIR={}
@@ -61,7 +58,7 @@ az login --service-principal -u {id} --password=@{secret} --tenant {tenant} --on
 
 /// The variables of Terraform's provider `azurerm`.
 fn terraform(folder: &Path, url: &str, identity: &Identity) -> String {
-    let authority = quoted(&folder.join("pki/ca.crt").display().to_string());
+    let authority = quote_path(&folder.join("pki/ca.crt"));
     let Identity { tenant, subscription, client_id, secret, .. } = identity;
     format!(
         "# Leads the provider `azurerm` of Terraform or OpenTofu to this region: source it.
@@ -72,7 +69,7 @@ export ARM_CLIENT_ID={client_id}
 export ARM_CLIENT_SECRET={secret}
 export SSL_CERT_FILE={authority}
 ",
-        url.trim_start_matches("https://"),
+        quote(url.trim_start_matches("https://")),
     )
 }
 
@@ -83,7 +80,7 @@ pub fn secret_file(path: &Path, text: &str) -> Result<()> {
 
 /// What `kelson cloud` prints.
 pub fn help(folder: &Path, url: &str, portal: &str) -> String {
-    let script = quoted(&folder.join(SCRIPT).display().to_string());
+    let script = quote_path(&folder.join(SCRIPT));
     format!(
         "Resource Manager API  {url}
 portal                {portal}

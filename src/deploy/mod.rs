@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use kelson_client::region::Clusters;
+use kelson_common::shell_words::quote;
 use kelson_managed::apimodel::{self, Overrides};
 use kelson_managed::catalogue::Catalogue;
 use kelson_managed::cluster::version::VERSIONS;
@@ -75,7 +76,7 @@ pub async fn run(options: Deploy) -> Result<()> {
     let group = options.resource_group.as_ref().unwrap_or(name);
     let create = async |clusters: &Clusters<'_>| {
         during("create", clusters.create(name, &document)).await?;
-        let line = format!("{name} is ready; reach it with: kelson cluster -g {group} credentials {name}");
+        let line = format!("{name} is ready; reach it with: kelson cluster -g {} credentials {name}", quote(group));
         cloud::report(clusters, name, &line, options.output).await
     };
     cloud::in_region(&options.folder.path()?, group, create).await

@@ -52,13 +52,9 @@ pub fn run(options: &Envtest) -> Result<()> {
     Ok(())
 }
 
-/// Prints a line for `eval`. The value has quotes only where a shell needs them.
+/// Prints a line for `eval`.
 fn print_export(name: &str, value: &str) {
-    if value.chars().all(|letter| letter.is_alphanumeric() || "/._-+@,=:".contains(letter)) {
-        println!("export {name}={value}");
-    } else {
-        println!("export {name}='{}'", value.replace('\'', r"'\''"));
-    }
+    println!("export {name}={}", kelson_common::shell_words::quote(value));
 }
 
 fn find(directories: impl Iterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {

@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use kelson_client::input::read;
 use kelson_client::stack::apply;
 use kelson_client::stack::show::{self, Listing};
+use kelson_common::shell_words::quote_path;
 use kelson_managed::compose::{self, ComposeError, Options, dns_label};
 use kelson_wire::kube::{Client, Gvr, ListParams};
 use serde_json::Value as Json;
@@ -249,7 +250,7 @@ fn default_name(content: &[u8], file: &Path) -> Result<String> {
     let name = folder.as_deref().and_then(Path::file_name).map(|name| dns_label(&name.to_string_lossy()));
     match name.filter(|name| !name.is_empty() && file != Path::new("-")) {
         Some(name) => Ok(name),
-        None => bail!("name the stack: kelson stack deploy -c {} NAME", file.display()),
+        None => bail!("name the stack: kelson stack deploy -c {} NAME", quote_path(file)),
     }
 }
 

@@ -1,4 +1,6 @@
-//! Splits a command line into words by the quoting rules of a POSIX shell. Nothing is expanded.
+//! Splits a command line into words, and quotes words, by the rules of a POSIX shell. Nothing is expanded.
+
+use std::path::Path;
 
 /// Treatment of the unquoted characters that make a shell do more than run one program: `| & ; < > $`, the backquote
 /// and the line break.
@@ -60,9 +62,33 @@ fn read_quoted(letters: &mut std::str::Chars, quote: char, word: &mut String) ->
     }
 }
 
+/// Returns a text as one word of a command that users paste into a shell. It has quotes only where a shell needs them.
+pub fn quote(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-+@,=:".contains(letter);
+    // zsh expands a word that begins with `=`.
+    if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_plain) {
+        return text.into();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// [`quote`] for a path.
+pub fn quote_path(path: &Path) -> String {
+    quote(&path.to_string_lossy())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shell_reads_a_quoted_word_as_it_was() {
+        let words = ["/a/b.c", "", "my data", "it's", "$HOME", "`x`", "a\nb", "*", "~", "#", "rg(1)", "a\\", "\"", "é"];
+        let line = words.map(quote).join(" ");
+        let printed = std::process::Command::new("sh").args(["-c", &format!("printf '%s|' {line}")]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&printed.stdout), words.join("|") + "|");
+        assert_eq!(quote("/a/b.c"), "/a/b.c");
+    }
 
     fn joined(line: &str, operators: Operators) -> Result<String, SplitError> {
         split(line, operators).map(|words| words.join("|"))

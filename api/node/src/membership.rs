@@ -75,8 +75,9 @@ pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig) -> Result<Enrolm
         if let Some(known) = &recorded {
             ensure!(
                 info.as_ref().is_some_and(|info| info.cluster_id == known.info.cluster_id),
-                "{0} has a node of another cluster; remove it with `kelson node leave --data-dir {0}`",
-                layout.folder.display()
+                "{} has a node of another cluster; remove it with `kelson node leave --data-dir {}`",
+                layout.folder.display(),
+                kelson_common::shell_words::quote_path(&layout.folder)
             );
         }
         Ok(Enrolment { proxy_token, membership: info.map(|info| Membership { joined_with, info }) })

@@ -24,9 +24,10 @@ pub fn adopt(settings: &MemberSettings) -> Result<(), String> {
     })?;
     if etcd.wal.has_run {
         return Err(format!(
-            "{0} holds the data of an etcd that has run: `kelson migrate --from {0} --data-dir NEW` makes a data directory of it \
+            "{} holds the data of an etcd that has run: `kelson migrate --from {} --data-dir NEW` makes a data directory of it \
              that can be served here",
-            data.display()
+            data.display(),
+            kelson_common::shell_words::quote_path(data)
         ));
     }
     let shown = |path: &Path| Json::from(path.display().to_string());

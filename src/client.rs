@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use clap::Args;
 use kelson_client::kubeconfig::SearchPath;
-use kelson_wire::kube::{Client, Https, KubeContext, Kubeconfig};
+use kelson_wire::kube::{Client, Kubeconfig, RestConfig};
 
 use crate::folder;
 
@@ -22,15 +22,15 @@ pub struct ClientOptions {
 
 impl ClientOptions {
     /// Finds the context as kubectl does.
-    pub fn context(&self) -> Result<KubeContext> {
+    pub fn context(&self) -> Result<RestConfig> {
         let of_dev = folder::default().ok().map(|folder| folder.join("kubeconfig"));
-        SearchPath::new(self.kubeconfig.as_deref()).context(self.context.as_deref(), of_dev.as_deref())
+        SearchPath::new(self.kubeconfig.as_deref()).rest_config(self.context.as_deref(), of_dev.as_deref())
     }
 
     /// A client of that context, called `name`.
     pub fn connect(&self, name: &str) -> Result<(Client, Kubeconfig)> {
-        let config = self.context()?.config;
-        Ok((new(&config, name)?, config))
+        let context = self.context()?;
+        Ok((new(&context, name)?, context.config))
     }
 }
 
@@ -40,7 +40,7 @@ pub fn connect(kubeconfig: &Path, name: &str) -> Result<(Client, Kubeconfig)> {
 }
 
 /// A client called `name`.
-pub fn new(config: &Kubeconfig, name: &str) -> Result<Client> {
-    let https = Https::new(config).map_err(anyhow::Error::from_boxed).context("kubeconfig")?;
+pub fn new(context: &RestConfig, name: &str) -> Result<Client> {
+    let https = context.transport().map_err(anyhow::Error::from_boxed).context("kubeconfig")?;
     Ok(Client::new(Arc::new(https), name))
 }

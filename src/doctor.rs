@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use kelson_doctor::{Finding, Severity, cluster, machine};
 use kelson_server::DataDir;
-use kelson_wire::kube::Kubeconfig;
+use kelson_wire::kube::RestConfig;
 
 use crate::output::{self, OutputFormat};
 
@@ -72,10 +72,10 @@ pub async fn run(options: DoctorOptions) -> Result<()> {
     }
     if parts.contains(&Part::Cluster) {
         let is_on_node = options.kubeconfig.is_none() && node_dir.is_some();
-        let config = Kubeconfig::load(&options.kubeconfig.unwrap_or_else(|| server.admin_kubeconfig()));
+        let config = RestConfig::load(&options.kubeconfig.unwrap_or_else(|| server.admin_kubeconfig()));
         let config =
             config.map_err(|error| anyhow::anyhow!("{error}; run this as root on a server, or set --kubeconfig"));
-        findings.extend(cluster::check(&config?, is_on_node).await);
+        findings.extend(cluster::check_context(&config?, is_on_node).await);
     }
     match options.output {
         OutputFormat::Json => output::print_json(&findings)?,

@@ -38,8 +38,8 @@ pub struct NodesimOptions {
 /// Runs the nodes until a signal.
 pub async fn run(options: NodesimOptions) -> Result<()> {
     let stop = shutdown::token()?;
-    let (client, kubeconfig) = options.client.connect("kelson-nodesim")?;
-    let client = client.with_field_manager("kubelet");
+    let context = options.client.context()?;
+    let client = client::new(&context, "kelson-nodesim")?.with_field_manager("kubelet");
     let certificates = Certificates::existing(&options.cert_dir).context("--cert-dir")?;
     let mut settings = components::nodesim_config(options.nodes, options.kubelet_listen, &certificates)?;
     if options.node_connections {
@@ -49,7 +49,7 @@ pub async fn run(options: NodesimOptions) -> Result<()> {
     if options.node_connections {
         let (most, limit) = limits::max_connections();
         ensure!(u64::from(options.nodes) <= most, "--node-connections is possible for {most} nodes; raise `{limit}`");
-        let connect = move || Some(client::new(&kubeconfig, "kelson-nodesim").ok()?.with_field_manager("kubelet"));
+        let connect = move || Some(client::new(&context, "kelson-nodesim").ok()?.with_field_manager("kubelet"));
         simulator = simulator.with_node_connections(connect);
     }
     let mut tasks = Tasks::default();

@@ -208,10 +208,11 @@ impl Fork {
             kubeconfig::check_name(searched, name)?;
         }
         if let Some(source) = &self.from_kubeconfig {
-            let source = SearchPath::new(Some(source)).context(self.context.as_deref(), None)?.config;
+            let context = SearchPath::new(Some(source)).rest_config(self.context.as_deref(), None)?;
+            let source = context.config;
             let import = Import { name, source: &source, version: self.kubernetes_version.as_deref() };
             let mut counter = Progress::counting("objects");
-            let imported = import.run(clusters, |count| counter.set(count)).await;
+            let imported = import.run_through(context.proxy, clusters, |count| counter.set(count)).await;
             counter.finish();
             let imported = imported.with_context(|| format!("cannot copy {}", source.server))?;
             imported.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));

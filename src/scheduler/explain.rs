@@ -40,7 +40,7 @@ pub struct Pod {
 pub async fn run(what: Explain) -> Result<()> {
     let Explain::Pod(options) = what;
     let context = options.client.context()?;
-    let client = client::new(&context.config, "kelson-explain")?;
+    let client = client::new(&context, "kelson-explain")?;
     let namespace = options.namespace.unwrap_or(context.namespace);
     let explained = explain(&client, &namespace, &options.name).await;
     let explained = explained.with_context(|| format!("pod {namespace}/{}", options.name))?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use http::{HeaderMap, Method, StatusCode, header};
 use kelson_kube::User;
-use kelson_wire::kube::{Client, Gvr, Kubeconfig};
+use kelson_wire::kube::{Client, Gvr, Kubeconfig, RestConfig};
 use serde_json::{Value, json};
 
 use super::connection::transport;
@@ -32,8 +32,8 @@ impl Access {
     pub fn new(values: &FlagValues) -> Result<Access> {
         let client = |flag: &str| -> Result<Option<Client>> {
             let config = match values.text(flag).as_str() {
-                "" => Kubeconfig::in_cluster().ok(),
-                file => Some(Kubeconfig::load(Path::new(file)).with_context(|| format!("--{flag}"))?),
+                "" => Kubeconfig::in_cluster().ok().map(RestConfig::from),
+                file => Some(RestConfig::load(Path::new(file)).with_context(|| format!("--{flag}"))?),
             };
             config.map(|config| Ok(Client::new(transport(&config)?, values.program.command))).transpose()
         };

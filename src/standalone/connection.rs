@@ -6,27 +6,27 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use kelson_controllers::Election;
 use kelson_scheduler::configuration::LeaderElection;
-use kelson_wire::kube::{Client, Https, Kubeconfig, Transport};
+use kelson_wire::kube::{Client, Kubeconfig, RestConfig, Transport};
 
 use crate::flags::values::FlagValues;
 use crate::scheduler::{candidate, check_election};
 
 /// Reads a kubeconfig, whose server `--master` replaces. Without both, the process must be in a pod.
-pub fn kubeconfig(values: &FlagValues, file: &str) -> Result<Kubeconfig> {
+pub fn kubeconfig(values: &FlagValues, file: &str) -> Result<RestConfig> {
     let master = values.text("master");
-    let mut config = match (file, master.as_str()) {
-        ("", "") => Kubeconfig::in_cluster().context("neither --kubeconfig nor --master was specified")?,
-        ("", _) => Kubeconfig::default(),
-        (file, _) => Kubeconfig::load(Path::new(file))?,
+    let mut context = match (file, master.as_str()) {
+        ("", "") => Kubeconfig::in_cluster().context("neither --kubeconfig nor --master was specified")?.into(),
+        ("", _) => Kubeconfig::default().into(),
+        (file, _) => RestConfig::load(Path::new(file))?,
     };
     if !master.is_empty() {
-        config.server = if master.contains("://") { master } else { format!("https://{master}") };
+        context.config.server = if master.contains("://") { master } else { format!("https://{master}") };
     }
-    Ok(config)
+    Ok(context)
 }
 
-pub fn transport(config: &Kubeconfig) -> Result<Arc<dyn Transport>> {
-    Ok(Arc::new(Https::new(config).map_err(anyhow::Error::from_boxed).context("kubeconfig")?))
+pub fn transport(context: &RestConfig) -> Result<Arc<dyn Transport>> {
+    Ok(Arc::new(context.transport().map_err(anyhow::Error::from_boxed).context("kubeconfig")?))
 }
 
 /// Returns the candidate for the election, `None` without one. Flags that were given have priority over `file`.

@@ -37,12 +37,12 @@ const SIGNERS: [(&str, &str); 4] = [
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(values: &FlagValues) -> Result<()> {
     let mut settings = settings(values)?;
-    let config = kubeconfig(values, &values.text("kubeconfig"))?;
+    let context = kubeconfig(values, &values.text("kubeconfig"))?;
     if settings.root_ca_pem.is_empty() {
-        settings.root_ca_pem = String::from_utf8_lossy(&config.certificate_authority).into();
+        settings.root_ca_pem = String::from_utf8_lossy(&context.config.certificate_authority).into();
     }
-    let anonymous = values.switch("use-service-account-credentials").then(|| transport(&config.anonymous()));
-    let credentials = Credentials { manager: transport(&config)?, anonymous: anonymous.transpose()? };
+    let anonymous = values.switch("use-service-account-credentials").then(|| transport(&context.anonymous()));
+    let credentials = Credentials { manager: transport(&context)?, anonymous: anonymous.transpose()? };
     let election = election(values, &Client::new(credentials.manager.clone(), PROGRAM.command), None)?;
     let stop = shutdown::token()?;
     let mut tasks = Tasks::default();

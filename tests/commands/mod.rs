@@ -4,6 +4,7 @@ mod action;
 mod clusters;
 mod dev;
 mod envtest;
+mod forward_proxy;
 mod image;
 mod self_managed;
 mod tutorials;

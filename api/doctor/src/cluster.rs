@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Request;
 use kelson_node::discovery::{CA_PATH, TIME_HEADER};
-use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig, Transport, timestamp};
+use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig, RestConfig, Transport, timestamp};
 use serde_json::Value;
 
 use crate::dns;
@@ -31,8 +31,8 @@ struct ApiServer {
 }
 
 impl ApiServer {
-    fn new(config: &Kubeconfig) -> Result<ApiServer, String> {
-        let https = Arc::new(Https::new(config).map_err(|error| error.to_string())?);
+    fn new(context: &RestConfig) -> Result<ApiServer, String> {
+        let https = Arc::new(context.transport().map_err(|error| error.to_string())?);
         Ok(ApiServer { client: Client::new(https.clone(), "kelson-doctor"), https })
     }
 
@@ -55,8 +55,14 @@ impl ApiServer {
 
 /// All findings about the cluster of a kubeconfig. `is_on_node`: whether this machine is one of its nodes.
 pub async fn check(config: &Kubeconfig, is_on_node: bool) -> Vec<Finding> {
+    check_context(&config.clone().into(), is_on_node).await
+}
+
+/// [`check`] for a cluster that may be behind a proxy.
+pub async fn check_context(context: &RestConfig, is_on_node: bool) -> Vec<Finding> {
+    let config = &context.config;
     let connected = async {
-        let api = ApiServer::new(config)?;
+        let api = ApiServer::new(context)?;
         Ok::<_, String>((api.get("/version", &[]).await?, api))
     };
     let (version, api) = match connected.await {
@@ -73,7 +79,7 @@ pub async fn check(config: &Kubeconfig, is_on_node: bool) -> Vec<Finding> {
         Ok(status) => {
             findings.extend(servers::of_status(&status, SystemTime::now()));
             let ready = items(&status["servers"]).iter().filter(|server| server["ready"] == true);
-            findings.extend(join_all(ready.map(|server| of_server(config, server))).await.concat());
+            findings.extend(join_all(ready.map(|server| of_server(context, server))).await.concat());
         }
         Err(why) => findings.push(unreadable("servers", why)),
     }
@@ -98,10 +104,12 @@ fn unreadable(check: &str, why: String) -> Finding {
 }
 
 /// Clock and backups, which each server has of its own.
-async fn of_server(config: &Kubeconfig, server: &Value) -> Vec<Finding> {
+async fn of_server(context: &RestConfig, server: &Value) -> Vec<Finding> {
     let (name, url) = (text(&server["name"]), text(&server["url"]));
     let read = async {
-        let api = ApiServer::new(&Kubeconfig { server: url.into(), ..config.clone() })?;
+        let mut own = context.clone();
+        own.config.server = url.into();
+        let api = ApiServer::new(&own)?;
         let backups = api.get("/kelson/v1/backups", &[]).await?;
         let clock = api.skew().await.map(|skew| servers::of_clock(name, skew));
         Ok::<_, String>(clock.into_iter().chain([servers::of_backups(name, &backups, SystemTime::now())]).collect())

@@ -9,6 +9,7 @@ pub mod pacer;
 pub mod panics;
 pub mod pb;
 pub mod prefix;
+pub mod proxy;
 #[cfg(any(test, feature = "testing"))]
 pub mod real_etcd;
 pub mod remote;

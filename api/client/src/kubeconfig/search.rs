@@ -3,8 +3,8 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
-use kelson_wire::kube::{KubeContext, Kubeconfig};
+use anyhow::{Result, bail, ensure};
+use kelson_wire::kube::{KubeContext, Kubeconfig, RestConfig};
 
 /// File whose presence shows that a process runs in a pod with a service account.
 const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
@@ -51,20 +51,30 @@ impl SearchPath {
         self.files.iter().find(|file| file.exists()).or(self.files.last()).map(PathBuf::as_path)
     }
 
+    /// [`SearchPath::rest_config`] for a caller that uses no proxy.
+    ///
+    /// # Errors
+    /// Also if the cluster has a `proxy-url`.
+    pub fn context(&self, name: Option<&str>, fallback: Option<&Path>) -> Result<KubeContext> {
+        let RestConfig { config, namespace, proxy, .. } = self.rest_config(name, fallback)?;
+        ensure!(proxy.is_none(), "proxy-url is not supported for this connection: remove it");
+        Ok(KubeContext { config, namespace })
+    }
+
     /// Resolves the context `name`, or the current one. If no flag names a file and there is no current context, a pod
     /// acts as its service account. `fallback` is a further file for a user without `$KUBECONFIG`.
     ///
     /// # Errors
     /// If a file is no kubeconfig, or there is no such context.
-    pub fn context(&self, name: Option<&str>, fallback: Option<&Path>) -> Result<KubeContext> {
+    pub fn rest_config(&self, name: Option<&str>, fallback: Option<&Path>) -> Result<RestConfig> {
         let is_named = self.origin == Origin::Flag;
         let files: Vec<&Path> =
             self.files.iter().map(PathBuf::as_path).filter(|file| is_named || file.exists()).collect();
-        if let Some(context) = KubeContext::load(&files, name)? {
+        if let Some(context) = RestConfig::load_context(&files, name)? {
             return Ok(context);
         }
         if let Some(file) = fallback.filter(|file| self.origin == Origin::Home && file.exists())
-            && let Some(context) = KubeContext::load(&[file], name)?
+            && let Some(context) = RestConfig::load_context(&[file], name)?
         {
             return Ok(context);
         }
@@ -75,8 +85,11 @@ impl SearchPath {
         }
         if !is_named && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() && Path::new(POD_TOKEN).exists() {
             let namespace = std::fs::read_to_string(Path::new(POD_TOKEN).with_file_name("namespace"));
-            let namespace = namespace.map_or_else(|_| "default".into(), |name| name.trim().into());
-            return Ok(KubeContext { config: Kubeconfig::in_cluster()?, namespace });
+            let mut context = RestConfig::from(Kubeconfig::in_cluster()?);
+            if let Ok(name) = namespace {
+                context.namespace = name.trim().into();
+            }
+            return Ok(context);
         }
         bail!(
             "no current context (searched {searched}): name a --kubeconfig or a --context, or run `kelson cluster create`"

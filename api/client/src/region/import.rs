@@ -12,6 +12,7 @@ use kelson_managed::backup::{UploadPart, micros, remove_secret_values};
 use kelson_managed::cluster::network::range;
 use kelson_managed::cluster::version::VERSIONS;
 use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig};
+use kelson_wire::proxy::Proxy;
 use serde_json::{Value, json};
 
 use super::clusters::Clusters;
@@ -92,7 +93,21 @@ impl Import<'_> {
     /// # Errors
     /// If the source cannot be read, or what the region says.
     pub async fn run(&self, clusters: &Clusters<'_>, on_progress: impl FnMut(u64)) -> Result<Imported> {
-        let source = Client::new(Arc::new(Https::new(self.source).map_err(anyhow::Error::from_boxed)?), "kelson-fork");
+        self.run_through(None, clusters, on_progress).await
+    }
+
+    /// [`Import::run`] for a source that may be behind a proxy.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn run_through(
+        &self,
+        proxy: Option<Proxy>,
+        clusters: &Clusters<'_>,
+        on_progress: impl FnMut(u64),
+    ) -> Result<Imported> {
+        let transport = Https::through(self.source, proxy).map_err(anyhow::Error::from_boxed)?;
+        let source = Client::new(Arc::new(transport), "kelson-fork");
         let (target, upload) =
             (clusters.path(self.name), format!("{}-{}", std::process::id(), micros(SystemTime::now())));
         let mut transfer = Transfer { clusters, source, target, upload, on_progress, imported: Imported::default() };

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use kelson_common::tls::{Verifier, client_config, load_certificate, system_authorities};
+use kelson_wire::proxy::{TunnelError, request_tunnel};
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::Tunnel;
 use crate::grpc;
-
-/// Bytes of the head of a proxy's response.
-const MAX_HEAD: u64 = 64 << 10;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -82,25 +80,16 @@ impl ConnectProxy {
 
     pub async fn dial(&self, target: &str) -> Result<Box<dyn Tunnel>, String> {
         let (ConnectProxy::Unix(proxy) | ConnectProxy::Tcp { address: proxy, .. }) = self;
-        // A node chooses its own address, which must not add lines to the request.
-        if !target.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("invalid address {target:?}"));
-        }
-        let failed = |error: std::io::Error| format!("CONNECT to {target} via proxy {proxy} failed: {error}");
-        let mut stream = BufReader::new(self.connect().await.map_err(failed)?);
-        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.map_err(failed)?;
-        stream.flush().await.map_err(failed)?;
-        let (mut head, mut limited) = (String::new(), (&mut stream).take(MAX_HEAD));
-        while !head.ends_with("\n\r\n") && !head.ends_with("\n\n") {
-            if limited.read_line(&mut head).await.map_err(failed)? == 0 {
-                return Err(failed(std::io::ErrorKind::UnexpectedEof.into()));
+        let failed = |error: TunnelError| match &error {
+            TunnelError::InvalidTarget(_) => error.to_string(),
+            TunnelError::Refused(status) => {
+                let code = status.split(' ').next().unwrap_or_default();
+                format!("proxy error from {proxy} while dialing {target}, code {code}: {status}")
             }
-        }
-        let status = head.lines().next().and_then(|line| line.split_once(' ')).unwrap_or_default().1;
-        match status.split(' ').next().unwrap_or_default() {
-            "200" => Ok(Box::new(stream)),
-            code => Err(format!("proxy error from {proxy} while dialing {target}, code {code}: {status}")),
-        }
+            _ => format!("CONNECT to {target} via proxy {proxy} failed: {error}"),
+        };
+        let mut stream = BufReader::new(self.connect().await.map_err(|error| failed(error.into()))?);
+        request_tunnel(&mut stream, target, &[("Host", "127.0.0.1")]).await.map_err(failed)?;
+        Ok(Box::new(stream))
     }
 }

@@ -25,6 +25,7 @@ use super::transport::{Body, BoxError, Transport};
 use crate::http2::connection::client::{ClientPool, Outgoing};
 use crate::http2::connection::fields::Block;
 use crate::http2::connection::{ConnectionError, Settings};
+use crate::proxy::Proxy;
 use crate::tls_connector::TlsConnector;
 
 const SETTINGS: Settings = Settings {
@@ -55,6 +56,7 @@ const RELAY_BUFFER: usize = 32 << 10;
 /// WebSocket). Once the server accepts, the bytes of both connections are passed on.
 pub struct Https {
     config: Kubeconfig,
+    proxy: Option<Proxy>,
     authority: Authority,
     /// Path of the server's URL, which precedes the path of each request.
     prefix: String,
@@ -84,7 +86,7 @@ struct Session {
 }
 
 impl Pools {
-    fn new(config: &Kubeconfig, credential: &Credential) -> Result<Arc<Pools>, BoxError> {
+    fn new(config: &Kubeconfig, proxy: Option<&Proxy>, credential: &Credential) -> Result<Arc<Pools>, BoxError> {
         let verifier = match system_authorities().filter(|_| config.certificate_authority.is_empty()) {
             _ if config.options.insecure_skip_tls_verify => Verifier::accept_any(),
             Some(bundle) => Verifier::new("the system's authorities", &std::fs::read(bundle)?)?,
@@ -100,7 +102,7 @@ impl Pools {
         let connector = |protocols: &[&str]| {
             let mut tls = tls.clone();
             tls.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-            let connector = TlsConnector::new(tls, CONNECT_TIMEOUT);
+            let connector = TlsConnector::new(tls, CONNECT_TIMEOUT).with_proxy(proxy.cloned());
             name.iter().cloned().fold(connector, TlsConnector::with_server_name)
         };
         let (any_version, lacks_http2) = (connector(&["h2", "http/1.1"]), Arc::new(AtomicBool::new(false)));
@@ -166,6 +168,14 @@ impl Https {
     /// # Errors
     /// If the server is not an `https://` URL, or a certificate or key cannot be read.
     pub fn new(config: &Kubeconfig) -> Result<Https, BoxError> {
+        Https::through(config, None)
+    }
+
+    /// [`Https::new`] whose connections are tunnels through a proxy, if there is one.
+    ///
+    /// # Errors
+    /// As above.
+    pub fn through(config: &Kubeconfig, proxy: Option<Proxy>) -> Result<Https, BoxError> {
         let uri: http::Uri = config.server.parse()?;
         if uri.scheme() != Some(&Scheme::HTTPS) {
             return Err(format!("server {} is not an https:// URL", config.server).into());
@@ -184,9 +194,10 @@ impl Https {
             authority: uri.authority().ok_or("the server URL has no host")?.clone(),
             prefix: uri.path().trim_end_matches('/').to_string(),
             impersonation,
-            session: RwLock::new(Session::new(Pools::new(config, &credential)?, credential)?),
+            session: RwLock::new(Session::new(Pools::new(config, proxy.as_ref(), &credential)?, credential)?),
             renewal: tokio::sync::Mutex::default(),
             config: config.clone(),
+            proxy,
         })
     }
 
@@ -209,7 +220,7 @@ impl Https {
         // A connection keeps the certificate of its handshake.
         let pools = match credential.certificate == current.credential.certificate {
             true => current.pools.clone(),
-            false => Pools::new(&self.config, &credential)?,
+            false => Pools::new(&self.config, self.proxy.as_ref(), &credential)?,
         };
         let session = Session::new(pools, credential)?;
         *self.session.write() = session.clone();

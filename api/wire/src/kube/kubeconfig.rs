@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::credential_plugin::CredentialPlugin;
+use crate::proxy::Proxy;
 
 /// Folder of a pod with the token of its service account and the CA of the API server.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -87,26 +88,51 @@ impl KubeContext {
     /// # Errors
     /// Those of [`Kubeconfig::load`].
     pub fn load(files: &[&Path], name: Option<&str>) -> Result<Option<KubeContext>, KubeconfigError> {
-        let mut merged = File::default();
-        for file in files {
-            let next = read(file).map_err(|why| KubeconfigError { file: file.display().to_string(), why })?;
-            if merged.current_context.is_empty() {
-                merged.current_context = next.current_context;
-            }
-            merged.clusters.extend(next.clusters);
-            merged.contexts.extend(next.contexts);
-            merged.users.extend(next.users);
-        }
-        let name = match name {
-            Some(name) if merged.contexts.iter().any(|context| context.name == name) => name,
-            None if !merged.current_context.is_empty() => &merged.current_context,
-            _ => return Ok(None),
-        };
-        resolve(&merged, name).map(Some).map_err(|why| {
-            let files: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
-            KubeconfigError { file: files.join(":"), why }
-        })
+        Ok(load_merged(files, name, Proxies::Refused)?.map(|(context, _)| context))
     }
+}
+
+/// What becomes of a `proxy-url`. A caller that cannot use the proxy must not connect without it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proxies {
+    Accepted,
+    Refused,
+}
+
+/// A context, and the proxy of its cluster.
+type Resolved = (KubeContext, Option<Proxy>);
+
+/// Resolves the current context of one file.
+pub(super) fn load_current(file: &Path, proxies: Proxies) -> Result<Resolved, KubeconfigError> {
+    let resolved = read(file).and_then(|parsed| resolve(&parsed, &parsed.current_context, proxies));
+    resolved.map_err(|why| KubeconfigError { file: file.display().to_string(), why })
+}
+
+/// Resolves a context of several files, as [`KubeContext::load`] describes.
+pub(super) fn load_merged(
+    files: &[&Path],
+    name: Option<&str>,
+    proxies: Proxies,
+) -> Result<Option<Resolved>, KubeconfigError> {
+    let mut merged = File::default();
+    for file in files {
+        let next = read(file).map_err(|why| KubeconfigError { file: file.display().to_string(), why })?;
+        if merged.current_context.is_empty() {
+            merged.current_context = next.current_context;
+        }
+        merged.clusters.extend(next.clusters);
+        merged.contexts.extend(next.contexts);
+        merged.users.extend(next.users);
+    }
+    let name = match name {
+        Some(name) if merged.contexts.iter().any(|context| context.name == name) => name,
+        None if !merged.current_context.is_empty() => &merged.current_context,
+        _ => return Ok(None),
+    };
+    resolve(&merged, name, proxies).map(Some).map_err(|why| {
+        let files: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
+        KubeconfigError { file: files.join(":"), why }
+    })
 }
 
 impl Kubeconfig {
@@ -114,10 +140,9 @@ impl Kubeconfig {
     ///
     /// # Errors
     /// If the file cannot be read, is not a kubeconfig, names what it does not hold, or has a setting that is not
-    /// supported: `proxy-url`, `auth-provider` or `username`.
+    /// supported: `auth-provider`, `username`, or `proxy-url`, which needs [`super::RestConfig`].
     pub fn load(file: &Path) -> Result<Kubeconfig, KubeconfigError> {
-        let context = read(file).and_then(|parsed| resolve(&parsed, &parsed.current_context));
-        context.map(|context| context.config).map_err(|why| KubeconfigError { file: file.display().to_string(), why })
+        load_current(file, Proxies::Refused).map(|(context, _)| context.config)
     }
 
     /// Returns the settings of a process in a pod, which acts as the pod's service account.
@@ -174,7 +199,7 @@ fn without_text(error: String) -> String {
     }
 }
 
-fn resolve(parsed: &File, name: &str) -> Result<KubeContext, String> {
+fn resolve(parsed: &File, name: &str, proxies: Proxies) -> Result<Resolved, String> {
     let context = &find(&parsed.contexts, name, "context")?.body;
     let Named { body: cluster, folder: cluster_folder, .. } =
         find(&parsed.clusters, text(context, "cluster"), "cluster")?;
@@ -183,8 +208,8 @@ fn resolve(parsed: &File, name: &str) -> Result<KubeContext, String> {
         "" => &no_user,
         name => find(&parsed.users, name, "user")?,
     };
-    for (fields, name) in [(cluster, "proxy-url"), (user, "auth-provider"), (user, "username")] {
-        if fields.get(name).is_some_and(|value| !value.is_null() && value != "") {
+    for name in ["auth-provider", "username"] {
+        if user.get(name).is_some_and(|value| !value.is_null() && value != "") {
             return Err(format!("{name} is not supported"));
         }
     }
@@ -203,7 +228,15 @@ fn resolve(parsed: &File, name: &str) -> Result<KubeContext, String> {
         options,
     };
     let namespace = Some(text(context, "namespace")).filter(|name| !name.is_empty()).unwrap_or("default");
-    Ok(KubeContext { config, namespace: namespace.into() })
+    Ok((KubeContext { config, namespace: namespace.into() }, proxy(cluster, proxies)?))
+}
+
+fn proxy(cluster: &Fields, proxies: Proxies) -> Result<Option<Proxy>, String> {
+    let Some(url) = cluster.get("proxy-url").filter(|url| !url.is_null() && *url != "") else { return Ok(None) };
+    if proxies == Proxies::Refused {
+        return Err("proxy-url is not supported for this connection: remove it".into());
+    }
+    url.as_str().unwrap_or_default().parse().map(Some).map_err(|why| format!("proxy-url: {why}"))
 }
 
 fn options(cluster: &Fields, user: &Fields, folder: &Path, authority: &[u8]) -> Result<ConnectionOptions, String> {
@@ -223,13 +256,16 @@ fn options(cluster: &Fields, user: &Fields, folder: &Path, authority: &[u8]) -> 
     let plugin = |exec: &Value| {
         let extensions = cluster.get("extensions").and_then(Value::as_array);
         let settings = extensions.into_iter().flatten().find(|entry| entry["name"] == PLUGIN_EXTENSION);
-        let described = json!({
+        let mut described = json!({
             "server": text(cluster, "server"),
             "tls-server-name": text(cluster, "tls-server-name"),
             "insecure-skip-tls-verify": insecure_skip_tls_verify,
             "certificate-authority-data": base64::engine::general_purpose::STANDARD.encode(authority),
             "config": settings.map(|entry| &entry["extension"]),
         });
+        if !text(cluster, "proxy-url").is_empty() {
+            described["proxy-url"] = text(cluster, "proxy-url").into();
+        }
         CredentialPlugin::read(exec, folder, described).map_err(|why| format!("exec: {why}"))
     };
     Ok(ConnectionOptions {
@@ -324,6 +360,18 @@ users: [{name: u, user: {client-certificate-data: Q1JU, client-key: key.pem}}]
             let error = with_user(user).err().unwrap();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_proxy_is_read_for_callers_that_use_it_and_refused_for_others() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = TEXT.replace(", client-key: key.pem", "").replace("{server:", "{proxy-url: 'socks5://p', server:");
+        std::fs::write(&file, text).unwrap();
+
+        let (_, proxy) = load_current(file.path(), Proxies::Accepted).unwrap();
+        assert_eq!(proxy.unwrap().to_string(), "socks5://p:1080");
+        let error = Kubeconfig::load(file.path()).err().unwrap().to_string();
+        assert!(error.contains("proxy-url is not supported"), "{error}");
     }
 
     #[test]

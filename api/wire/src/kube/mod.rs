@@ -21,6 +21,7 @@ pub mod quantity;
 pub mod quota;
 mod recorder;
 mod reflector;
+mod rest_config;
 pub mod timestamp;
 mod transport;
 mod undecodable;
@@ -37,5 +38,6 @@ pub use node_affinity::{Affinity, NodeAffinity, NodeSelector, NodeSelectorRequir
 pub use pod_text::{DecodedTexts, PodText};
 pub use recorder::{ObjectReference, Recorder, flush_events};
 pub use reflector::{Cache, Delta, Keyed, Reflector};
+pub use rest_config::RestConfig;
 pub use transport::{Body, BoxError, Transport, full};
 pub use undecodable::write_undecodable_objects;

@@ -47,16 +47,16 @@ pub struct Findings {
     pub has_empty_collection: bool,
 }
 
-/// [`decode`] that refuses a time of `""`. `old` is the stored object, or null.
+/// [`decode`] that refuses each time that Go cannot parse. `old` is the stored object, or null.
 ///
 /// # Errors
-/// Also if a time is `""`, unless `old` has such a time: earlier releases stored it.
+/// Also for such a time, unless `old` has one: earlier releases stored `""`.
 pub(super) fn decode_strictly(object: &mut Value, old: &Value, ty: &'static Type) -> Result<Findings, DecodeError> {
     let decoder = Decoder::run(object, ty)?;
-    if let Some(layout) = decoder.empty_time
-        && !Decoder::run(&mut old.clone(), ty).is_ok_and(|old| old.empty_time.is_some())
+    if let Some(error) = decoder.irregular_time
+        && !Decoder::run(&mut old.clone(), ty).is_ok_and(|old| old.irregular_time.is_some())
     {
-        return Err(malformed_time("", layout));
+        return Err(error);
     }
     Ok(decoder.findings)
 }
@@ -112,8 +112,8 @@ pub fn strict_message(ty: &Type, errors: &[String]) -> String {
 
 struct Decoder {
     findings: Findings,
-    /// The layout of the first time that was `""`.
-    empty_time: Option<&'static str>,
+    /// Go's error for the first time that only this decoder understands.
+    irregular_time: Option<DecodeError>,
     /// The structure being decoded, for the error text.
     structure: &'static str,
     /// Structures so far.
@@ -123,7 +123,7 @@ struct Decoder {
 impl Decoder {
     fn run(object: &mut Value, ty: &'static Type) -> Result<Decoder, DecodeError> {
         let mut decoder =
-            Decoder { findings: Findings::default(), empty_time: None, structure: ty.name, structures: 0 };
+            Decoder { findings: Findings::default(), irregular_time: None, structure: ty.name, structures: 0 };
         decoder.visit(object, &Shape::Any, Some(ty), &Path::ROOT)?;
         Ok(decoder)
     }
@@ -254,15 +254,15 @@ impl Decoder {
             let found = describe(value, false);
             return Err(DecodeError(format!("json: cannot unmarshal {found} into Go value of type string")));
         };
-        match timestamp::parse(text) {
-            None if text.is_empty() => {
-                self.empty_time.get_or_insert(layout);
-                *value = Value::Null;
-            }
-            None => return Err(malformed_time(text, layout)),
-            Some(at) if timestamp::is_zero(at) => *value = Value::Null,
-            Some(at) => *value = Value::String(format(at)),
+        let parsed = timestamp::parse(text);
+        if parsed.is_none() && !text.is_empty() {
+            return Err(malformed_time(text, layout));
         }
+
+        if self.irregular_time.is_none() {
+            self.irregular_time = check_layout(text, layout).err();
+        }
+        *value = parsed.filter(|at| !timestamp::is_zero(*at)).map_or(Value::Null, |at| format(at).into());
         Ok(())
     }
 
@@ -366,6 +366,33 @@ fn canonical_quantity(value: &mut Value, in_list: bool) -> Result<(), DecodeErro
 
 fn malformed_time(text: &str, layout: &str) -> DecodeError {
     DecodeError(format!(r#"parsing time {text:?} as "{layout}": cannot parse {text:?} as "2006""#))
+}
+
+/// Refuses the forms of RFC 3339 that a layout of Go lacks: lower case, leap seconds, and for microseconds any other
+/// number of decimals than six. `text` is empty, or a time of RFC 3339.
+fn check_layout(text: &str, layout: &str) -> Result<(), DecodeError> {
+    const DATE: usize = "2006-01-02".len();
+    const WHOLE_SECONDS: usize = "2006-01-02T15:04:05".len();
+    let Some((whole, rest)) = text.split_at_checked(WHOLE_SECONDS) else { return Err(malformed_time(text, layout)) };
+    let mismatch = |found: &str, part: &str| {
+        Err(DecodeError(format!(r#"parsing time {text:?} as "{layout}": cannot parse {found:?} as "{part}""#)))
+    };
+
+    if whole.as_bytes()[DATE] != b'T' {
+        return mismatch(text.get(DATE..).unwrap_or_default(), "T");
+    }
+    if whole.ends_with("60") {
+        return Err(DecodeError(format!("parsing time {text:?}: second out of range")));
+    }
+
+    let decimals = rest.strip_prefix('.').map(|digits| digits.bytes().take_while(u8::is_ascii_digit).count());
+    let zone = match decimals {
+        Some(6..) if layout == MICROSECONDS => &rest[".000000".len()..],
+        _ if layout == MICROSECONDS => return mismatch(rest, ".000000"),
+        Some(count) => &rest[1 + count..],
+        None => rest,
+    };
+    if zone.starts_with(['Z', '+', '-']) { Ok(()) } else { mismatch(zone, "Z07:00") }
 }
 
 fn check_base64(text: &str) -> Result<(), DecodeError> {

@@ -16,7 +16,7 @@ use crate::subresource::Subresource;
 /// [`super::decode()`] for an object that a client writes. `old` is the stored object, or null.
 ///
 /// # Errors
-/// Also for a time of `""`, unless `old` has such a time, and for a value that kube-apiserver cannot convert.
+/// Also for a time that Go cannot parse, unless `old` has one, and for a value that kube-apiserver cannot convert.
 pub fn decode_written(object: &mut Value, old: &Value, ty: &'static Type) -> Result<Findings, DecodeError> {
     let findings = decode_strictly(object, old, ty)?;
     (strategy_of(ty).check_decoded)(object).map_err(DecodeError)?;

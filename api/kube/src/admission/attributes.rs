@@ -12,6 +12,7 @@ use crate::object::metadata_text;
 use crate::registry::{Resource, Subresource};
 use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::StatusError;
+use crate::validate::format::qualified_name;
 
 /// What a request does to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +95,15 @@ impl<'a> Attributes<'a> {
         attributes
     }
 
+    /// The attributes of the creation of what is not stored: a review, a `Binding`, an `Eviction` or a `TokenRequest`.
+    pub fn unstored(request: &'a ApiRequest<'a>, object: &Value, dry_run: bool) -> Attributes<'a> {
+        let mut attributes = Attributes::new(request, Operation::Create, dry_run);
+        if request.target.name.is_empty() {
+            attributes.name = Cow::Owned(metadata_text(object, "name").to_string());
+        }
+        attributes
+    }
+
     /// The attributes of a change of an object, or of its deletion.
     pub fn existing(
         request: &'a ApiRequest<'a>,
@@ -158,6 +168,14 @@ impl<'a> Attributes<'a> {
     pub fn namespace_annotation(&self, name: &str) -> Option<String> {
         let text = self.namespace_text();
         serde_json::from_slice(&text[json_scan::path(text, &["metadata", "annotations", name])?]).ok()
+    }
+
+    /// Adds an annotation that a webhook or a policy has chosen to the audit event, if its key is a qualified name with
+    /// a prefix.
+    pub fn annotate(&self, key: String, value: impl Into<String>) {
+        if key.contains('/') && qualified_name(&key).is_empty() {
+            self.request.notes.annotate(key, value);
+        }
     }
 
     /// The refusal of a plugin: 403, with the name or what it will begin with.

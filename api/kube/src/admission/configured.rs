@@ -36,6 +36,6 @@ pub async fn check_images(attributes: &Attributes<'_>, pod: &Value) -> ApiResult
         Some(_) => return Ok(()),
     };
     let verdict = Box::pin(plugin.review(&attributes.namespace, pod, lists)).await;
-    verdict.annotations.into_iter().for_each(|(name, value)| attributes.request.notes.annotate(name, value));
+    verdict.annotations.into_iter().for_each(|(name, value)| attributes.annotate(name, value));
     verdict.refusal.map_or(Ok(()), |why| Err(attributes.forbidden(pod, why)))
 }

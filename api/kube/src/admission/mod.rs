@@ -43,6 +43,7 @@ pub use phases::{
     pod_inputs, validate, wait_applied,
 };
 pub use plugins::{Plugin, PluginSet};
+pub use pod_security::has_repeatable_annotations;
 pub use pod_security::metrics::initialize as initialize_metrics;
 #[cfg(test)]
 pub use quota::initial_status;

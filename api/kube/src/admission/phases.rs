@@ -9,7 +9,7 @@ use super::{
     node_restriction, nodes, owners, pod_security, pods, priority, privileged, quota, signing, storage,
 };
 use crate::auth::node::node_of;
-use crate::object::metadata_text;
+use crate::cluster::system_fields;
 use crate::registry::{Subresource, strategy};
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
@@ -120,6 +120,10 @@ pub async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiR
     let is_builtin = attributes.resource().codec.is_none() && attributes.exchanged.is_none();
     if (has_hooks || is_resize) && attributes.operation == Operation::Update && is_builtin {
         strategy::add_defaults(attributes.resource(), object);
+    }
+    if has_hooks && attributes.operation == Operation::Update {
+        // A client may leave out the namespace that its path has.
+        system_fields::set_namespace(attributes.resource(), &attributes.namespace, object)?;
     }
     mutate_builtin(attributes, object).await?;
     if has_hooks {
@@ -306,16 +310,12 @@ pub async fn connect(request: &ApiRequest<'_>) -> ApiResult<Value> {
     Ok(options)
 }
 
-/// Runs both phases for the creation of what is not stored: a review, or what a subresource takes (`Binding`,
-/// `Eviction`).
+/// Runs both phases for the creation of a review.
 ///
 /// # Errors
 /// What the first plugin refuses.
 pub async fn create(request: &ApiRequest<'_>, object: &mut Value, dry_run: bool) -> ApiResult<()> {
-    let mut attributes = Attributes::new(request, Operation::Create, dry_run);
-    if request.target.name.is_empty() {
-        attributes.name = metadata_text(object, "name").to_string().into();
-    }
+    let mut attributes = Attributes::unstored(request, object, dry_run);
     mutate(&mut attributes, object).await?;
     validate(&attributes, object).await
 }

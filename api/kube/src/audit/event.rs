@@ -10,7 +10,6 @@ use serde_json::{Map, Value, json};
 use super::level::{AuditLevel, AuditStage};
 use super::policy::Rule;
 use crate::auth::{Attributes, User};
-use crate::protobuf;
 
 /// Names a request in the log and in its response.
 pub const AUDIT_ID: &str = "audit-id";
@@ -88,6 +87,16 @@ impl AuditRecord {
         self.event.get("objectRef").and_then(|reference| reference["subresource"].as_str()).unwrap_or("")
     }
 
+    /// Whether a successful response may be a `Status`: that to a deletion, a binding or an eviction.
+    pub fn may_succeed_with_status(&self) -> bool {
+        let is_binding = self.event.get("objectRef").is_some_and(|reference| reference["resource"] == "bindings");
+        match self.text_of("verb") {
+            "delete" => true,
+            "create" => is_binding || matches!(self.subresource(), "binding" | "eviction"),
+            _ => false,
+        }
+    }
+
     pub fn omits(&self, stage: AuditStage) -> bool {
         self.omitted.contains(&stage)
     }
@@ -119,23 +128,15 @@ impl AuditRecord {
         }
     }
 
-    /// Adds the outcome. `failure`: the `Status` object of a refusal.
-    pub fn set_status(&mut self, code: u16, failure: Option<Value>) {
-        let mut status = failure.unwrap_or_else(|| json!({"metadata": {}}));
+    /// Adds the outcome. `status`: the `Status` object, if the response is one.
+    pub fn set_status(&mut self, code: u16, status: Option<Value>) {
+        let mut status = status.unwrap_or_else(|| json!({"metadata": {}}));
         if let Some(status) = status.as_object_mut() {
             status.remove("kind");
             status.remove("apiVersion");
             status.insert("code".into(), code.into());
         }
         self.event.insert("responseStatus".into(), status);
-    }
-
-    /// Adds the body of the response, if it is an object.
-    pub fn set_response(&mut self, body: &[u8]) {
-        let parsed = serde_json::from_slice(body).ok().or_else(|| protobuf::decode(body).ok());
-        if let Some(object @ Value::Object(_)) = parsed {
-            self.set_object("responseObject", object);
-        }
     }
 
     /// Adds `requestObject` or `responseObject`.

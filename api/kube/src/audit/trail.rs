@@ -3,8 +3,9 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_generic::authorization::Verdict;
 use kelson_wire::kube::{Body, full};
@@ -18,6 +19,7 @@ use super::recorder::Receipt;
 use crate::auth::User;
 use crate::auth::impersonation::Impersonated;
 use crate::auth::request::attributes;
+use crate::handlers;
 use crate::registry::{Catalog, Subresource};
 use crate::request::info::RequestInfo;
 use crate::request::notes::Notes;
@@ -29,6 +31,9 @@ use crate::status::{ApiResult, StatusError};
 
 /// Subresources whose responses can go on for long.
 const LONG: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
+
+/// Largest `Status` of a success, in bytes. It has a name, a group and a uid.
+const MAX_STATUS: usize = 1 << 10;
 
 /// The record of a request in progress. Dropping it writes the last event, so that a client cannot avoid that event by
 /// leaving before the response.
@@ -100,7 +105,8 @@ impl AuditTrail {
     /// Adds what an authorized request for a resource says in its body. Bodies for other servers are not recorded.
     pub fn add_request(&mut self, request: &ApiRequest<'_>) {
         let resource = &request.target.served.resource;
-        if let Some(removed) = resource.strategy.deprecated {
+        let deprecated_custom = resource.deprecation_warning.as_ref().filter(|_| resource.codec.is_some()).map(|_| "");
+        if let Some(removed) = resource.strategy.deprecated.or(deprecated_custom) {
             request.notes.annotate("k8s.io/deprecated", "true");
             if !removed.is_empty() {
                 request.notes.annotate("k8s.io/removed-release", removed);
@@ -112,11 +118,16 @@ impl AuditTrail {
         let has_body = self.record.level >= AuditLevel::Request;
         let is_object = matches!(request.verb, "create" | "update");
         self.withholds_message = !has_body && resource.is("", "secrets") && (is_object || request.verb == "patch");
-        let Some(object) = (has_body || is_object).then(|| decode(request)).flatten() else { return };
+        let logged = has_body.then(|| request_object(request)).flatten();
         if is_object {
-            self.record.complete_reference(&object["metadata"]);
+            // The level `Metadata` needs no more than a parse.
+            let parse = || negotiation::decode(&request.parts.headers, request.body).ok();
+            let parsed = logged.is_none().then(parse).flatten();
+            if let Some(object) = logged.as_ref().or(parsed.as_ref()) {
+                self.record.complete_reference(&object["metadata"]);
+            }
         }
-        if has_body {
+        if let Some(object) = logged {
             self.record.set_object("requestObject", object);
         }
     }
@@ -148,17 +159,27 @@ impl AuditTrail {
             self.audit.confirm(self.audit.write(&self.record, AuditStage::ResponseStarted)).await;
             return Response::from_parts(parts, AuditedBody::new(body, self).boxed_unsync());
         }
-        if self.record.level < AuditLevel::RequestResponse {
+        let has_object = self.record.level >= AuditLevel::RequestResponse;
+        let may_be_status = failure.is_none() && self.record.may_succeed_with_status();
+        if !has_object && !may_be_status {
             let receipt = self.end();
             self.audit.confirm(receipt).await;
             return Response::from_parts(parts, body);
         }
         let bytes = body.collect().await.map(|collected| collected.to_bytes()).unwrap_or_default();
         let end = async {
-            self.record.set_response(&bytes);
+            let is_needed = has_object || bytes.len() <= MAX_STATUS;
+            if let Some(object) = is_needed.then(|| response_object(&parts.headers, &bytes)).flatten() {
+                if may_be_status && object["kind"] == "Status" && object["apiVersion"] == "v1" {
+                    self.record.set_status(parts.status.as_u16(), Some(object.clone()));
+                }
+                if has_object {
+                    self.record.set_object("responseObject", object);
+                }
+            }
             self.end()
         };
-        let receipt = offload.run(bytes.len() >= LARGE_OBJECT, pin!(end)).await;
+        let receipt = offload.run(has_object && bytes.len() >= LARGE_OBJECT, pin!(end)).await;
         self.audit.confirm(receipt).await;
         Response::from_parts(parts, full(bytes))
     }
@@ -188,15 +209,26 @@ impl Drop for AuditTrail {
     }
 }
 
-/// The object, the options or the patch in a body.
-fn decode(request: &ApiRequest<'_>) -> Option<Value> {
-    if request.verb != "patch" {
-        return negotiation::decode(&request.parts.headers, request.body).ok();
+/// The object, the options or the patch in a body, as the handler reads them.
+fn request_object(request: &ApiRequest<'_>) -> Option<Value> {
+    match request.verb {
+        "patch" => handlers::patch_kind(request).ok().and_then(|_| patch(request)),
+        "delete" | "deletecollection" => handlers::sent_delete_options(request),
+        _ => handlers::sent_object(request),
     }
+}
+
+fn patch(request: &ApiRequest<'_>) -> Option<Value> {
     let is_yaml = negotiation::content_type(&request.parts.headers).ends_with("+yaml");
     let decode = |media_type| {
         let headers = [(header::CONTENT_TYPE, HeaderValue::from_static(media_type))].into_iter().collect();
         negotiation::decode(&headers, request.body).ok()
     };
     decode("application/json").or_else(|| is_yaml.then(|| decode("application/yaml")).flatten())
+}
+
+/// The body of a response, if it is an object.
+fn response_object(headers: &HeaderMap, body: &Bytes) -> Option<Value> {
+    let parsed = negotiation::decode(headers, body).ok().or_else(|| serde_json::from_slice(body).ok());
+    parsed.filter(Value::is_object)
 }

@@ -32,6 +32,8 @@ pub struct PodModel {
     /// Where the name of the token's volume is, with its quotes, if admission has chosen it.
     pub volumes: Vec<Range<usize>>,
     pub warnings: Vec<String>,
+    /// For the audit event.
+    pub annotations: Vec<(String, String)>,
 }
 
 /// The models, the newest first.

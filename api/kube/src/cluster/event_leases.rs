@@ -10,6 +10,9 @@ use crate::status::ApiResult;
 /// Maximum number of objects with one lease: kube-apiserver's own number.
 const MAX_OBJECTS: u32 = 1_000;
 
+/// Longest time for which one lease is handed out.
+const MAX_REUSE: Duration = Duration::from_secs(60);
+
 /// Hands out leases, one for many objects, as a lease each would cost more than the objects.
 #[derive(Default)]
 pub struct EventLeases(Mutex<Option<Current>>);
@@ -21,12 +24,17 @@ struct Current {
 }
 
 impl EventLeases {
-    /// A lease that lives at least `ttl` from now, and at most a twentieth (or a minute) longer.
+    /// A lease that lives at least `ttl` from now, and at most a twentieth or a minute longer, whichever is less. A
+    /// `ttl` below one second means no expiry, and gives 0.
     ///
     /// # Errors
     /// Those of the store.
     pub async fn lease(&self, store: &dyn Store, ttl: Duration) -> ApiResult<i64> {
-        let reuse = (ttl / 20).max(Duration::from_secs(60));
+        if ttl.as_secs() == 0 {
+            return Ok(0);
+        }
+
+        let reuse = Duration::from_secs(ttl.as_secs() / 20).min(MAX_REUSE);
         let mut current = self.0.lock().await;
         if let Some(current) = &mut *current
             && current.granted.elapsed() < reuse
@@ -35,7 +43,7 @@ impl EventLeases {
             current.objects += 1;
             return Ok(current.id);
         }
-        let seconds = (ttl + reuse).as_secs().max(1);
+        let seconds = ttl.saturating_add(reuse).as_secs();
         let id = store.grant_lease(i64::try_from(seconds).unwrap_or(i64::MAX)).await?;
         *current = Some(Current { id, granted: Instant::now(), objects: 1 });
         Ok(id)

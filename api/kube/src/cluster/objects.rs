@@ -236,13 +236,22 @@ impl ClusterState {
     /// # Errors
     /// Those of the store.
     pub async fn put_new(&self, resource: &Resource, key: Bytes, bytes: Bytes) -> ApiResult<Option<WriteResult>> {
-        let lease = match resource.strategy.expires {
-            true => self.events.lease(&*self.stores.of(resource).store, self.config.event_ttl).await?,
-            false => 0,
-        };
+        let lease = self.lease_for(resource, 0).await?;
         match self.store.put(key, self.stored_form(resource, &bytes), 0, lease).await? {
             Written::Done { revision } => Ok(Some(WriteResult { bytes, revision, is_removed: false })),
             Written::Conflict { .. } => Ok(None),
+        }
+    }
+
+    /// The lease for a write of an object that has the lease `present`. Each write of an Event restarts its time to
+    /// live.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn lease_for(&self, resource: &Resource, present: i64) -> ApiResult<i64> {
+        match resource.strategy.expires {
+            true => self.events.lease(&*self.stores.of(resource).store, self.config.event_ttl).await,
+            false => Ok(present),
         }
     }
 

@@ -40,6 +40,11 @@ pub(crate) struct ClusterState {
 }
 
 impl ClusterState {
+    /// Whether an audit log or an audit webhook is configured.
+    pub fn is_audited(&self) -> bool {
+        self.config.audit.is_some() || self.config.audit_webhook.is_some()
+    }
+
     /// Starts the watch caches of the built-in resources, without waiting for them.
     ///
     /// # Errors

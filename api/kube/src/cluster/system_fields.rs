@@ -21,6 +21,12 @@ pub(crate) fn clear(resource: &Resource, namespace: &str, value: &mut Value) -> 
     {
         metadata.remove(field);
     }
+    set_namespace(resource, namespace, value)
+}
+
+/// Gives an object the namespace of its request, or none if the resource has no namespaces.
+pub(crate) fn set_namespace(resource: &Resource, namespace: &str, value: &mut Value) -> ApiResult<()> {
+    let metadata = metadata_mut(value)?;
     if resource.namespaced {
         metadata.insert("namespace".into(), namespace.into());
     } else {

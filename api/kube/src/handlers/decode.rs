@@ -23,6 +23,14 @@ pub(crate) fn decode(request: &ApiRequest<'_>) -> ApiResult<Value> {
 /// # Errors
 /// As above.
 pub(super) fn decode_over(request: &ApiRequest<'_>, old: &Value) -> ApiResult<Value> {
+    let (value, warnings) = read(request, old)?;
+    check_names(request, &value)?;
+    request.notes.warn_all(warnings);
+    Ok(value)
+}
+
+/// The normalized object in the body, whatever its name is, and the warnings about its fields.
+pub(super) fn read(request: &ApiRequest<'_>, old: &Value) -> ApiResult<(Value, Vec<String>)> {
     let validation = FieldValidation::of(request)?;
     let (mut value, mut warnings) = if validation == FieldValidation::Ignore {
         (negotiation::decode(&request.parts.headers, request.body)?, Vec::new())
@@ -37,9 +45,7 @@ pub(super) fn decode_over(request: &ApiRequest<'_>, old: &Value) -> ApiResult<Va
         strategy::sort_findings(&served.resource, &request.parts.headers, request.body, &mut warnings);
     }
     validation.enforce(&served.resource, &mut warnings)?;
-    check_names(request, &value)?;
-    request.notes.warn_all(warnings);
-    Ok(value)
+    Ok((value, warnings))
 }
 
 /// [`strategy::normalize`] for an object of the requested version that the client has written or patched. `old` is the
@@ -196,18 +202,23 @@ fn check_kind(resource: &Resource, value: &mut Value) -> ApiResult<()> {
 /// 400 if they differ.
 pub(crate) fn check_names(request: &ApiRequest<'_>, value: &Value) -> ApiResult<()> {
     let target = &request.target;
-    let namespace = metadata_text(value, "namespace");
-    if target.resource().namespaced && !namespace.is_empty() && namespace != target.namespace {
-        return Err(StatusError::bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request",
-        ));
-    }
+    check_namespace(request, metadata_text(value, "namespace"))?;
     let name = metadata_text(value, "name");
     if !target.name.is_empty() && !name.is_empty() && name != target.name {
         return Err(StatusError::bad_request(format!(
             "the name of the object ({name}) does not match the name on the URL ({})",
             target.name
         )));
+    }
+    Ok(())
+}
+
+/// Refuses an object that names another namespace than the path.
+pub(super) fn check_namespace(request: &ApiRequest<'_>, namespace: &str) -> ApiResult<()> {
+    if request.resource().namespaced && !namespace.is_empty() && namespace != request.target.namespace {
+        return Err(StatusError::bad_request(
+            "the namespace of the provided object does not match the namespace sent on the request",
+        ));
     }
     Ok(())
 }

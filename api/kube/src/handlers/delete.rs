@@ -7,7 +7,7 @@ use kelson_wire::kube::Body;
 use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
-use super::deletion_marks::DeletionMarks;
+use super::deletion_marks::{DeletionMarks, positive};
 use super::deletion_outline::{self, Outline};
 use super::{effects, encode, list};
 use crate::admission::{self, Attributes, Operation};
@@ -162,8 +162,10 @@ impl Deletion<'_> {
         let CurrentObject { object, value, .. } = current;
         let (marks, uid, hooks) = (DeletionMarks::of(value), metadata_text(value, "uid"), kinds::hooks(resource));
         check_preconditions(resource, self.name, options, uid, object.mod_revision)?;
-        if let Some(request) = self.request.filter(|_| !marks.is_pending(resource, options)) {
-            self.admit(request, value, object, false).await?;
+        let is_pending = marks.is_pending(resource, options) || (hooks.is_deletion_pending)(value);
+        if let Some(request) = self.request.filter(|_| !is_pending) {
+            let completed = self.completed_options(request, value);
+            Deletion { options: &completed, ..*self }.admit(request, value, object, false).await?;
         }
         let step = match hooks.delete.map_or(Ok(None), |delete| delete(options, value))? {
             Some(own) => own,
@@ -189,6 +191,27 @@ impl Deletion<'_> {
         if self.dry_run || !is_written { Ok(Attempt::Done(planned)) } else { self.write(object, planned, value).await }
     }
 
+    /// The options as webhooks and policies get them: with the grace period that applies to the object, and for the
+    /// kinds with a deletion of their own with its uid. Those of a collection stay as they were sent.
+    fn completed_options(&self, request: &ApiRequest<'_>, object: &Value) -> DeleteOptions {
+        let mut completed = self.options.clone();
+        if request.target.name.is_empty() {
+            return completed;
+        }
+
+        let hooks = kinds::hooks(self.resource);
+        let is_first = metadata_text(object, "deletionTimestamp").is_empty();
+        if hooks.delete.is_some() {
+            let preconditions = completed.preconditions.get_or_insert_default();
+            preconditions.uid = Some(metadata_text(object, "uid").into());
+        } else if self.resource.strategy.graceful && is_first {
+            completed.grace_period_seconds = Some((hooks.grace_period)(self.options, GraceInputs::of(object)));
+        } else {
+            completed.grace_period_seconds = completed.grace_period_seconds.map(positive);
+        }
+        completed
+    }
+
     async fn admit(&self, request: &ApiRequest<'_>, tree: &Value, object: &Object, is_partial: bool) -> ApiResult<()> {
         let old = (tree, object.mod_revision);
         let mut attributes = Attributes::existing(request, Operation::Delete, old, self.dry_run);
@@ -204,7 +227,8 @@ impl Deletion<'_> {
         let written = if planned.gone {
             cluster.store.delete(key, expected).await?
         } else {
-            cluster.store.put(key, cluster.stored_form(resource, &planned.bytes), expected, object.lease).await?
+            let lease = cluster.lease_for(resource, object.lease).await?;
+            cluster.store.put(key, cluster.stored_form(resource, &planned.bytes), expected, lease).await?
         };
         match written {
             Written::Done { revision } => {

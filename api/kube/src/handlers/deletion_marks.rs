@@ -133,7 +133,7 @@ impl DeletionMarks {
 }
 
 /// A negative grace period means "at once, but let the agent know".
-fn positive(grace: i64) -> i64 {
+pub(super) fn positive(grace: i64) -> i64 {
     if grace < 0 { 1 } else { grace }
 }
 

@@ -92,20 +92,14 @@ fn whole(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiResult
 }
 
 /// The JSON text of one object in the requested version as the response, in the form and encoding that the client
-/// accepts. A `Status` has no other form.
+/// accepts.
 ///
 /// # Errors
 /// 406 if the client asks for a list, 400 for wrong options of a table.
 pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiResult<Response<Body>> {
     let resource = &request.target.served.resource;
-    let is_status = || json_scan::member(&text, 0, "kind").is_some_and(|kind| &text[kind] == b"\"Status\"");
     let body = match request.accept.form {
         Form::Object => text,
-        _ if matches!(request.target.subresource, Some(Subresource::Binding | Subresource::Eviction))
-            && is_status() =>
-        {
-            text
-        }
         Form::Metadata(version) => {
             let mut body = Vec::with_capacity(256);
             append_metadata(&text, version, &mut body);
@@ -139,6 +133,12 @@ pub fn encoded(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Res
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(encoding.media_type()));
     }
     response
+}
+
+/// The `Status` that answers a `Binding` or an `Eviction`.
+pub fn success_created(request: &ApiRequest<'_>) -> Response<Body> {
+    const TEXT: &[u8] = br#"{"apiVersion":"v1","code":201,"kind":"Status","metadata":{},"status":"Success"}"#;
+    encoded(request, StatusCode::CREATED, Bytes::from_static(TEXT))
 }
 
 /// A `Status` that says that the deletion of the request's object has succeeded.

@@ -249,7 +249,8 @@ async fn write(request: &ApiRequest<'_>, old: &Object, text: ApiResult<Bytes>, e
     let written = if ending {
         cluster.store.delete(old.key.clone(), old.mod_revision).await?
     } else {
-        cluster.store.put(old.key.clone(), stored, old.mod_revision, old.lease).await?
+        let lease = cluster.lease_for(request.resource(), old.lease).await?;
+        cluster.store.put(old.key.clone(), stored, old.mod_revision, lease).await?
     };
     Ok(match written {
         Written::Done { revision } => Outcome::Written(WriteResult { bytes, revision, is_removed: ending }),

@@ -23,7 +23,7 @@ const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
 
 /// A parsed patch other than a configuration to apply.
 pub(crate) struct ParsedPatch {
-    pub document: Value,
+    document: Value,
     /// Its duplicate and unknown fields.
     findings: Vec<String>,
 }
@@ -66,17 +66,9 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
             return Err(invalid_patch(kind, &document()?, &value, "the patched object is no object"));
         }
         field_manager::mark_reset(resource, &mut value);
-        let findings = match normalize_written(request, &mut value, &live) {
-            Ok(unknown) => [findings.as_slice(), &unknown].concat(),
-            Err(error) => return Err(invalid_patch(kind, &document()?, &shown()?, decoder_message(&error))),
-        };
-        match validation {
-            FieldValidation::Strict if !findings.is_empty() => {
-                let why = format!("strict decoding error: {}", findings.join(", "));
-                return Err(invalid_patch(kind, &document()?, &shown()?, &why));
-            }
-            FieldValidation::Warn => request.notes.warn_all(findings),
-            _ => {}
+        let decoded = normalize_written(request, &mut value, &live);
+        if let Err(why) = report_fields(request, validation, findings, decoded) {
+            return Err(invalid_patch(kind, &document()?, &shown()?, &why));
         }
         check_name(request, &value)?;
         record(request, current, &live, &mut value)?;
@@ -85,6 +77,28 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
     .await?;
     effects::wait_applied(request, outcome.revision).await;
     encode::updated(request, &outcome)
+}
+
+/// Warns of the `findings` in a patch and of the unknown fields that decoding has dropped from its result.
+///
+/// # Errors
+/// Why the result cannot be decoded, which under strict validation is also each such field.
+fn report_fields(
+    request: &ApiRequest<'_>,
+    validation: FieldValidation,
+    findings: &[String],
+    decoded: ApiResult<Vec<String>>,
+) -> Result<(), String> {
+    let unknown = decoded.map_err(|error| decoder_message(&error).to_owned())?;
+    let findings = [findings, &unknown].concat();
+    match validation {
+        FieldValidation::Strict if !findings.is_empty() => {
+            return Err(format!("strict decoding error: {}", findings.join(", ")));
+        }
+        FieldValidation::Warn => request.notes.warn_all(findings),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// A copy of the object that is patched, without the lists that a merge patch replaces, such as the addresses of
@@ -110,6 +124,19 @@ pub(crate) fn patch_kind(request: &ApiRequest<'_>) -> ApiResult<PatchKind> {
 }
 
 impl ParsedPatch {
+    /// A patched `Scale` in its normal form. What is odd about it or the patch becomes a warning.
+    ///
+    /// # Errors
+    /// Those of [`strategy::patched`], and 422 for a result that cannot be decoded.
+    pub fn apply_to_scale(&self, request: &ApiRequest<'_>, kind: PatchKind, live: &Value) -> ApiResult<Value> {
+        let patched = strategy::patched(("autoscaling", "v1", "Scale"), kind, live.clone(), self.document.clone())?;
+        let mut scale = patched.clone();
+        let decoded = strategy::normalize_kind("autoscaling", "v1", "Scale", &mut scale);
+        report_fields(request, FieldValidation::of(request)?, &self.findings, decoded)
+            .map_err(|why| invalid_patch(kind, &self.document, &patched, &why))?;
+        Ok(scale)
+    }
+
     /// Whether a merge patch leaves `managedFields` alone.
     fn keeps_entries(&self) -> bool {
         let is_harmless = |key: &String| {

@@ -12,7 +12,7 @@ use crate::status::{ApiResult, Cause, StatusError};
 use crate::{field_manager, kinds};
 
 /// Checks that a replaced or patched object has the name and the namespace of the path.
-pub(super) fn check_name(request: &ApiRequest<'_>, object: &Value) -> ApiResult<()> {
+pub(crate) fn check_name(request: &ApiRequest<'_>, object: &Value) -> ApiResult<()> {
     decode::check_names(request, object)?;
     if metadata_text(object, "name").is_empty() {
         return Err(StatusError::bad_request(format!(

@@ -26,6 +26,8 @@ pub(crate) struct KindHooks {
     pub after_write: Option<AfterWrite>,
     /// Takes the place of the ordinary deletion with its grace period and propagation policy.
     pub delete: Option<Delete>,
+    /// Whether a further deletion of an object changes nothing, and passes no admission.
+    pub is_deletion_pending: fn(&Value) -> bool,
     /// The warning for a deletion that names no propagation policy.
     pub orphan_warning: Option<&'static str>,
     /// Seconds that an object gets to end in an ordinary deletion.
@@ -45,6 +47,7 @@ impl KindHooks {
         after_update: |_, _, _| {},
         after_write: None,
         delete: None,
+        is_deletion_pending: |_| false,
         orphan_warning: None,
         grace_period: |_, _| 0,
         can_go: |_, old| old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0,

@@ -8,8 +8,16 @@ use crate::object::{FOREGROUND, ORPHAN, metadata_mut, set_collector_finalizer};
 use crate::request::DeleteOptions;
 use crate::status::ApiResult;
 
-pub(super) const HOOKS: KindHooks =
-    KindHooks { delete: Some(delete), can_go: |namespace, _| !has_spec_finalizers(namespace), ..KindHooks::NONE };
+pub(super) const HOOKS: KindHooks = KindHooks {
+    delete: Some(delete),
+    is_deletion_pending: |namespace| is_terminating(namespace) && has_spec_finalizers(namespace),
+    can_go: |namespace, _| !has_spec_finalizers(namespace),
+    ..KindHooks::NONE
+};
+
+fn is_terminating(namespace: &Value) -> bool {
+    namespace.pointer("/metadata/deletionTimestamp").is_some()
+}
 
 fn has_spec_finalizers(namespace: &Value) -> bool {
     namespace.pointer("/spec/finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty())
@@ -17,7 +25,7 @@ fn has_spec_finalizers(namespace: &Value) -> bool {
 
 /// A namespace stays until its controller has emptied it and taken its finalizer away.
 fn delete(options: &DeleteOptions, value: &Value) -> ApiResult<Option<DeletionStep>> {
-    if value.pointer("/metadata/deletionTimestamp").is_some() {
+    if is_terminating(value) {
         return Ok(has_spec_finalizers(value).then_some(DeletionStep::Leave));
     }
     let mut marked = value.clone();

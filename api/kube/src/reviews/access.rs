@@ -23,7 +23,6 @@ pub async fn subject(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<
 /// `LocalSubjectAccessReview`: for one namespace.
 pub async fn local(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<()> {
     let namespace = request.target.namespace.as_str();
-    review["metadata"]["namespace"] = namespace.into();
     let spec = &review["spec"];
     let mut errors = check_spec(spec, true);
     errors.extend(check_metadata(review, "must be empty except for namespace"));

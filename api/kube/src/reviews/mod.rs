@@ -7,13 +7,16 @@ mod rules;
 use http::{Response, StatusCode};
 use kelson_wire::kube::Body;
 
+use crate::cluster::system_fields;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
 use crate::{admission, handlers};
 
 /// `POST` of a review.
 pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+    handlers::check_options(request)?;
     let mut review = handlers::decode(request)?;
+    system_fields::set_namespace(request.resource(), &request.target.namespace, &mut review)?;
     let dry_run = request.query.dry_run()?;
     admission::create(request, &mut review, dry_run).await?;
     let resource = request.resource();

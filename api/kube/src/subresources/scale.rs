@@ -10,7 +10,7 @@ use crate::handlers::{self, ParsedPatch};
 use crate::object::{metadata_mut, metadata_text};
 use crate::patch::PatchKind;
 use crate::registry::{ObjectType, Resource, Subresource, scale, strategy};
-use crate::request::{ApiRequest, negotiation};
+use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
 
 /// The number that a patch sees in the scale of a custom resource without one, as in kube-apiserver.
@@ -35,22 +35,14 @@ pub(crate) async fn answer(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
                     .await?
             }
             kind => {
-                let patch = ParsedPatch::parse(request, kind)?.document;
-                write(request, |live| {
-                    let new = strategy::patched(("autoscaling", "v1", "Scale"), kind, live.clone(), patch.clone())?;
-                    updated(request, &live, new)
-                })
-                .await?
+                let patch = ParsedPatch::parse(request, kind)?;
+                write(request, |live| Ok(recorded(request, &live, patch.apply_to_scale(request, kind, &live)?))).await?
             }
         },
         _ => {
-            handlers::check_options(request)?;
-            let body = negotiation::decode(&request.parts.headers, request.body)?;
-            let kind = body.get("kind").and_then(Value::as_str).unwrap_or("Scale");
-            if kind != "Scale" {
-                return Err(StatusError::bad_request(format!("{kind} cannot be handled as a Scale")));
-            }
-            write(request, |live| updated(request, &live, body.clone())).await?
+            let body = handlers::decode_exchanged(request)?;
+            handlers::check_name(request, &body)?;
+            write(request, |live| Ok(recorded(request, &live, body.clone()))).await?
         }
     };
     handlers::finish(request, StatusCode::OK, scale.to_string().into())
@@ -70,11 +62,10 @@ fn normalized(mut scale: Value) -> ApiResult<Value> {
     Ok(scale)
 }
 
-/// A replaced or patched scale in its normal form, with its entries.
-fn updated(request: &ApiRequest<'_>, live: &Value, new: Value) -> ApiResult<Value> {
-    let mut new = normalized(new)?;
+/// A replaced or patched scale with its entries.
+fn recorded(request: &ApiRequest<'_>, live: &Value, mut new: Value) -> Value {
     field_manager(request).update(Some(live), &mut new);
-    Ok(new)
+    new
 }
 
 /// Writes the number of replicas. `change` makes the new scale from the current one; both are normalized.
@@ -91,12 +82,7 @@ async fn write(request: &ApiRequest<'_>, change: impl Fn(Value) -> ApiResult<Val
         entries.write_scale(&mut live);
         let scale = change(live)?;
         let text = |field: &str| metadata_text(&scale, field);
-        if !text("name").is_empty() && text("name") != name {
-            return Err(StatusError::bad_request(format!(
-                "the name of the object ({}) does not match the name on the URL ({name})",
-                text("name")
-            )));
-        }
+        handlers::check_name(request, &scale)?;
         let replicas = scale.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);
         if replicas == NO_REPLICAS && lacks_replicas(request.resource(), &value) {
             return Err(StatusError::bad_request(replicas_problem(request.resource(), "cannot be empty")));

@@ -6,12 +6,12 @@ use http::{Response, StatusCode};
 use kelson_wire::kube::{Body, GroupVersion, timestamp};
 use serde_json::{Value, json};
 
-use crate::admission;
+use crate::admission::{self, Attributes};
 use crate::auth::{BoundObject, KubernetesClaims, TokenClaims};
 use crate::handlers;
-use crate::object::metadata_text;
-use crate::registry::{Served, strategy};
-use crate::request::{ApiRequest, negotiation};
+use crate::object::{metadata_mut, metadata_text};
+use crate::registry::Served;
+use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
 
 const GROUP: &str = "authentication.k8s.io";
@@ -30,9 +30,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     let cluster = request.cluster;
     let tokens = request.access.authenticator.service_accounts.as_ref().filter(|tokens| tokens.can_sign());
     let tokens = tokens.ok_or_else(StatusError::no_such_path)?;
-    let mut body = negotiation::decode(&request.parts.headers, request.body)?;
-    strategy::normalize_kind(GROUP, "v1", KIND, &mut body)?;
-    admission::create(request, &mut body, request.query.dry_run()?).await?;
+    let mut body = handlers::decode_exchanged(request)?;
+    let mut attributes = Attributes::unstored(request, &body, request.query.dry_run()?);
+    admission::mutate(&mut attributes, &mut body).await?;
     let target = &request.target;
     let account = cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     check_names(request, &body, &account)?;
@@ -44,6 +44,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     }
     let mut expiration = body["spec"]["expirationSeconds"].as_i64().unwrap_or(3600);
     check_expiration(expiration)?;
+    complete(&mut body, &account, &audiences)?;
+    admission::validate(&attributes, &body).await?;
+
     let mut claims = KubernetesClaims {
         namespace: target.namespace.clone(),
         serviceaccount: BoundObject { name: target.name.clone(), uid: uid.into() },
@@ -92,6 +95,18 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
         "status": {"token": token, "expirationTimestamp": timestamp::format(end)},
     });
     handlers::finish(request, StatusCode::CREATED, answer.to_string().into())
+}
+
+/// Fills in what the server decides about a request, so that validating admission sees the token that is signed.
+fn complete(body: &mut Value, account: &Value, audiences: &[String]) -> ApiResult<()> {
+    let metadata = metadata_mut(body)?;
+    for field in ["name", "namespace", "uid"] {
+        metadata.insert(field.into(), metadata_text(account, field).into());
+    }
+    metadata.insert("creationTimestamp".into(), timestamp::now().into());
+    body["spec"]["audiences"] = json!(audiences);
+    body["status"] = json!({"token": "", "expirationTimestamp": null});
+    Ok(())
 }
 
 /// What the body says about the service account must be true.

@@ -258,7 +258,6 @@ async fn pods_from_one_body_have_their_warnings_and_their_own_token_volumes() {
 async fn a_usual_binding_ends_like_any_other() {
     let times = regex::Regex::new(r"[0-9-]{10}T[0-9:]{8}Z").unwrap();
     let cluster = Cluster::new().await.settled().await;
-    let binding = json!({"metadata": {}, "target": {"name": "n"}});
     for case in ["created", "applied", "terminating"] {
         cluster.post("/api/v1/namespaces", json!({"metadata": {"name": case}})).await.ok();
         let pods = format!("/api/v1/namespaces/{case}/pods");
@@ -275,7 +274,7 @@ async fn a_usual_binding_ends_like_any_other() {
         cluster.get(&pods).await.ok();
         let mut results = Vec::new();
         for (name, path) in [("a", format!("{pods}/a/binding")), ("b", general(&format!("{pods}/b/binding")))] {
-            let code = cluster.post(&path, binding.clone()).await.code;
+            let code = cluster.post(&path, json!({"metadata": {"name": name}, "target": {"name": "n"}})).await.code;
             let bound = plain(&cluster.get(&format!("{pods}/{name}")).await.ok()).to_string();
             results.push((code, times.replace_all(&bound, "").into_owned()));
         }

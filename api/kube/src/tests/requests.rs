@@ -1,12 +1,16 @@
 //! Requests are parsed once, refused before their body is read, and survive panics.
 
+mod admitted;
 mod audit;
 mod bodies;
 mod configured;
+mod decoding;
+mod event_expiry;
 mod external;
 mod fairness;
 mod faults;
 mod forms;
+mod forward_proxy;
 mod parsing;
 mod proxy;
 mod start;

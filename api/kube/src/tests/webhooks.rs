@@ -64,16 +64,25 @@ impl Hook {
         hook
     }
 
+    pub fn client_config(&self) -> Value {
+        json!({"url": self.url, "caBundle": self.bundle})
+    }
+
     /// A configuration of this webhook alone. `more` are further fields of it.
     pub async fn register(&self, cluster: &Cluster, kind: &str, resources: &[&str], more: Value) {
         let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": resources});
         let mut hook = json!({
             "name": "hook.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-            "clientConfig": {"url": self.url, "caBundle": self.bundle}, "rules": [rule],
+            "clientConfig": self.client_config(), "rules": [rule],
         });
         hook.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         let configuration = json!({"metadata": {"generateName": "hook-"}, "webhooks": [hook]});
         cluster.post(&format!("{GROUP}/{kind}webhookconfigurations"), configuration).await.ok();
+    }
+
+    /// The request of the last review since the previous call; null if there was none.
+    pub fn take_last(&self) -> Value {
+        std::mem::take(&mut *self.seen.lock().unwrap()).pop().unwrap_or_default()
     }
 
     fn operations(&self) -> Vec<String> {

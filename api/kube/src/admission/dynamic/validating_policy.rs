@@ -103,7 +103,7 @@ pub fn run(policies: &[Policy], attributes: &Attributes<'_>, versions: &mut Vers
             }
         }
         for (key, values) in annotations {
-            attributes.request.notes.annotate(format!("{}/{key}", policy.name), values.join(", "));
+            attributes.annotate(format!("{}/{key}", policy.name), values.join(", "));
         }
     }
     match denial {

@@ -33,22 +33,10 @@ pub fn present(attributes: &Attributes<'_>, served: &Served, object: &Value) -> 
         return Ok(scale::of(&attributes.resource().scale, object, attributes.revision));
     }
     let mut object = object.clone();
-    match attributes.exchanged {
-        Some(_) if attributes.operation == Operation::Connect => {}
-        // Clients may leave out what the path says.
-        Some((group, version, kind)) => {
-            let metadata = metadata_mut(&mut object)?;
-            for (field, known) in [("name", &attributes.name), ("namespace", &attributes.namespace)] {
-                metadata.entry(field).or_insert_with(|| json!(known));
-            }
-            object["apiVersion"] = format!("{group}/{version}").trim_start_matches('/').into();
-            object["kind"] = kind.into();
-        }
-        None => {
-            served.to_served(&mut object)?;
-            if attributes.revision > 0 {
-                object["metadata"]["resourceVersion"] = json!(attributes.revision.to_string());
-            }
+    if attributes.exchanged.is_none() {
+        served.to_served(&mut object)?;
+        if attributes.revision > 0 {
+            object["metadata"]["resourceVersion"] = json!(attributes.revision.to_string());
         }
     }
     Ok(object)

@@ -87,11 +87,10 @@ impl Webhook {
         let verdict = answer::parse(&body, (&uid, version), mutates);
         let verdict =
             verdict.map_err(|error| Refusal::Failed(format!("received invalid webhook response: {error}")))?;
-        let notes = attributes.request.notes;
         for (key, value) in &verdict.annotations {
-            notes.annotate(format!("{}/{key}", self.name), value.as_str().unwrap_or_default());
+            attributes.annotate(format!("{}/{key}", self.name), value.as_str().unwrap_or_default());
         }
-        notes.warn_all(verdict.warnings.iter().cloned());
+        attributes.request.notes.warn_all(verdict.warnings.iter().cloned());
         if verdict.allowed { Ok(verdict) } else { Err(Refusal::Denied(self.denial(&verdict.status))) }
     }
 
@@ -217,17 +216,18 @@ pub async fn validate(webhooks: &[Webhook], attributes: &Attributes<'_>, version
     let answers = calls.iter().map(|(webhook, (object, old), served)| async move {
         (webhook, webhook.call(attributes, served, (object, old), false).await)
     });
+    // Each ignored failure is annotated, also behind a denial.
+    let mut first_error = None;
     for (at, (webhook, answer)) in join_all(answers).await.into_iter().enumerate() {
-        match answer {
-            Ok(_) => {}
-            Err(Refusal::Denied(error)) => return Err(error),
+        let error = match answer {
+            Ok(_) => None,
+            Err(Refusal::Denied(error)) => Some(error),
             Err(Refusal::Failed(why)) => {
                 let key = format!("failed-open.validating.webhook.admission.k8s.io/round_0_index_{at}");
-                if let Some(error) = webhook.failure(attributes, &why, key) {
-                    return Err(error);
-                }
+                webhook.failure(attributes, &why, key)
             }
-        }
+        };
+        first_error = first_error.or(error);
     }
-    Ok(())
+    first_error.map_or(Ok(()), Err)
 }

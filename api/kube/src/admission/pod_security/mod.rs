@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::{Attributes, Operation};
 use crate::json_scan;
 use crate::registry::{Resource, Subresource};
+use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
 use checks::Violation;
 use policy::{Level, Policy, Standard};
@@ -22,22 +23,62 @@ const MAX_PODS: usize = 3000;
 const MAX_SCANNED: usize = 10 * MAX_PODS;
 const PREFIX: &[u8] = b"pod-security.kubernetes.io/";
 const EXEMPT: &str = "pod-security.kubernetes.io/exempt";
+const ENFORCE_POLICY: &str = "pod-security.kubernetes.io/enforce-policy";
 
-/// The policy of the request's namespace; `None` if it allows everything, or the namespace or the user is exempt.
-fn policy(attributes: &Attributes<'_>) -> Option<(Policy, Vec<Cause>)> {
+/// Which standards apply to a request.
+enum Applied {
+    /// None, because of its `namespace` or its `user`.
+    Exempt(&'static str),
+    /// Each mode allows everything.
+    Privileged,
+    /// The policy of the namespace, and the mistakes in its labels.
+    Policy(Policy, Vec<Cause>),
+}
+
+fn applied(attributes: &Attributes<'_>) -> Applied {
     let request = attributes.request;
-    let is_exempt_user = request.admission.settings.pod_security.exemptions.usernames.contains(&request.user.name);
-    if is_exempt_user || is_exempt_namespace(attributes) {
-        request.notes.annotate(EXEMPT, if is_exempt_namespace(attributes) { "namespace" } else { "user" });
-        metrics::count_exemption(attributes);
-        return None;
+    if is_exempt_namespace(attributes) {
+        return Applied::Exempt("namespace");
     }
+    if request.admission.settings.pod_security.exemptions.usernames.contains(&request.user.name) {
+        return Applied::Exempt("user");
+    }
+
     let defaults = request.admission.default_policy;
     let (policy, errors) = match memchr::memmem::find(attributes.namespace_text(), PREFIX) {
         Some(_) => Policy::parse(&attributes.namespace_object()["metadata"]["labels"], defaults),
         None => (defaults, Vec::new()),
     };
-    (!errors.is_empty() || !policy.is_privileged()).then_some((policy, errors))
+    if errors.is_empty() && policy.is_privileged() { Applied::Privileged } else { Applied::Policy(policy, errors) }
+}
+
+/// The policy to evaluate. If there is none, the audit event gets the reason.
+fn policy(attributes: &Attributes<'_>) -> Option<(Policy, Vec<Cause>)> {
+    let request = attributes.request;
+    match applied(attributes) {
+        Applied::Policy(policy, errors) => return Some((policy, errors)),
+        Applied::Exempt(reason) => {
+            request.notes.annotate(EXEMPT, reason);
+            metrics::count_exemption(attributes);
+        }
+        Applied::Privileged if request.cluster.is_audited() && attributes.resource().is("", "pods") => {
+            request.notes.annotate(ENFORCE_POLICY, "privileged:latest");
+        }
+        Applied::Privileged => {}
+    }
+    None
+}
+
+/// Whether the annotations of a new pod's request say nothing but that its namespace allows everything. They then hold
+/// for each further pod, and no evaluation has to be counted.
+pub fn has_repeatable_annotations(request: &ApiRequest<'_>) -> bool {
+    match request.notes.annotations().as_slice() {
+        [] => true,
+        [(key, _)] if key == ENFORCE_POLICY => {
+            matches!(applied(&Attributes::new(request, Operation::Create, false)), Applied::Privileged)
+        }
+        _ => false,
+    }
 }
 
 fn is_exempt_namespace(attributes: &Attributes<'_>) -> bool {
@@ -147,7 +188,7 @@ fn evaluate(
         annotate("audit-violations", format!("would violate PodSecurity \"{}\": {found}", policy.audit));
     }
     if enforces {
-        annotate("enforce-policy", policy.enforce.to_string());
+        notes.annotate(ENFORCE_POLICY, policy.enforce.to_string());
         let found = details(policy.enforce, pod);
         metrics::count_evaluation(attributes, "enforce", policy.enforce, found.is_none());
         if let Some(found) = found {

@@ -51,6 +51,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
     let found = request.pod_models.find(|model| model.inputs == inputs && is_for(model, request));
     let Some(model) = found else { return Ok(None) };
     request.notes.warn_all(model.warnings.iter().cloned());
+    for (key, value) in &model.annotations {
+        request.notes.annotate(key, value);
+    }
     let mut name = String::new();
     for _ in 0..MAX_NAMES {
         name = generate(&model.prefix);
@@ -66,8 +69,8 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
 
 /// What others from the same body need of a new pod with a generated name.
 pub(crate) fn model(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &Bytes) -> Option<Box<PodModel>> {
-    // Labels come from the node, and annotations for the audit log from admission.
-    if pod.pointer("/spec/nodeName").is_some() || !request.notes.annotations().is_empty() {
+    // Labels come from the node.
+    if pod.pointer("/spec/nodeName").is_some() || !admission::has_repeatable_annotations(request) {
         return None;
     }
     // Other clients than controllers rarely repeat a body.
@@ -106,6 +109,7 @@ pub(crate) fn model(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &B
         entry_time,
         volumes: token_volumes(pod, text),
         warnings,
+        annotations: request.notes.annotations(),
     };
     Some(Box::new(model))
 }

@@ -2,58 +2,40 @@
 
 mod text;
 
-use bytes::Bytes;
 use http::{Response, StatusCode};
-use kelson_wire::kube::{Body, full, timestamp};
+use kelson_wire::kube::{Body, timestamp};
 use kelson_wire::store::Written;
 use serde_json::{Map, Value, json};
 
-use crate::Feature;
-use crate::admission;
-use crate::handlers;
+use crate::admission::{self, Attributes};
 use crate::object::metadata_text;
 use crate::registry::Subresource;
-use crate::registry::strategy;
 use crate::request::ApiRequest;
 use crate::request::negotiation;
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{ApiResult, StatusError};
+use crate::{Feature, handlers, schema, validate};
 
 /// `POST` to `pods/<name>/binding`, or to `bindings` with the pod's name in the body.
 pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    if quick(request).await? {
-        return Ok(created());
+    if !quick(request).await? {
+        Box::pin(bind_tree(request)).await?;
     }
-    Box::pin(bind_tree(request)).await
+    Ok(handlers::success_created(request))
 }
 
-async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    let mut body = negotiation::decode(&request.parts.headers, request.body)?;
-    strategy::normalize_kind("", "v1", "Binding", &mut body)?;
+async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
+    let mut body = handlers::decode_exchanged(request)?;
+    let mut attributes = Attributes::unstored(request, &body, request.query.dry_run()?);
+    admission::mutate(&mut attributes, &mut body).await?;
+    check(request, &body)?;
+    admission::validate(&attributes, &body).await?;
+
     let text = |pointer: &str| body.pointer(pointer).and_then(Value::as_str).unwrap_or("");
-    if !matches!(text("/kind"), "" | "Binding") {
-        return Err(StatusError::bad_request(format!(
-            "{} in version \"v1\" cannot be handled as a Binding",
-            text("/kind")
-        )));
+    let pod = text("/metadata/name");
+    if pod.is_empty() {
+        return Err(StatusError::bad_request("Name parameter required."));
     }
-    admission::create(request, &mut body, request.query.dry_run()?).await?;
-    let text = |pointer: &str| body.pointer(pointer).and_then(Value::as_str).unwrap_or("");
-    let name = text("/metadata/name");
-    let namespace = text("/metadata/namespace");
-    if !namespace.is_empty() && namespace != request.target.namespace {
-        return Err(StatusError::bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request",
-        ));
-    }
-    if !request.target.name.is_empty() && !name.is_empty() && name != request.target.name {
-        return Err(StatusError::bad_request(format!(
-            "the name of the object ({name}) does not match the name on the URL ({})",
-            request.target.name
-        )));
-    }
-    let pod = if request.target.name.is_empty() { name } else { &request.target.name };
     let node = text("/target/name");
-    check(pod, node, text("/target/kind"))?;
     let (uid, version) = (text("/metadata/uid"), text("/metadata/resourceVersion"));
     let mut target = request.target.clone();
     target.name = pod.to_string();
@@ -84,19 +66,12 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         }
         Ok(value)
     })
-    .await?;
-    Ok(created())
+    .await
+    .map(drop)
 }
 
 fn clears_nomination(request: &ApiRequest<'_>) -> bool {
     request.cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding)
-}
-
-fn created() -> Response<Body> {
-    const SUCCESS: &[u8] = br#"{"apiVersion":"v1","code":201,"kind":"Status","metadata":{},"status":"Success"}"#;
-    let mut response = Response::new(full(Bytes::from_static(SUCCESS)));
-    *response.status_mut() = StatusCode::CREATED;
-    response
 }
 
 /// Binds a pod that is as the watch cache has it, by the guard of its revision. False: the fast path does not
@@ -127,18 +102,21 @@ async fn quick(request: &ApiRequest<'_>) -> ApiResult<bool> {
     Ok(matches!(written, Written::Done { .. }))
 }
 
-fn check(pod: &str, node: &str, kind: &str) -> ApiResult<()> {
-    let cause = if pod.is_empty() {
-        ("FieldValueRequired", "Required value: name or generateName is required", "metadata.name")
-    } else if node.is_empty() {
-        ("FieldValueRequired", "Required value", "target.name")
-    } else if !matches!(kind, "" | "Node") {
-        ("FieldValueNotSupported", "Unsupported value: supported values: \"Node\", \"<empty>\"", "target.kind")
-    } else {
-        return Ok(());
+/// Checks the name and the target of a `Binding`.
+fn check(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<()> {
+    if !request.target.name.is_empty() && metadata_text(binding, "name") != request.target.name {
+        return Err(StatusError::bad_request("name in URL does not match name in Binding object"));
+    }
+
+    let ty = schema::kind("", "v1", "Binding").ok_or_else(|| StatusError::internal("no schema for Binding"))?;
+    let errors: Vec<String> = validate::create(binding, ty).iter().map(ToString::to_string).collect();
+    let message = match errors.as_slice() {
+        [] => return Ok(()),
+        [one] => one.clone(),
+        several => format!("[{}]", several.join(", ")),
     };
-    let cause = Cause { reason: cause.0.into(), message: cause.1.into(), field: cause.2.into() };
-    Err(StatusError::invalid_kind("", "Binding", pod, vec![cause]))
+    // kube-apiserver gives these errors no status code of their own.
+    Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message))
 }
 
 /// Puts the pod on the node, if it may be put anywhere yet.

@@ -44,6 +44,10 @@ pub struct Target<'a> {
 impl<'a> Body<'a> {
     /// Reads the body of a request for the pod `namespace/name`, if it is the usual one.
     pub fn read(text: &'a [u8], namespace: &str, name: &str) -> Option<Body<'a>> {
+        // serde would also read a structure from a list.
+        if text.contains(&b'[') {
+            return None;
+        }
         let body: Body<'_> = serde_json::from_slice(text).ok()?;
         let same = |have: &str, want: &str| have.is_empty() || have == want;
         // A name that needs no escape.
@@ -51,7 +55,7 @@ impl<'a> Body<'a> {
         let usual = same(body.api_version, "v1")
             && same(body.kind, "Binding")
             && same(body.metadata.namespace, namespace)
-            && same(body.metadata.name, name)
+            && body.metadata.name == name
             && same(body.target.api_version, "v1")
             && same(body.target.kind, "Node")
             && !body.target.name.is_empty()
@@ -220,10 +224,11 @@ mod tests {
         let read = |text: &str| Body::read(text.as_bytes(), "d", "p").map(|body| body.target.name.to_string());
         let usual = r#"{"apiVersion":"v1","kind":"Binding","metadata":{"name":"p","namespace":"d","uid":"u"},"target":{"apiVersion":"v1","kind":"Node","name":"n"}}"#;
         assert_eq!(read(usual).as_deref(), Some("n"));
-        assert_eq!(read(r#"{"metadata":{},"target":{"name":"n"}}"#).as_deref(), Some("n"));
+        assert_eq!(read(r#"{"metadata":{"name":"p"},"target":{"name":"n"}}"#).as_deref(), Some("n"));
         for (from, to) in [
             ("\"Binding\"", "\"Eviction\""),
             ("\"name\":\"p\"", "\"name\":\"q\""),
+            ("\"name\":\"p\",", ""),
             ("\"d\"", "\"e\""),
             ("\"Node\"", "\"Pod\""),
             ("\"name\":\"n\"", "\"name\":\"\""),

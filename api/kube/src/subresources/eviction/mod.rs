@@ -7,12 +7,11 @@ use kelson_wire::kube::{Body, timestamp};
 use kelson_wire::store::Written;
 use serde_json::{Value, json};
 
-use crate::admission;
-use crate::cluster::CurrentObject;
-use crate::handlers::delete_object;
+use crate::admission::{self, Attributes};
+use crate::cluster::{CurrentObject, system_fields};
+use crate::handlers::{self, delete_object};
 use crate::object::metadata_text;
-use crate::registry::strategy;
-use crate::request::{ApiRequest, DeleteOptions, negotiation};
+use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::{ApiResult, Cause, StatusError};
 use budget::Clearance;
 
@@ -30,27 +29,30 @@ struct Eviction<'a> {
 
 /// `POST` to `pods/<name>/eviction`.
 pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    let mut body = negotiation::decode(&request.parts.headers, request.body)?;
-    let is_unknown = |version: &&str| !matches!(*version, "" | "policy/v1" | "policy/v1beta1");
-    if let Some(version) = body["apiVersion"].as_str().filter(is_unknown) {
-        let why = format!("no kind \"Eviction\" is registered for version {version:?}");
-        let version = version.rsplit('/').next().unwrap_or_default();
-        return Err(StatusError::bad_request(format!(
-            "Eviction in version {version:?} cannot be handled as a Eviction: {why}"
-        )));
+    let mut body = handlers::decode_exchanged(request)?;
+    system_fields::clear(request.resource(), &request.target.namespace, &mut body)?;
+    let is_dry_request = request.query.dry_run()?;
+    let mut attributes = Attributes::unstored(request, &body, is_dry_request);
+    admission::mutate(&mut attributes, &mut body).await?;
+    check(request, &body)?;
+
+    if is_dry_request && let Some(options) = body.get_mut("deleteOptions").and_then(Value::as_object_mut) {
+        options.entry("dryRun").or_insert_with(|| json!(["All"]));
     }
-    strategy::normalize_kind("policy", "v1", "Eviction", &mut body)?;
-    let kind = body["kind"].as_str().unwrap_or("");
-    if !matches!(kind, "" | "Eviction") {
-        return Err(StatusError::bad_request(format!("{kind} in version \"v1\" cannot be handled as an Eviction")));
-    }
-    let name = metadata_text(&body, "name");
-    if !name.is_empty() && name != request.target.name {
+    admission::validate(&attributes, &body).await?;
+
+    let options = body.get_mut("deleteOptions").map(Value::take).filter(Value::is_object).unwrap_or_else(|| json!({}));
+    let dry_run = is_dry_request || options["dryRun"].as_array().is_some_and(|all| all.contains(&json!("All")));
+    Eviction { request, options, dry_run }.run().await?;
+    Ok(handlers::success_created(request))
+}
+
+/// Checks the name and the options of an `Eviction`.
+fn check(request: &ApiRequest<'_>, eviction: &Value) -> ApiResult<()> {
+    if metadata_text(eviction, "name") != request.target.name {
         return Err(StatusError::bad_request("name in URL does not match name in Eviction object"));
     }
-    admission::create(request, &mut body, request.query.dry_run()?).await?;
-    let options = body.get_mut("deleteOptions").map(Value::take).filter(Value::is_object).unwrap_or_else(|| json!({}));
-    if options[UNSAFE_DELETION] == true {
+    if eviction["deleteOptions"][UNSAFE_DELETION] == true {
         let cause = Cause {
             reason: "FieldValueInvalid".into(),
             message: "Invalid value: true: can not be set for pod eviction, try after removing the option".into(),
@@ -58,14 +60,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
         };
         return Err(StatusError::invalid_kind("policy", "Eviction", &request.target.name, vec![cause]));
     }
-    let dry_run =
-        request.query.dry_run()? || options["dryRun"].as_array().is_some_and(|all| all.contains(&json!("All")));
-    Eviction { request, options, dry_run }.run().await?;
-    let mut response = crate::status::json(json!({
-        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201,
-    }));
-    *response.status_mut() = StatusCode::CREATED;
-    Ok(response)
+    Ok(())
 }
 
 impl Eviction<'_> {

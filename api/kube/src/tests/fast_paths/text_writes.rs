@@ -261,7 +261,7 @@ async fn a_policy_sees_the_whole_object_of_each_write_that_it_names() {
             "false",
             Method::POST,
             "/p/binding",
-            json!({"metadata": {}, "target": {"name": "n"}}),
+            json!({"metadata": {"name": "p"}, "target": {"name": "n"}}),
         ),
         ("c", ["UPDATE", "pods"], new, Method::PATCH, "/p", json!({"metadata": {"labels": {"a": "1"}}})),
         ("d", ["UPDATE", "*/status"], new, Method::PATCH, "/p/status", json!({"status": {"phase": "Running"}})),

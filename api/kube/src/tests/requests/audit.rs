@@ -105,6 +105,108 @@ async fn bodies_are_recorded_after_authorization() {
 }
 
 #[tokio::test]
+async fn the_request_object_is_the_one_that_the_server_has_read() {
+    let audited = Audited::new("Request").await;
+    let cluster = &audited.cluster;
+    let logged = || audited.last()[1]["requestObject"].clone();
+    let spec = json!({"containers": [{"name": "c", "image": "i"}], "HostPID": true});
+    let sent = json!({"metadata": {"name": "p"}, "spec": spec});
+
+    cluster.post(&format!("{PODS}?fieldValidation=Strict"), sent.clone()).await.fails_with(400, "HostPID");
+    assert_eq!(logged(), Value::Null);
+    cluster.post(PODS, sent).await.ok();
+    let pod = logged();
+    assert_eq!((&pod["kind"], &pod["spec"]["restartPolicy"]), (&json!("Pod"), &json!("Always")));
+    assert!(pod["spec"].get("HostPID").is_none() && pod["spec"].get("tolerations").is_none(), "{pod}");
+
+    let accounts = "/api/v1/namespaces/default/serviceaccounts";
+    let odd = json!({"metadata": {"name": "a"}, "extra": 1});
+    cluster.post(accounts, named("a")).await.ok();
+    cluster.put(&format!("{accounts}/a"), odd.clone()).await.ok();
+    assert_eq!(logged(), json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "a"}}));
+    cluster.post(&format!("{accounts}/a/token"), odd.clone()).await.ok();
+    assert_eq!((&logged()["kind"], &logged()["spec"]["expirationSeconds"]), (&json!("TokenRequest"), &json!(3600)));
+    cluster.merge(&format!("{accounts}/a"), odd.clone()).await.ok();
+    assert_eq!(logged(), odd);
+
+    for path in [format!("{accounts}/a"), PODS.into()] {
+        cluster.delete(&path, json!({"gracePeriodSeconds": 2, "extra": 1})).await.ok();
+        assert_eq!(logged(), json!({"apiVersion": "meta.k8s.io/v1", "kind": "DeleteOptions", "gracePeriodSeconds": 2}));
+    }
+}
+
+#[tokio::test]
+async fn each_pod_has_the_enforced_level_also_if_it_is_copied_from_an_earlier_one() {
+    let audited = Audited::new("Metadata").await;
+    let level = || audited.last()[1]["annotations"]["pod-security.kubernetes.io/enforce-policy"].clone();
+    let mut owned = pod("");
+    let owner = json!({"apiVersion": "v1", "kind": "K", "name": "o", "uid": "1"});
+    owned["metadata"] = json!({"generateName": "web-", "ownerReferences": [owner]});
+    for _ in 0..3 {
+        audited.cluster.post(PODS, owned.clone()).await.ok();
+        assert_eq!(level(), "privileged:latest");
+    }
+
+    audited.cluster.post(PODS, pod("p")).await.ok();
+    audited.cluster.merge(&format!("{PODS}/p"), json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
+    assert_eq!(level(), "privileged:latest");
+    audited.cluster.merge(&format!("{PODS}/p/status"), json!({"status": {"phase": "Running"}})).await.ok();
+    assert_eq!(level(), Value::Null);
+}
+
+#[tokio::test]
+async fn a_status_of_success_and_a_response_in_yaml_are_recorded() {
+    let audited = Audited::new("Metadata").await;
+    audited.cluster.post(PODS, pod("p")).await.ok();
+    audited.cluster.post(&format!("{PODS}/p/eviction"), named("p")).await.ok();
+    assert_eq!(audited.last()[1]["responseStatus"], json!({"metadata": {}, "status": "Success", "code": 201}));
+    let created = audited.cluster.post(MAPS, config_map("a")).await.ok();
+    audited.cluster.delete(&format!("{MAPS}/a"), json!({})).await.ok();
+    assert_eq!(audited.last()[1]["responseStatus"]["details"]["uid"], created["metadata"]["uid"]);
+
+    let audited = Audited::new("RequestResponse").await;
+    audited.cluster.get_as("/api/v1/namespaces/default", "application/yaml").await.ok();
+    assert_eq!(audited.last()[1]["responseObject"]["metadata"]["name"], "default");
+}
+
+#[tokio::test]
+async fn the_annotations_of_all_webhooks_are_recorded_if_their_keys_are_valid() {
+    use crate::tests::webhooks::Hook;
+    let audited = Audited::new("Metadata").await;
+    let denying = Hook::start(|_| json!({"allowed": false, "auditAnnotations": {"why": "a", "no/key": "b"}})).await;
+    let failing = Hook::start(|_| json!({"allowed": true, "patchType": "JSONPatch"})).await;
+    denying.register(&audited.cluster, "validating", &["configmaps"], json!({})).await;
+    let configurations = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    let mut configuration = audited.cluster.get(configurations).await.ok()["items"][0].take();
+    let mut second = configuration["webhooks"][0].clone();
+    second["name"] = "second.example.com".into();
+    second["failurePolicy"] = "Ignore".into();
+    second["clientConfig"] = failing.client_config();
+    configuration["webhooks"].as_array_mut().unwrap().push(second);
+    let name = configuration["metadata"]["name"].as_str().unwrap();
+    audited.cluster.put(&format!("{configurations}/{name}"), configuration.clone()).await.ok();
+
+    assert_eq!(audited.cluster.post(MAPS, config_map("a")).await.code, 400);
+    let annotations = audited.last()[1]["annotations"].clone();
+    let keys = annotations.as_object().unwrap().keys().filter(|key| !key.starts_with("authorization.k8s.io/"));
+    let failed_open = "failed-open.validating.webhook.admission.k8s.io/round_0_index_1";
+    assert_eq!(Vec::from_iter(keys), [failed_open, "hook.example.com/why"]);
+}
+
+#[tokio::test]
+async fn a_deprecated_version_of_a_custom_resource_is_annotated() {
+    let audited = Audited::new("Metadata").await;
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    let version = json!({"name": "v1", "served": true, "storage": true, "deprecated": true, "schema": schema});
+    let names = json!({"plural": "things", "kind": "Thing"});
+    let spec = json!({"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]});
+    audited.cluster.post(DEFINITIONS, json!({"metadata": {"name": "things.example.com"}, "spec": spec})).await.ok();
+
+    poll::until(async || audited.cluster.get("/apis/example.com/v1/things").await.code == 200).await;
+    assert_eq!(audited.last()[1]["annotations"]["k8s.io/deprecated"], "true");
+}
+
+#[tokio::test]
 async fn the_metadata_of_a_refused_secret_lack_its_data() {
     let audited = Audited::new("Metadata").await;
     misspell(&audited.cluster, &admin()).await;

@@ -27,7 +27,7 @@ pub fn adopt(settings: &MemberSettings) -> Result<(), String> {
             "{} holds the data of an etcd that has run: `kelson migrate --from {} --data-dir NEW` makes a data directory of it \
              that can be served here",
             data.display(),
-            kelson_common::shell_words::quote_path(data)
+            kelson_common::shell_words::quote_path(&data)
         ));
     }
     let shown = |path: &Path| Json::from(path.display().to_string());

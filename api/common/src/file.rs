@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,6 +12,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// See [`replace`].
 pub fn replace_private(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     replace(path, content, 0o600)
+}
+
+/// Like [`replace_private`], unless the file is private and has this content already. That needs no free disk space.
+///
+/// # Errors
+/// See [`replace`].
+pub fn update_private(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    let content = content.as_ref();
+    let is_private = |found: fs::Metadata| found.is_file() && found.permissions().mode() & 0o077 == 0;
+    if fs::symlink_metadata(path).is_ok_and(is_private) && fs::read(path).is_ok_and(|present| present == content) {
+        return Ok(());
+    }
+    replace_private(path, content)
 }
 
 /// Creates or replaces a file, so that readers and a crash see the old content or the new one. The file has the
@@ -57,8 +70,6 @@ fn write_new(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     fn entries(directory: &Path) -> usize {

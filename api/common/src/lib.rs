@@ -4,6 +4,7 @@
 //! The crate knows no server, client or Kubernetes object.
 
 pub mod cidr;
+pub mod clock;
 pub mod cron;
 pub mod duration;
 pub mod file;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use kelson_common::cidr::IpNet;
-use kelson_common::file::replace_private;
+use kelson_common::file::update_private;
 use kelson_controllers::SigningAuthority;
 use kelson_kube::KubeletClient;
 use kelson_kube::pki::{Authority, Identity, ServerTls, kubeconfig};
@@ -145,7 +145,7 @@ impl Certificates {
     /// If it cannot be written; the text names `--kubeconfig`.
     pub fn write_admin(&self, file: &Path) -> Result<()> {
         let named = || format!("cannot write {} (change it with --kubeconfig)", file.display());
-        replace_private(file, self.admin()?).with_context(named)
+        update_private(file, self.admin()?).with_context(named)
     }
 
     /// Writes `<component>.kubeconfig` for each component into the certificate folder.
@@ -153,7 +153,7 @@ impl Certificates {
         for (component, user, groups) in COMPONENTS {
             let identity = self.authority.client(component, user, groups)?;
             let file = self.folder.join(format!("{component}.kubeconfig"));
-            replace_private(&file, kubeconfig(&self.server(), self.ca_pem(), &identity))
+            update_private(&file, kubeconfig(&self.server(), self.ca_pem(), &identity))
                 .with_context(|| format!("cannot write {}", file.display()))?;
         }
         Ok(())

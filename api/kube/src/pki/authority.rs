@@ -1,9 +1,10 @@
 //! The certificate authority, and the certificates that it issues.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use kelson_common::tls::Subject;
+use kelson_common::tls::{Subject, common_name};
 use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -48,15 +49,16 @@ struct CertificateSpec<'a> {
 }
 
 impl Authority {
-    /// Opens the authority kept in `directory` (`ca.crt`, `ca.key`), or makes one there.
+    /// Opens the authority kept in `directory` (`ca.crt`, `ca.key`), or makes one there. The clock never replaces its
+    /// key: a certificate that ends soon, or is not valid yet, is signed again.
     ///
     /// # Errors
     /// If the files cannot be read or written, or hold something else.
     pub fn open(directory: &Path) -> Result<Authority, Error> {
         file::create_directory(directory)?;
-        let identity = file::load(directory, "ca")?.filter(|identity| is_fresh(&identity.certificate));
+        let identity = file::load(directory, "ca")?.filter(|identity| validity(&identity.certificate).is_some());
         let identity = match identity {
-            Some(identity) => identity,
+            Some(identity) => refreshed(directory, "ca", CLUSTER_CA, identity)?,
             None => {
                 let identity = new_authority(CLUSTER_CA)?;
                 file::store(directory, "ca", &identity)?;
@@ -85,13 +87,10 @@ impl Authority {
         // Servers that share the directory and start together must agree on one authority.
         let _lock = file::lock(directory)?;
         // A crash between the two files leaves a key without its certificate.
-        let stored = file::load(directory, "front-proxy-ca")?.filter(|identity| {
-            is_fresh(&identity.certificate)
-                && has_its_key(identity)
-                && !bundles_overlap(&identity.certificate, &self.certificate)
-        });
+        let stored = file::load(directory, "front-proxy-ca")?
+            .filter(|identity| has_its_key(identity) && !bundles_overlap(&identity.certificate, &self.certificate));
         let identity = match stored {
-            Some(identity) => identity,
+            Some(identity) => refreshed(directory, "front-proxy-ca", PROXY_CA, identity)?,
             None => {
                 let identity = new_authority(PROXY_CA)?;
                 file::store(directory, "front-proxy-ca", &identity)?;
@@ -236,15 +235,41 @@ impl Authority {
 }
 
 fn new_authority(name: &str) -> Result<Identity, Error> {
+    let key = KeyPair::generate().map_err(bad("a key"))?;
+    let certificate = authority_certificate(name, &key, OffsetDateTime::now_utc() + CA_LIFE)?;
+    Ok(Identity { certificate, key: key.serialize_pem() })
+}
+
+/// The authority of `<file>.crt` with a fresh certificate for the same key. One of another origin stays as it is.
+fn refreshed(directory: &Path, file: &str, name: &str, identity: Identity) -> Result<Identity, Error> {
+    if is_fresh(&identity.certificate) {
+        return Ok(identity);
+    }
+    if common_name(&der(&identity.certificate)?).as_deref() != Some(name) {
+        let path = directory.join(format!("{file}.crt"));
+        tracing::warn!(file = %path.display(), "the CA ends soon or is not valid: check the clock, or replace the CA");
+        return Ok(identity);
+    }
+
+    // With a clock that is behind, the end must not become earlier.
+    let renewed_end = OffsetDateTime::now_utc() + CA_LIFE;
+    let end = validity(&identity.certificate).map_or(renewed_end, |period| period.end.max(renewed_end));
+    let key = key_pair(&identity.key).map_err(bad("the authority's key"))?;
+
+    let identity = Identity { certificate: authority_certificate(name, &key, end)?, ..identity };
+    file::store(directory, file, &identity)?;
+    Ok(identity)
+}
+
+/// It is valid from 1970, so that a wrong clock at its making locks no client out.
+fn authority_certificate(name: &str, key: &KeyPair, end: OffsetDateTime) -> Result<String, Error> {
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(name, &[])?;
-    params.not_before = OffsetDateTime::now_utc() - SKEW;
-    params.not_after = OffsetDateTime::now_utc() + CA_LIFE;
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
+    params.not_after = end;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-    let key = KeyPair::generate().map_err(bad("a key"))?;
-    let certificate = params.self_signed(&key).map_err(bad("the authority's certificate"))?;
-    Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
+    Ok(params.self_signed(key).map_err(bad("the authority's certificate"))?.pem())
 }
 
 /// The subject of a user. The generator keeps one value for each attribute type; a second organisation fits under the
@@ -288,10 +313,17 @@ pub(super) fn hosts_of(certificate: &X509Certificate<'_>) -> Vec<String> {
     names.collect()
 }
 
+/// `None` if the certificate is damaged.
+fn validity(certificate: &str) -> Option<Range<OffsetDateTime>> {
+    let text = der(certificate).ok()?;
+    let (_, certificate) = X509Certificate::from_der(&text).ok()?;
+    Some(certificate.validity().not_before.to_datetime()..certificate.validity().not_after.to_datetime())
+}
+
+/// Whether a certificate is valid now, and does not end soon.
 fn is_fresh(certificate: &str) -> bool {
-    let Ok(text) = der(certificate) else { return false };
-    let Ok((_, certificate)) = X509Certificate::from_der(&text) else { return false };
-    certificate.validity().not_after.to_datetime() - OffsetDateTime::now_utc() > RENEW_BEFORE
+    let now = OffsetDateTime::now_utc();
+    validity(certificate).is_some_and(|period| period.start <= now && period.end - now > RENEW_BEFORE)
 }
 
 pub(super) fn der(pem: &str) -> Result<CertificateDer<'static>, Error> {

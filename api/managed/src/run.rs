@@ -17,9 +17,7 @@ impl Region {
     pub async fn run(self: Arc<Region>, mut begun: Begun, shutdown: CancellationToken) {
         // All work ends with this set.
         let mut work = JoinSet::new();
-        if let Err(error) = self.forget_old_usage().await {
-            tracing::warn!(%error, "old usage is kept until the next start");
-        }
+        work.spawn(self.clone().follow_clock());
         for (key, cluster) in self.clusters.list("") {
             if cluster.operation.is_none() && !cluster.stopped {
                 work.spawn(self.clone().revive(key));

@@ -4,14 +4,16 @@ use std::collections::HashSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
+use kelson_common::clock::ClockFile;
 use kelson_managed::backup::{Backup, BackupPolicy, Micros, micros};
 
 use super::files::{self, CHANGES, STATE};
 
 const POLICY: &str = ".policy.json";
+const CLOCK: &str = ".clock.json";
 const DESCRIPTION: &str = "backup.json";
 
 /// The folder `backups` of a cluster. Names of backups are single path segments that do not begin with a period.
@@ -52,7 +54,8 @@ impl Archive {
                 }
             }
         }
-        backups.sort_by_key(|backup| backup.time);
+        // Revisions grow also through restores, and when the clock is set back.
+        backups.sort_by_key(|backup| (backup.revision, backup.time));
         // A crash can come between a new backup and the end of the one before.
         let mut next = None;
         for backup in backups.iter_mut().rev().filter(|backup| backup.is_scheduled()) {
@@ -60,6 +63,14 @@ impl Archive {
             next = Some(backup.time);
         }
         Ok(backups)
+    }
+
+    /// The clock for the times of scheduled backups, and for their retention.
+    pub(super) fn clock(&self) -> ClockFile {
+        ClockFile::open(self.folder.join(CLOCK), || {
+            let last = self.list().unwrap_or_default().iter().map(|backup| backup.time).max();
+            last.map_or_else(SystemTime::now, |last| UNIX_EPOCH + Duration::from_micros(last))
+        })
     }
 
     /// When the journal of a backup was written last.
@@ -81,7 +92,10 @@ impl Archive {
 
     /// Completes the backup whose checkpoint was just written.
     pub fn finish(&self, name: &str, revision: i64) -> Result<Backup> {
-        let time = micros(SystemTime::now());
+        self.finish_at(name, revision, micros(SystemTime::now()))
+    }
+
+    pub(super) fn finish_at(&self, name: &str, revision: i64, time: Micros) -> Result<Backup> {
         let mut backup = Backup { name: name.into(), time, revision, end: Some(time) };
         let unfinished = self.unfinished(backup.is_scheduled());
         if backup.is_scheduled() {
@@ -112,11 +126,20 @@ impl Archive {
         let oldest = now.checked_sub(policy.retention).map_or(0, micros);
         let backups = self.list()?;
         let (mut counted, mut bytes) = (HashSet::new(), 0);
+        // An end in the future is of a wrong clock. The backup had ended when a later one began.
+        let now = micros(now);
+        let mut next_begin = now;
         for (newer, backup) in backups.iter().rev().filter(|backup| backup.is_scheduled()).enumerate() {
             let added = self.added_bytes(backup, &mut counted);
             // The newest backup has the size of the store, and stays whatever that is.
             bytes += if newer == 0 { 0 } else { added };
-            if backup.end.is_some_and(|end| end < oldest || newer >= policy.max_backups || bytes > policy.max_bytes) {
+
+            let end = backup.end.map(|end| if end > now { next_begin } else { end });
+            if backup.time <= now {
+                next_begin = backup.time;
+            }
+
+            if end.is_some_and(|end| end < oldest || newer >= policy.max_backups || bytes > policy.max_bytes) {
                 self.remove(&backup.name)?;
             }
         }

@@ -4,6 +4,7 @@
 //! | in a cluster's folder | content | module |
 //! |---|---|---|
 //! | `backups/.policy.json` | the schedule | `archive` |
+//! | `backups/.clock.json` | the last trusted time | `archive`, `recorder` |
 //! | `backups/NAME/backup.json`, `state/` | a backup's times, and its checkpoint | `archive`, `recorder` |
 //! | `backups/NAME/changes` | the changes after a scheduled checkpoint | `journal`, `recorder` |
 //! | `seed/` | a checkpoint and changes that the next start makes the cluster's data | `seed`, `isolation` |

@@ -7,13 +7,14 @@ use std::fs::{File, OpenOptions};
 use std::io::{BufReader, ErrorKind, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::ReadyChunks;
+use kelson_common::clock::ClockFile;
 use kelson_managed::backup::{Backup, BackupPolicy, Micros, SCHEDULED, micros};
 use kelson_wire::store::{Change, Changes, Store, StoreError};
 use tokio::sync::{mpsc, oneshot};
@@ -35,6 +36,8 @@ const MAX_JOURNAL: u64 = 64 << 20;
 const BATCHES: usize = 64;
 /// Longest time between two syncs of the journal, and between two looks at the retention.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Largest step back of the clock, in microseconds, after which a journal goes on. Its times cannot decrease.
+const SMALL_STEP: Micros = 60_000_000;
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(10);
 /// Longest wait for changes that the store has made already, and the time between two requests for its progress.
@@ -66,18 +69,23 @@ struct OpenJournal {
     /// Time of its last record.
     time: Micros,
     bytes: u64,
+    clock: Clock,
 }
 
-fn now() -> Micros {
-    micros(SystemTime::now())
+type Clock = Arc<ClockFile>;
+
+/// A clock that is far behind would give a backup an age that it does not have.
+fn now(clock: &Clock) -> Micros {
+    micros(clock.read().latest())
 }
 
 impl Recorder {
     /// Records until `stop`. A failure is logged, and does not end the control plane.
     pub async fn run(self, mut syncs: mpsc::Receiver<JournalSync>, stop: CancellationToken) {
+        let clock = Arc::new(self.archive.clock());
         loop {
             let mut journal = None;
-            let Some(Err(error)) = stop.run_until_cancelled(self.record(&mut journal, &mut syncs)).await else {
+            let Some(Err(error)) = stop.run_until_cancelled(self.record(&mut journal, &mut syncs, &clock)).await else {
                 if let Some(journal) = &mut journal {
                     // The next start finds what is missing.
                     let _ = timeout(LAST_CHANGES, journal.catch_up(&*self.store)).await;
@@ -94,13 +102,18 @@ impl Recorder {
         }
     }
 
-    async fn record(&self, journal: &mut Option<OpenJournal>, syncs: &mut mpsc::Receiver<JournalSync>) -> Result<()> {
+    async fn record(
+        &self,
+        journal: &mut Option<OpenJournal>,
+        syncs: &mut mpsc::Receiver<JournalSync>,
+        clock: &Clock,
+    ) -> Result<()> {
         // Resuming writes, which a full disk refuses until backups are deleted.
-        self.prune(self.archive.policy()?).await?;
-        *journal = self.resume().await?;
+        self.prune(self.archive.policy()?, clock).await?;
+        *journal = self.resume(clock).await?;
         let mut asked: Option<JournalSync> = None;
         loop {
-            let look_at = Instant::now() + self.follow_policy(journal).await?;
+            let look_at = Instant::now() + self.follow_policy(journal, clock).await?;
             // The region may have given up.
             let _ = asked.take().map(|sync| sync.send(()));
             while asked.is_none() && journal.as_ref().is_none_or(|open| open.bytes < MAX_JOURNAL) {
@@ -122,28 +135,31 @@ impl Recorder {
     }
 
     /// Makes and deletes the backups that are due. Returns the time until the next look.
-    async fn follow_policy(&self, journal: &mut Option<OpenJournal>) -> Result<Duration> {
+    async fn follow_policy(&self, journal: &mut Option<OpenJournal>, clock: &Clock) -> Result<Duration> {
         let policy = self.archive.policy()?;
         // This comes first, because a full disk needs it.
-        self.prune(policy).await?;
+        self.prune(policy, clock).await?;
         let left = |open: &OpenJournal| {
-            policy.interval.saturating_sub(Duration::from_micros(now().saturating_sub(open.backup.time)))
+            policy.interval.saturating_sub(Duration::from_micros(now(clock).saturating_sub(open.backup.time)))
         };
-        let is_due = journal.as_ref().is_none_or(|open| left(open).is_zero() || open.bytes >= MAX_JOURNAL);
+        let is_ahead = |open: &OpenJournal| open.time > now(clock) + SMALL_STEP;
+        let is_due =
+            journal.as_ref().is_none_or(|open| left(open).is_zero() || is_ahead(open) || open.bytes >= MAX_JOURNAL);
         if is_due || !policy.is_enabled {
-            let next = if policy.is_enabled { Some(self.back_up().await?) } else { None };
+            let next = if policy.is_enabled { Some(self.back_up(clock).await?) } else { None };
             let end = next.as_ref().map(|next| next.backup.time);
             if let Some(OpenJournal { backup, time, .. }) = std::mem::replace(journal, next) {
                 self.close(backup, end.unwrap_or(time)).await?;
-                self.prune(policy).await?;
+                self.prune(policy, clock).await?;
             }
         }
         Ok(journal.as_ref().map_or(SYNC_INTERVAL, left).min(SYNC_INTERVAL))
     }
 
-    async fn prune(&self, policy: BackupPolicy) -> Result<()> {
+    async fn prune(&self, policy: BackupPolicy, clock: &Clock) -> Result<()> {
         let archive = self.archive.clone();
-        blocking(move || archive.prune(policy, SystemTime::now())).await
+        let clock = clock.clone();
+        blocking(move || archive.prune(policy, clock.read_and_save().earliest())).await
     }
 
     async fn close(&self, backup: Backup, end: Micros) -> Result<()> {
@@ -152,19 +168,20 @@ impl Recorder {
     }
 
     /// The checkpoint can be ahead of the backup's revision: a restore skips the changes that it has.
-    async fn back_up(&self) -> Result<OpenJournal> {
+    async fn back_up(&self, clock: &Clock) -> Result<OpenJournal> {
         let (revision, archive) = (self.store.get(PREFIX).await?.revision, self.archive.clone());
         (self.checkpoint)(blocking(move || archive.begin(true)).await?).await?;
         let archive = self.archive.clone();
-        let backup = blocking(move || archive.finish(&format!("{SCHEDULED}{}", now()), revision)).await?;
+        let time = now(clock);
+        let backup = blocking(move || archive.finish_at(&format!("{SCHEDULED}{time}"), revision, time)).await?;
         let file = OpenOptions::new().append(true).open(self.archive.journal(&backup))?;
         let changes = self.store.watch_values(PREFIX, revision + 1).await?.ready_chunks(BATCHES);
-        Ok(OpenJournal { time: backup.time, backup, file: Arc::new(file), changes, revision, bytes: 0 })
+        Ok(OpenJournal { time, backup, file: Arc::new(file), changes, revision, bytes: 0, clock: clock.clone() })
     }
 
     /// Continues the journal of an earlier process. It is closed if the store no longer has what follows, as after a
     /// restore.
-    async fn resume(&self) -> Result<Option<OpenJournal>> {
+    async fn resume(&self, clock: &Clock) -> Result<Option<OpenJournal>> {
         let Some(backup) = self.archive.list()?.into_iter().rfind(|backup| backup.end.is_none()) else {
             return Ok(None);
         };
@@ -173,7 +190,15 @@ impl Recorder {
         let (revision, time) = last.map_or((backup.revision, backup.time), |last| (last.revision, last.time));
         let continued = async {
             let changes = self.store.watch_values(PREFIX, revision + 1).await?.ready_chunks(BATCHES);
-            let mut open = OpenJournal { backup: backup.clone(), file: Arc::new(file), changes, revision, time, bytes };
+            let mut open = OpenJournal {
+                backup: backup.clone(),
+                file: Arc::new(file),
+                changes,
+                revision,
+                time,
+                bytes,
+                clock: clock.clone(),
+            };
             open.catch_up(&*self.store).await.map(|()| open)
         };
         match continued.await {
@@ -216,7 +241,7 @@ impl OpenJournal {
                 self.append(batches)?;
             }
         }
-        self.time = self.time.max(now());
+        self.time = self.time.max(now(&self.clock));
         let (time, revision, mut bytes) = (self.time, self.revision, Vec::new());
         Record { kind: RecordKind::Progress, time, revision, key: Bytes::new(), value: Bytes::new() }
             .encode(&mut bytes);
@@ -227,7 +252,7 @@ impl OpenJournal {
 
     /// Writes to the page cache, without a point at which a cancelled caller could lose changes.
     fn append(&mut self, batches: Option<Vec<Result<Vec<Change>, StoreError>>>) -> Result<()> {
-        let (time, mut revision, mut bytes) = (self.time.max(now()), self.revision, Vec::new());
+        let (time, mut revision, mut bytes) = (self.time.max(now(&self.clock)), self.revision, Vec::new());
         for batch in batches.context("the store has closed the watch")? {
             for change in batch? {
                 let is_under = |key: &[u8], prefixes: [&[u8]; 2]| prefixes.iter().any(|prefix| key.starts_with(prefix));

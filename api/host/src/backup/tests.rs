@@ -137,6 +137,56 @@ async fn a_journal_ends_where_the_history_of_the_store_is_gone() {
     assert_eq!(restored(folder.path(), now).await.unwrap()["pods/a"], "3");
 }
 
+/// Leaves a scheduled backup of the store's present state, as a process whose clock was off by `days`.
+async fn plant(folder: &Path, store: &ModelStore, days: i64) -> String {
+    let archive = Archive::of(folder);
+    let time = micros(SystemTime::now()).saturating_add_signed(days * 24 * 3_600_000_000);
+    set(store, "pods/planted", Some(&days.to_string())).await;
+
+    let state = archive.begin(true).unwrap();
+    let content = content(store).await;
+    std::fs::create_dir(&state).unwrap();
+    files::write_json(&state.join("content"), &content).unwrap();
+    archive.finish_at(&format!("scheduled-{time}"), content.0, time).unwrap().name
+}
+
+#[tokio::test]
+async fn changes_after_a_backup_from_the_future_are_restored_and_it_goes_in_its_turn() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Arc::new(ModelStore::new());
+    let archive = Archive::of(folder.path());
+    plant(folder.path(), &store, 0).await;
+    let future = plant(folder.path(), &store, 3650).await;
+
+    let recording = Recording::start(folder.path(), &store);
+    recording.sync().await;
+    set(&*store, "pods/a", Some("new")).await;
+    let time = recording.sync().await;
+    recording.stop().await;
+    assert_eq!(restored(folder.path(), time).await.unwrap().get("pods/a").map(String::as_str), Some("new"));
+
+    let policy = BackupPolicy::default();
+    assert_eq!(archive.list().unwrap()[1].name, future);
+    archive.prune(policy, SystemTime::now() + 2 * policy.retention).unwrap();
+    assert!(matches!(&archive.list().unwrap()[..], [newest] if newest.name != future));
+}
+
+#[tokio::test]
+async fn a_start_with_a_clock_that_has_jumped_ahead_deletes_no_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Arc::new(ModelStore::new());
+    for days in [-102, -101, -100] {
+        plant(folder.path(), &store, days).await;
+    }
+
+    for _start in 0..2 {
+        let recording = Recording::start(folder.path(), &store);
+        recording.sync().await;
+        recording.stop().await;
+        assert_eq!(Archive::of(folder.path()).list().unwrap().len(), 4);
+    }
+}
+
 #[test]
 fn retention_keeps_named_backups_and_what_its_times_need() {
     let folder = tempfile::tempdir().unwrap();

@@ -66,7 +66,9 @@ impl Uploads {
         let mut count = 0;
         for file in fs::read_dir(&self.folder)?.flatten() {
             let written = file.metadata().and_then(|file| file.modified());
-            let is_old = written.is_ok_and(|written| written.elapsed().is_ok_and(|age| age > ABANDONED));
+            // A file from the future would keep its place for years.
+            let age = written.map(|written| written.elapsed().unwrap_or_else(|ahead| ahead.duration()));
+            let is_old = age.is_ok_and(|age| age > ABANDONED);
             count += usize::from(!is_old || fs::remove_file(file.path()).is_err());
         }
         Ok(count)

@@ -209,7 +209,7 @@ async fn power(region: &Arc<Region>, cluster: &Cluster, key: &str, kind: Operati
     let changed = region.begin(key, kind, |record| {
         if let Some(cluster) = record {
             if cluster.stopped && kind == OperationKind::Start {
-                cluster.started = now();
+                cluster.started = region.clock.latest();
             }
             cluster.stopped = kind == OperationKind::Stop;
         }

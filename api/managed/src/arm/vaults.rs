@@ -77,7 +77,7 @@ pub async fn route(region: &Region, request: &Request, vault: &str, path: &[&str
         }
         (&Method::DELETE, ["secrets", _]) => {
             allow(Permission::Delete)?;
-            set_deleted(region, vault, name, Some(now() / 1000)).await?
+            set_deleted(region, vault, name, Some(region.clock.latest() / 1000)).await?
         }
         (&Method::GET, ["deletedsecrets", _]) => {
             allow(Permission::List).or_else(|_| allow(Permission::Get))?;

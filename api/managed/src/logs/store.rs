@@ -5,6 +5,9 @@ use std::fs::File;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kelson_common::clock::ClockFile;
 
 use super::record::{self, Record};
 use super::segment::{MAX_BLOCK, Segment};
@@ -13,6 +16,8 @@ use kelson_kql::{Column, KqlError, OnRow, Source, TICKS_PER_SECOND, Ticks, TimeR
 
 /// File of a store that names its cluster: `{"id": "/subscriptions/..."}`.
 pub const CLUSTER_FILE: &str = "cluster.json";
+/// File with the state of the clock that bounds the retention.
+const CLOCK_FILE: &str = "clock.json";
 /// Size at which a file is full.
 const SEGMENT: u64 = 8 << 20;
 
@@ -49,6 +54,7 @@ pub struct LogStore {
     tables: Mutex<HashMap<String, Files>>,
     /// Held as long as this process may write.
     lock: Option<File>,
+    clock: ClockFile,
 }
 
 #[derive(Default)]
@@ -70,7 +76,9 @@ impl LogStore {
         lock.try_lock()
             .map_err(|error| fail(std::io::Error::other(format!("another process writes to it ({error})"))))?;
         let cluster = serde_json::json!({"id": resource_id}).to_string();
-        std::fs::write(folder.join(CLUSTER_FILE), cluster).map_err(fail)?;
+        if !std::fs::read(folder.join(CLUSTER_FILE)).is_ok_and(|present| present == cluster.as_bytes()) {
+            std::fs::write(folder.join(CLUSTER_FILE), cluster).map_err(fail)?;
+        }
         let store = LogStore { lock: Some(lock), retention, ..LogStore::read_only(folder, resource_id)? };
         store.remove_old(None).map_err(fail)?;
         Ok(store)
@@ -101,8 +109,16 @@ impl LogStore {
             segments.sort_by_key(|segment| segment.number);
             tables.insert(name, Files { segments, open: None });
         }
-        let (folder, resource_id) = (folder.to_owned(), resource_id.to_owned());
-        Ok(LogStore { folder, retention: Retention::default(), resource_id, tables: Mutex::new(tables), lock: None })
+        let last_row = || newest_row(&tables).map_or_else(SystemTime::now, |row| time_of(row).min(SystemTime::now()));
+        let clock = ClockFile::open(folder.join(CLOCK_FILE), last_row);
+        Ok(LogStore {
+            folder: folder.to_owned(),
+            retention: Retention::default(),
+            resource_id: resource_id.to_owned(),
+            tables: Mutex::new(tables),
+            lock: None,
+            clock,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Files>> {
@@ -119,6 +135,8 @@ impl LogStore {
         if self.lock.is_none() {
             return Err(fail(std::io::Error::other("it is open for reading only")));
         }
+        self.clock.read_and_save();
+
         let mut by_table: BTreeMap<&'static str, Vec<&Record>> = BTreeMap::new();
         for record in records {
             by_table.entry(record.table).or_default().push(record);
@@ -151,22 +169,20 @@ impl LogStore {
     }
 
     /// Removes what is older than the retention, seen from `now` or else from the newest row, or beyond its size.
+    /// A row counts only up to the time that the checked clock confirms, so one from the future removes no others.
     ///
     /// # Errors
     /// If a file cannot be removed.
     pub fn remove_old(&self, now: Option<Ticks>) -> std::io::Result<()> {
         let mut tables = self.lock();
-        let newest =
-            tables.values().flat_map(|files| &files.segments).filter_map(|one| one.times).map(|(_, last)| last);
-        let Some(now) = now.or(newest.max()) else { return Ok(()) };
+        let newest = newest_row(&tables).map(|row| row.min(ticks_of(self.clock.read().earliest())));
+        let Some(now) = now.or(newest) else { return Ok(()) };
         let oldest = now.saturating_sub(self.retention.seconds.saturating_mul(TICKS_PER_SECOND));
+        let is_old = |segment: &Segment| segment.is_full && segment.times.is_some_and(|(_, last)| last < oldest);
         for files in tables.values_mut() {
-            while files
-                .segments
-                .first()
-                .is_some_and(|first| first.is_full && first.times.is_some_and(|(_, last)| last < oldest))
-            {
-                files.remove_first()?;
+            // A file with rows from the future can come before old ones.
+            while let Some(position) = files.segments.iter().position(is_old) {
+                files.remove(position)?;
             }
         }
         loop {
@@ -177,7 +193,7 @@ impl LogStore {
             let removable =
                 tables.values_mut().filter(|files| files.segments.first().is_some_and(|first| first.is_full));
             let Some(largest) = removable.max_by_key(|files| size(files)) else { return Ok(()) };
-            largest.remove_first()?;
+            largest.remove(0)?;
         }
     }
 
@@ -185,6 +201,20 @@ impl LogStore {
     pub fn bytes(&self) -> u64 {
         self.lock().values().flat_map(|files| &files.segments).map(|segment| segment.bytes).sum()
     }
+}
+
+fn newest_row(tables: &HashMap<String, Files>) -> Option<Ticks> {
+    let segments = tables.values().flat_map(|files| &files.segments);
+    segments.filter_map(|segment| segment.times).map(|(_, last)| last).max()
+}
+
+fn time_of(ticks: Ticks) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(u64::try_from(ticks / TICKS_PER_SECOND).unwrap_or(0))
+}
+
+fn ticks_of(time: SystemTime) -> Ticks {
+    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    Ticks::try_from(seconds).unwrap_or(Ticks::MAX).saturating_mul(TICKS_PER_SECOND)
 }
 
 impl Files {
@@ -216,9 +246,9 @@ impl Files {
         written.map(|()| is_rolled)
     }
 
-    fn remove_first(&mut self) -> std::io::Result<()> {
-        let first = self.segments.remove(0);
-        match std::fs::remove_file(&first.path) {
+    fn remove(&mut self, position: usize) -> std::io::Result<()> {
+        let segment = self.segments.remove(position);
+        match std::fs::remove_file(&segment.path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }

@@ -241,6 +241,24 @@ fn old_and_surplus_files_go() {
 }
 
 #[test]
+fn a_row_from_the_future_removes_no_file_and_keeps_no_old_one() {
+    const DAY: Ticks = 24 * 60 * MINUTE;
+    let folder = tempfile::tempdir().unwrap();
+    let table = folder.path().join("Syslog");
+    std::fs::create_dir(&table).unwrap();
+    let full_file = |(number, days): (u32, Ticks)| {
+        let time = collector::now() + days * DAY;
+        let path = table.join(format!("{number}_{time}_{time}.log"));
+        std::fs::write(&path, "KLOG 01\n").unwrap();
+        path
+    };
+    let files = [(1, -20), (2, 3650), (3, -40), (4, -1)].map(full_file);
+
+    open(folder.path());
+    assert_eq!(files.map(|path| path.exists()), [true, true, false, true]);
+}
+
+#[test]
 fn one_process_writes_and_others_read() {
     let folder = tempfile::tempdir().unwrap();
     let store = filled(folder.path());

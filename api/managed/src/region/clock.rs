@@ -1,6 +1,16 @@
-//! The wall clock of records.
+//! The wall clock of records, and its check for the steps that cannot be undone.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kelson_common::clock::{CheckedClock, ClockReading, ClockState};
+use kelson_wire::store::{Store, StoreError};
+
+use super::table::RecordTable;
+use crate::error::ArmResult;
+
+/// Key of the one [`ClockState`].
+const STATE: &str = "region";
 
 #[cfg(test)]
 thread_local! {
@@ -10,7 +20,7 @@ thread_local! {
 
 /// [`now`] as RFC 3339.
 pub fn now_text() -> String {
-    kelson_wire::kube::timestamp::format(UNIX_EPOCH + std::time::Duration::from_millis(now()))
+    kelson_wire::kube::timestamp::format(time_of(now()))
 }
 
 /// Milliseconds since 1970.
@@ -19,6 +29,53 @@ pub fn now() -> u64 {
     if let Some(fixed) = FIXED.get() {
         return fixed;
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(0)
+    milliseconds(SystemTime::now())
+}
+
+fn milliseconds(time: SystemTime) -> u64 {
+    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(0)
+}
+
+fn time_of(milliseconds: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(milliseconds)
+}
+
+/// [`now`], checked against the running time of the region. Times are in milliseconds since 1970.
+pub(crate) struct RegionClock {
+    clock: CheckedClock,
+    states: RecordTable<ClockState>,
+}
+
+impl RegionClock {
+    /// `last_record` is the latest time in the region's data. It counts if the clock has no state yet.
+    pub(super) async fn open(store: Arc<dyn Store>, last_record: Option<u64>) -> Result<RegionClock, StoreError> {
+        let states: RecordTable<ClockState> = RecordTable::open(store, "/managed/clock/").await?;
+        let first = || ClockState::at(time_of(last_record.unwrap_or_else(now)));
+        let state = states.get(STATE).map_or_else(first, |saved| *saved);
+        Ok(RegionClock { clock: CheckedClock::new(state), states })
+    }
+
+    pub(crate) async fn save(&self) -> ArmResult<()> {
+        self.read();
+        self.states.put(STATE, self.clock.state()).await
+    }
+
+    /// Whether the wall clock agrees with the running time.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.read().is_trusted()
+    }
+
+    /// The time for the question whether something may be deleted.
+    pub(crate) fn earliest(&self) -> u64 {
+        milliseconds(self.read().earliest())
+    }
+
+    /// The time for a new record whose age counts later.
+    pub(crate) fn latest(&self) -> u64 {
+        milliseconds(self.read().latest())
+    }
+
+    fn read(&self) -> ClockReading {
+        self.clock.read(time_of(now()))
+    }
 }

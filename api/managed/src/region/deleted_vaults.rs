@@ -18,8 +18,13 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_lowercase()
 }
 
-fn is_expired(record: &Value) -> bool {
-    record["until"].as_u64().is_none_or(|until| until <= now() / 1000)
+/// `time` is in milliseconds since 1970.
+fn is_expired(record: &Value, time: u64) -> bool {
+    record["until"].as_u64().is_none_or(|until| until <= time / 1000)
+}
+
+fn is_protected(record: &Value) -> bool {
+    record["vault"]["properties"]["enablePurgeProtection"] == true
 }
 
 impl Region {
@@ -27,7 +32,7 @@ impl Region {
     pub(super) async fn retain_vault(&self, key: &str) -> ArmResult<()> {
         let found = self.resources.get(key).filter(|found| text(&found["type"]).eq_ignore_ascii_case(VAULTS));
         let Some(resource) = found else { return Ok(()) };
-        let (name, since) = (text(&resource["name"]), now() / 1000);
+        let (name, since) = (text(&resource["name"]), self.clock.latest() / 1000);
         let vault = Vault { key: key.into(), resource };
         let record = json!({"vault": *vault.resource, "since": since, "until": vault.end_of_retention(since)});
         self.resources.put(&format!("{DELETED}{name}"), record).await
@@ -36,7 +41,9 @@ impl Region {
     /// The record of a deleted vault. One that is left beside its vault, after a crash or a recovery, does not count.
     fn deleted_vault(&self, name: &str) -> Option<std::sync::Arc<Value>> {
         let found = self.resources.get(&format!("{DELETED}{}", name.to_lowercase()))?;
-        (!is_expired(&found) && self.resources.get(&text(&found["vault"]["id"])).is_none()).then_some(found)
+        // The wall clock alone frees the name only of a vault that could be purged anyway.
+        let time = if is_protected(&found) { self.clock.earliest() } else { now() };
+        (!is_expired(&found, time) && self.resources.get(&text(&found["vault"]["id"])).is_none()).then_some(found)
     }
 
     /// The documents of the deleted vaults.
@@ -62,7 +69,7 @@ impl Region {
     /// Deletes a deleted vault for good, unless it is protected.
     pub(crate) async fn purge_vault(&self, name: &str) -> ArmResult<()> {
         let Some(record) = self.deleted_vault(name) else { return Ok(()) };
-        if record["vault"]["properties"]["enablePurgeProtection"] == true {
+        if is_protected(&record) {
             return Err(ArmError::new(405, "MethodNotAllowed", format!("The vault '{name}' has purge protection.")));
         }
         self.forget_vault(&record).await
@@ -81,7 +88,8 @@ impl Region {
     /// # Errors
     /// If a deleted vault has the name of a new one, or if there is none to recover.
     pub(crate) async fn prepare_vault(&self, id: &ResourceId, body: &mut Value) -> ArmResult<()> {
-        for (_, record) in self.resources.list(DELETED).into_iter().filter(|(_, record)| is_expired(record)) {
+        let earliest = self.clock.earliest();
+        for (_, record) in self.resources.list(DELETED).into_iter().filter(|(_, one)| is_expired(one, earliest)) {
             self.forget_vault(&record).await?;
         }
         let key = id.text.to_lowercase();
@@ -98,8 +106,13 @@ impl Region {
                 let message = "A vault with the same name exists in deleted state. Recover or purge it.";
                 Err(ArmError::conflict("ConflictError", message))
             }
-            // A secret that was set during a purge must not appear in a later vault.
-            (None, false) => self.delete_secrets(&format!("{key}/")).await,
+            (None, false) => {
+                if let Some(expired) = self.resources.get(&format!("{DELETED}{}", id.name().to_lowercase())) {
+                    self.forget_vault(&expired).await?;
+                }
+                // A secret that was set during a purge must not appear in a later vault.
+                self.delete_secrets(&format!("{key}/")).await
+            }
         }
     }
 }

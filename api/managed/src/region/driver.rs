@@ -105,7 +105,7 @@ impl Region {
     }
 
     async fn forget_old_operations(&self) -> ArmResult<()> {
-        let oldest = now().saturating_sub(RETENTION);
+        let oldest = self.clock.earliest().saturating_sub(RETENTION);
         for (id, operation) in self.operations.list("") {
             if operation.ended.is_some_and(|ended| ended < oldest) {
                 self.operations.delete(&id).await?;

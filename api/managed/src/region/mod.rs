@@ -25,6 +25,7 @@ mod table;
 pub(crate) mod throttle;
 pub(crate) mod unenforced;
 mod usage;
+mod usage_record;
 mod vaults;
 mod vms;
 
@@ -35,15 +36,16 @@ use kelson_wire::store::{Store, StoreError};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
-use crate::billing::Lifetime;
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
 use crate::error::ArmError;
 use crate::login::{Identity, Login};
 use crate::pool::NodeVm;
 use crate::vault::Secret;
+use clock::RegionClock;
 use table::RecordTable;
 use throttle::Throttle;
+use usage_record::UsageRecord;
 
 /// For implementations of [`Host`].
 pub use async_trait::async_trait;
@@ -84,7 +86,8 @@ pub struct Region {
     /// By id.
     pub(crate) operations: RecordTable<Operation>,
     /// What clusters used and use, by id.
-    usage: RecordTable<Lifetime>,
+    usage: RecordTable<UsageRecord>,
+    pub(crate) clock: RegionClock,
     pub(crate) login: Login,
     pub(crate) catalogue: &'static Catalogue,
     pub(crate) host: Arc<dyn Host>,
@@ -125,6 +128,8 @@ impl Region {
         };
         let (started, begun) = mpsc::channel(QUEUE);
         let changed = watch::Sender::new(());
+        let usage: RecordTable<UsageRecord> = RecordTable::open(store.clone(), "/managed/usage/").await?;
+        let last_use = usage.list("").iter().map(|(_, record)| record.last_change()).max();
         let region = Region {
             clusters: RecordTable::open(store.clone(), "/managed/clusters/").await?.notifying(&changed),
             nodes: RecordTable::open(store.clone(), "/managed/nodes/").await?.notifying(&changed),
@@ -132,7 +137,8 @@ impl Region {
             resources: RecordTable::open(store.clone(), "/managed/resources/").await?,
             vault_secrets: RecordTable::open(store.clone(), "/managed/vault-secrets/").await?,
             operations: RecordTable::open(store.clone(), "/managed/operations/").await?.notifying(&changed),
-            usage: RecordTable::open(store, "/managed/usage/").await?,
+            usage,
+            clock: RegionClock::open(store, last_use).await?,
             login: Login::new(identity, &config.url),
             catalogue: Catalogue::embedded(),
             host,

@@ -28,6 +28,8 @@ impl Throttle {
             buckets.retain(|_, full| *full > now);
         }
         let full = buckets.entry(key.into()).or_default();
+        // The clock may have been set back.
+        *full = (*full).min(now + BURST * INTERVAL);
         let next = (*full).max(now) + INTERVAL;
         if next > now + BURST * INTERVAL {
             let message =
@@ -49,5 +51,12 @@ mod tests {
         let allowed = |now| (0..30).filter(|_| throttle.take("c1", now).is_ok()).count();
         assert_eq!((allowed(1_000), allowed(1_001), allowed(61_000)), (20, 0, 1));
         throttle.take("c2", 61_000).unwrap();
+    }
+
+    #[test]
+    fn a_clock_that_is_set_back_throttles_for_a_minute_at_most() {
+        let throttle = Throttle::default();
+        throttle.take("c1", u64::from(u32::MAX)).unwrap();
+        assert_eq!([0, INTERVAL].map(|now| throttle.take("c1", now).is_ok()), [false, true]);
     }
 }

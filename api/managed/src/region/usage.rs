@@ -1,9 +1,12 @@
 //! What clusters use, as lifetimes for their bill.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use kelson_common::clock::SAVE_INTERVAL;
 use serde_json::{Value, json};
 
+use super::usage_record::{UsageRecord, seconds};
 use super::{Region, now};
 use crate::billing::{Amount, Invoice, Lifetime, Owner, Period, Resource, Timestamp, invoice, split_cents};
 use crate::catalogue::{Os, OsDisk};
@@ -14,28 +17,24 @@ use crate::pool::{NodePhase, PoolOwner};
 /// How long usage is kept after its end, in seconds: thirteen months.
 const RETENTION: Timestamp = 400 * 24 * 3600;
 
-fn seconds(milliseconds: u64) -> Timestamp {
-    Timestamp::try_from(milliseconds / 1000).unwrap_or(Timestamp::MAX)
-}
-
 impl Region {
     /// Brings the recorded lifetimes in line with what a cluster uses now. Called after every change of its VMs; a
     /// repeated call changes nothing.
     pub(crate) async fn record_usage(&self, cluster: &Cluster, is_gone: bool) -> ArmResult<()> {
         let uses = if is_gone || cluster.stopped { BTreeMap::new() } else { self.uses(cluster) };
         let prefix = format!("{}/", cluster.uid);
-        for (id, lifetime) in self.usage.list(&prefix) {
+        for (id, record) in self.usage.list(&prefix) {
+            let lifetime = &record.lifetime;
             if lifetime.end.is_none() && !uses.contains_key(&id) {
                 // A tier ends where the next one begins.
                 let is_tier = matches!(lifetime.resource, Resource::Service { .. }) && !uses.is_empty();
                 let end = if is_tier && cluster.tier_since > cluster.started { cluster.tier_since } else { now() };
-                let end = Some(seconds(end).max(lifetime.begin));
-                self.usage.put(&id, Lifetime { end, ..Lifetime::clone(&lifetime) }).await?;
+                self.change_usage(&id, |record| record.end(seconds(end), &self.clock)).await?;
             }
         }
         for (id, lifetime) in uses {
             if self.usage.get(&id).is_none() {
-                self.usage.put(&id, lifetime).await?;
+                self.usage.put(&id, UsageRecord::begun(lifetime, &self.clock)).await?;
             }
         }
         Ok(())
@@ -87,12 +86,40 @@ impl Region {
         uses
     }
 
-    /// Drops usage that no invoice needs any more.
-    pub(crate) async fn forget_old_usage(&self) -> ArmResult<()> {
-        let oldest = seconds(now()) - RETENTION;
-        for (id, lifetime) in self.usage.list("") {
-            if lifetime.end.is_some_and(|end| end < oldest) {
+    async fn change_usage(&self, id: &str, change: impl FnOnce(&mut UsageRecord)) -> ArmResult<()> {
+        let changed = self.usage.change(id, |record| {
+            if let Some(record) = record {
+                change(record);
+            }
+            Ok(())
+        });
+        changed.await
+    }
+
+    /// Saves the state of the clock and reviews the usage, for as long as the region runs.
+    pub(crate) async fn follow_clock(self: Arc<Region>) {
+        loop {
+            if !self.clock.is_trusted() {
+                tracing::warn!(
+                    "the clock is more than a day off the region's last time, so deletions by age and automatic \
+                     upgrades wait: correct it, or, if it is right, let the region run for a day"
+                );
+            }
+            if let Err(error) = self.clock.save().await.and(self.review_usage().await) {
+                tracing::warn!(%error, "the time and the usage are reviewed again later");
+            }
+            tokio::time::sleep(SAVE_INTERVAL).await;
+        }
+    }
+
+    /// Corrects the times of a wrong clock, and drops usage that no invoice needs any more.
+    pub(crate) async fn review_usage(&self) -> ArmResult<()> {
+        let oldest = seconds(self.clock.earliest()) - RETENTION;
+        for (id, record) in self.usage.list("") {
+            if record.lifetime.end.is_some_and(|end| end < oldest) {
                 self.usage.delete(&id).await?;
+            } else if record.is_in_doubt() && self.clock.is_trusted() {
+                self.change_usage(&id, |record| record.settle(&self.clock)).await?;
             }
         }
         Ok(())
@@ -106,7 +133,7 @@ impl Region {
         let period = Period::parse_month(month).map_err(|why| ArmError::parameter("month", why))?;
         let until = if is_forecast { period.to } else { seconds(now()) };
         let usage = self.usage.list("");
-        let lifetimes = usage.iter().map(|(_, lifetime)| &**lifetime);
+        let lifetimes = usage.iter().map(|(_, record)| &record.lifetime);
         let invoice = invoice(self.catalogue, lifetimes, &self.reservations(), period, until);
         Ok(document(month, &invoice))
     }

@@ -73,13 +73,13 @@ impl Region {
     /// The secrets of a vault, with the deleted ones that can still be recovered.
     pub(crate) fn secrets(&self, vault: &Vault) -> Vec<Arc<Secret>> {
         let all = self.vault_secrets.list(&vault.secret_key("")).into_iter().map(|(_, secret)| secret);
-        all.filter(|secret| !is_purged(vault, secret)).collect()
+        all.filter(|secret| !self.is_expired(vault, secret)).collect()
     }
 
     /// A secret that is deleted, or one that is not.
     pub(crate) fn secret(&self, vault: &Vault, name: &str, is_deleted: bool) -> ArmResult<Arc<Secret>> {
         let found = self.vault_secrets.get(&vault.secret_key(name));
-        found.filter(|secret| is_in_state(vault, secret, is_deleted)).ok_or_else(|| no_secret(name))
+        found.filter(|secret| self.is_in_state(vault, secret, is_deleted)).ok_or_else(|| no_secret(name))
     }
 
     /// Changes such a secret, or removes it where `change` returns false. Returns it.
@@ -92,7 +92,7 @@ impl Region {
     ) -> ArmResult<Secret> {
         let key = vault.secret_key(name);
         let changed = self.vault_secrets.change(&key, |record| {
-            let found = record.take().filter(|secret| is_in_state(vault, secret, is_deleted));
+            let found = record.take().filter(|secret| self.is_in_state(vault, secret, is_deleted));
             let mut secret = found.ok_or_else(|| no_secret(name))?;
             *record = change(&mut secret)?.then(|| secret.clone());
             Ok(secret)
@@ -103,8 +103,10 @@ impl Region {
     /// Adds a version to a secret, which may be new. Returns the secret.
     pub(crate) async fn set_secret(&self, vault: &Vault, name: &str, body: &Value) -> ArmResult<Secret> {
         let folder = vault.secret_key("");
-        for (key, _) in self.vault_secrets.list(&folder).into_iter().filter(|(_, one)| is_purged(vault, one)) {
-            let purge = |record: &mut Option<Secret>| Ok(record.take_if(|secret| is_purged(vault, secret)));
+        let earliest = self.clock.earliest();
+        for (key, _) in self.vault_secrets.list(&folder).into_iter().filter(|(_, one)| is_purged(vault, one, earliest))
+        {
+            let purge = |record: &mut Option<Secret>| Ok(record.take_if(|secret| is_purged(vault, secret, earliest)));
             self.vault_secrets.change(&key, purge).await?;
         }
         let key = vault.secret_key(name);
@@ -112,7 +114,7 @@ impl Region {
             if self.resources.get(&vault.key).is_none() {
                 return Err(ArmError::new(404, "VaultNotFound", "The key vault was deleted."));
             }
-            let mut secret = match record.take() {
+            let mut secret = match record.take().filter(|secret| !self.is_expired(vault, secret)) {
                 Some(secret) if secret.deleted.is_some() => {
                     let message = format!("Secret {name} is in a deleted but recoverable state. Recover or purge it.");
                     return Err(ArmError::conflict("Conflict", message));
@@ -136,12 +138,20 @@ impl Region {
         }
         Ok(())
     }
+
+    /// Whether a deleted secret is hidden, and its name is free. The wall clock alone decides that only for a secret
+    /// that could be purged anyway.
+    fn is_expired(&self, vault: &Vault, secret: &Secret) -> bool {
+        let is_protected = *vault.property("enablePurgeProtection") == true;
+        is_purged(vault, secret, if is_protected { self.clock.earliest() } else { now() })
+    }
+
+    fn is_in_state(&self, vault: &Vault, secret: &Secret, is_deleted: bool) -> bool {
+        secret.deleted.is_some() == is_deleted && !self.is_expired(vault, secret)
+    }
 }
 
-fn is_purged(vault: &Vault, secret: &Secret) -> bool {
-    vault.purge_time(secret).is_some_and(|time| time <= now() / 1000)
-}
-
-fn is_in_state(vault: &Vault, secret: &Secret, is_deleted: bool) -> bool {
-    secret.deleted.is_some() == is_deleted && !is_purged(vault, secret)
+/// `time` is in milliseconds since 1970.
+fn is_purged(vault: &Vault, secret: &Secret, time: u64) -> bool {
+    vault.purge_time(secret).is_some_and(|end| end <= time / 1000)
 }

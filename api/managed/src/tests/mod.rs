@@ -3,6 +3,7 @@
 mod addons;
 mod automatic;
 mod billing;
+mod clocks;
 mod deployments;
 mod forks_and_sleep;
 mod host;

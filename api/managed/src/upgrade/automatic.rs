@@ -55,6 +55,10 @@ fn is_allowed(region: &Region, cluster: &Cluster, configuration: &str) -> bool {
 }
 
 async fn upgrade(region: &Region, key: &str, cluster: &Cluster) -> ArmResult<()> {
+    // Windows and node images go by the date.
+    if !region.clock.is_trusted() {
+        return Ok(());
+    }
     let profile = cluster.properties.get("autoUpgradeProfile").cloned().unwrap_or_default();
     let channel = profile["upgradeChannel"].as_str().unwrap_or("none");
     if let Some(next) = next_version(channel, cluster.control_plane())

@@ -38,13 +38,17 @@ pub fn reachable(ip: IpAddr) -> IpAddr {
 /// Like [`reachable`], but prefers the source address of the default route. The first address of a node can be one of
 /// its pod network, which stays when the node's program ends.
 pub fn routed(ip: IpAddr) -> IpAddr {
+    ip.is_unspecified().then(default_source).flatten().unwrap_or_else(|| reachable(ip))
+}
+
+/// The source address of the default route, if the machine has one.
+pub fn default_source() -> Option<IpAddr> {
     /// An address for documentation, which has no route of its own.
     const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(198, 51, 100, 254), 9);
     // Connecting a UDP socket selects a route and sends nothing.
     let source =
-        || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|udp| udp.connect(ELSEWHERE).and(udp.local_addr()));
-    let source = ip.is_unspecified().then(source).and_then(Result::ok).map(|address| address.ip());
-    source.filter(|source| !source.is_loopback() && !source.is_unspecified()).unwrap_or_else(|| reachable(ip))
+        UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|udp| udp.connect(ELSEWHERE).and(udp.local_addr()));
+    source.ok().map(|address| address.ip()).filter(|source| !source.is_loopback() && !source.is_unspecified())
 }
 
 /// The machine's own addresses in the kernel's table of routes: each is on the line before `/32 host LOCAL`.

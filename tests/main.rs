@@ -8,6 +8,7 @@ mod backup;
 mod bench;
 mod certificates;
 mod clients;
+mod clocks;
 mod cluster;
 mod commands;
 mod crash;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use kelson_common::umask;
 use kelson_server::{AdminClient, ClusterStatus, DataDir, RotationKind, RotationStatus};
 
 use crate::interval;
@@ -66,6 +67,8 @@ enum ServerCommand {
     Restore(backup::RestoreFlags),
     /// Make this stopped server the only one of its cluster, after most servers are lost for good.
     Reset,
+    /// Repair the certificates and the kubeconfig of this stopped server: expired, not yet valid, missing or damaged.
+    RepairCertificates,
 }
 
 fn rotation_kinds() -> impl TypedValueParser<Value = RotationKind> {
@@ -96,6 +99,21 @@ pub async fn run(server: Server) -> Result<()> {
             kelson_server::reset(&dir).await?;
             println!("this is the only server now: start it; on the others, delete store/ and member.json, and join");
         }
+        Some(ServerCommand::RepairCertificates) => repair_certificates(&dir).await?,
+    }
+    Ok(())
+}
+
+async fn repair_certificates(dir: &DataDir) -> Result<()> {
+    umask::set_private();
+    let repaired = kelson_server::repair_certificates(dir).await?;
+
+    println!("the certificates and {} are valid: start this server", dir.admin_kubeconfig().display());
+    if repaired.has_renewed_cas {
+        println!(
+            "the CAs have new certificates for the same keys: run this command on the other servers, too; after the \
+             start, copy the kubeconfig again, and let workers that stay NotReady join again with a new token"
+        );
     }
     Ok(())
 }

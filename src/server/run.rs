@@ -11,14 +11,14 @@ use clap::builder::PossibleValuesParser;
 use kelson_common::cidr::{self, Ipv4Net};
 use kelson_common::umask;
 use kelson_node::discovery::PARTS;
-use kelson_server::{DataDir, JoinTarget, NodeFactory, ServerOptions};
+use kelson_server::{DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions};
 
 use crate::node::WorkerOptions;
 use crate::{apiserver, interval, listen, memory, shutdown, standalone};
 
 #[derive(Args)]
 pub struct ServerFlags {
-    /// Name of the server and of its node [default: the machine's host name].
+    /// Name of the server and of its node [default: that of the last start, or the machine's host name].
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// URL of a server whose cluster this one joins. It is ignored once this server is a member.
@@ -30,7 +30,8 @@ pub struct ServerFlags {
     /// File with that token.
     #[arg(long, value_name = "FILE", conflicts_with = "token")]
     token_file: Option<PathBuf>,
-    /// Address at which servers and nodes reach this machine [default: --bind-address, or that of the default route].
+    /// Address at which servers and nodes reach this machine [default: --bind-address, that of the last start, or that
+    /// of the default route].
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
     /// Address to listen on.
@@ -98,14 +99,26 @@ impl ServerFlags {
         }
     }
 
-    fn options(&self, data_dir: DataDir) -> Result<ServerOptions> {
+    /// Waits for the address of the last start, unless a flag names one.
+    async fn advertised(&self, recorded: &RecordedIdentity) -> IpAddr {
+        let bound = Some(self.bind_address).filter(|address| !address.is_unspecified());
+        if let Some(named) = self.advertise_address.or(bound) {
+            return named;
+        }
+
+        let kept = recorded.wait_for_address(|| listen::default_source().is_some()).await;
+        kept.unwrap_or_else(|| listen::routed(self.bind_address))
+    }
+
+    async fn options(&self, data_dir: DataDir) -> Result<ServerOptions> {
         let host_name =
             || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_lowercase();
-        let advertise = self.advertise_address.unwrap_or_else(|| listen::routed(self.bind_address));
+        let recorded = RecordedIdentity::of(&data_dir);
+        let advertise = self.advertised(&recorded).await;
         let mut disabled = self.disable.clone();
         disabled.sort();
         disabled.dedup();
-        let name = self.name.clone().unwrap_or_else(host_name);
+        let name = self.name.clone().or(recorded.name).unwrap_or_else(host_name);
         let (flags, node_name, folder) = (self.node.clone(), name.clone(), data_dir.node());
         let node: NodeFactory = Arc::new(move || {
             let worker = flags.clone().worker(Some(&node_name), advertise, folder.clone());
@@ -142,7 +155,8 @@ pub async fn run(flags: ServerFlags, dir: DataDir) -> Result<()> {
     let stop = shutdown::token()?;
     umask::set_private();
     memory::use_small_pages();
-    let options = flags.options(dir.clone())?;
+    let Some(options) = stop.run_until_cancelled(flags.options(dir.clone())).await else { return Ok(()) };
+    let options = options?;
     let url = options.api_url();
     kelson_server::run(options, stop, |_server, _tasks| {
         println!("Kubernetes API  {url}\nkubeconfig      {}\nready", dir.admin_kubeconfig().display());

@@ -41,9 +41,14 @@ impl Machine {
 
     /// Starts the server with these flags beside those of its configuration file.
     pub fn begin(&self, flags: &[&str]) -> Program {
+        self.begin_with(&format!("name: {}\n", self.name), flags)
+    }
+
+    /// The same with these lines of the file in place of the name.
+    pub fn begin_with(&self, lines: &str, flags: &[&str]) -> Program {
         let Machine { name, address, .. } = self;
         let settings = format!(
-            "name: {name}\nbind-address: {address}\napi-port: {API_PORT}\npeer-port: {PEER_PORT}\nno-node: true\n\
+            "{lines}bind-address: {address}\napi-port: {API_PORT}\npeer-port: {PEER_PORT}\nno-node: true\n\
              data-dir: {}\n",
             self.data().display()
         );

@@ -3,6 +3,7 @@
 
 mod machine;
 mod nodes;
+mod restarts;
 
 use std::net::TcpListener;
 
@@ -14,7 +15,8 @@ use tokio::runtime::Runtime;
 
 use crate::cluster::START;
 use crate::poll;
-use machine::{API_PORT, Machine, PEER_PORT, client, files};
+pub use machine::client;
+use machine::{API_PORT, Machine, PEER_PORT, files};
 
 const PASSWORD: &str = "a password that no file may have";
 

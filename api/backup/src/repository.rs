@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Seek;
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rusty_s3::Credentials;
 
@@ -107,13 +108,14 @@ impl Repository {
     }
 
     /// Deletes the oldest backups of the server that has just made `latest`, until `retention` are left. `latest`
-    /// stays, whatever the clock says.
+    /// stays, whatever the clock says. Backups with a later time were made before the clock was set back, and go first.
     ///
     /// # Errors
     /// If the location cannot be read, or a backup cannot be deleted.
     pub async fn prune(&self, latest: &BackupName, retention: usize) -> Result<(), BackupError> {
         let mut earlier = self.list().await?;
         earlier.retain(|backup| backup.name.has_origin_of(latest) && backup.name != *latest);
+        earlier.sort_by_key(|backup| (backup.name.time <= latest.time, backup.name.time));
         earlier.truncate((earlier.len() + 1).saturating_sub(retention));
         for backup in earlier {
             let file = backup.name.to_string();
@@ -169,15 +171,20 @@ impl BackupSource {
     }
 
     /// Returns the name of the backup, and its content in a file without a name in the folder `scratch`.
-    /// Of a location, the newest backup of each cluster is tried. An older one is never taken in its place.
+    /// Of a location, the newest backup of each cluster is tried. An older one is never taken in its place. A backup
+    /// from the future counts only if its cluster has no other.
     ///
     /// # Errors
     /// If there is no backup that `secret` opens, or that backup is damaged.
     pub async fn fetch(&self, secret: &str, scratch: &Path) -> Result<(String, File), BackupError> {
         let mut candidates: Vec<String> = self.file.iter().cloned().collect();
         if candidates.is_empty() {
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed();
+            let mut backups = self.repository.list().await?;
+            backups.sort_by_key(|backup| (backup.name.time <= now, backup.name.time));
+
             let mut clusters = BTreeSet::new();
-            let names = self.repository.list().await?.into_iter().rev().map(|backup| backup.name);
+            let names = backups.into_iter().rev().map(|backup| backup.name);
             candidates.extend(names.filter(|name| clusters.insert(name.cluster.clone())).map(|name| name.to_string()));
         }
         let mut failure = BackupError::Missing(self.repository.location.clone());
@@ -188,6 +195,26 @@ impl BackupSource {
             }
         }
         Err(failure)
+    }
+
+    /// The last backup of the same cluster whose time is after that of the `fetched` one. It is from the future, and
+    /// only the contents show which of the two is newer: either clock may be the wrong one.
+    ///
+    /// # Errors
+    /// If the location cannot be read, or that backup is damaged or needs another secret.
+    pub async fn fetch_later(
+        &self,
+        fetched: &str,
+        secret: &str,
+        scratch: &Path,
+    ) -> Result<Option<(String, File)>, BackupError> {
+        let Some(fetched) = BackupName::parse(fetched).filter(|_| self.file.is_none()) else { return Ok(None) };
+        let mut names = self.repository.list().await?.into_iter().map(|backup| backup.name);
+        let later = names.rfind(|name| name.cluster == fetched.cluster && name.time > fetched.time);
+
+        let Some(name) = later.map(|name| name.to_string()) else { return Ok(None) };
+        let content = self.repository.decrypt(&name, secret, scratch).await?;
+        Ok(Some((name, content)))
     }
 }
 
@@ -240,6 +267,24 @@ mod tests {
         assert_eq!(times, [1, 2, 3, 6]);
         assert_eq!(std::fs::read_dir(folder).unwrap().count(), 5);
         assert_eq!(std::fs::metadata(folder.join(latest.to_string())).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[tokio::test]
+    async fn backups_from_the_future_displace_no_later_ones() {
+        const FUTURE: i64 = 8_000_000_000;
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        for time in [FUTURE, FUTURE + 1, FUTURE + 2] {
+            save(folder, "a", "x", time).await;
+        }
+        assert_eq!(fetch(folder, "x").await.unwrap(), (FUTURE + 2).to_string());
+
+        for time in [1, 2] {
+            repository(folder).prune(&save(folder, "a", "x", time).await, 3).await.unwrap();
+        }
+        let times: Vec<i64> = repository(folder).list().await.unwrap().iter().map(|kept| kept.name.time).collect();
+        assert_eq!(times, [1, 2, FUTURE + 2]);
+        assert_eq!(fetch(folder, "x").await.unwrap(), "2");
     }
 
     #[tokio::test]

@@ -62,7 +62,10 @@ pub async fn check(config: &Kubeconfig, is_on_node: bool) -> Vec<Finding> {
     let (version, api) = match connected.await {
         Ok(connected) => connected,
         Err(why) => {
-            let remedy = "start the server and most of the others, and see its log: `journalctl -u kelson-server`";
+            let remedy = match why.contains("certificate") {
+                true => "if the clocks are right, stop the server and run `kelson server repair-certificates`",
+                false => "start the server and most of the others, and see its log: `journalctl -u kelson-server`",
+            };
             return vec![Finding::failed("API server", format!("{}: {why}", config.server), remedy)];
         }
     };

@@ -101,7 +101,10 @@ fn authority(status: &Value, now: SystemTime) -> Finding {
     let remedy = "run `kelson server rotate ca`";
     match left {
         Some(left) => Finding::ok("CA", format!("expires in {}", rounded(left))).warn_if(left < CA_NOTICE, remedy),
-        None => Finding::failed("CA", "has expired", remedy),
+        None => {
+            let remedy = "if the clock is right, stop each server and run `kelson server repair-certificates`";
+            Finding::failed("CA", "has expired", remedy)
+        }
     }
 }
 

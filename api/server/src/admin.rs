@@ -10,7 +10,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::Instant;
 
 use crate::data_dir::DataDir;
-use crate::keys::RotationKind;
+use crate::keys::{REPAIR, RotationKind};
 use crate::options::is_server_name;
 use crate::protocol::{self, BACKUPS_PATH, ClusterStatus, ROTATION_PATH, Refused, RotationStatus, SERVERS_PATH};
 
@@ -87,7 +87,8 @@ impl AdminClient {
         let https = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
         match protocol::call(&https, Request::builder().method(method).uri(path).body(Bytes::new())?).await {
             Err(error) if !error.is::<Refused>() => Err(error.context(format!(
-                "cannot reach {}; a server answers once it runs and has found most of the others",
+                "cannot reach {}; a server answers once it runs and has found most of the others; if a certificate is \
+                 refused, check the clock, or stop the server and {REPAIR}",
                 config.server
             ))),
             answered => answered,

@@ -12,7 +12,7 @@ use kelson_engine::AlarmKind;
 use kelson_raft::Node;
 use kelson_wire::kube::timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::protocol::BackupStatus;
@@ -20,9 +20,11 @@ use crate::records::Records;
 
 /// Longest sleep, after which the schedule is compared with the clock again. The clock can be set.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
-/// Pause after a failure in seconds, which doubles from the first to the last.
-const FIRST_PAUSE: i64 = 15;
-const LAST_PAUSE: i64 = 900;
+/// Largest step back of the clock, in seconds, that only delays the next backup.
+const SMALL_STEP: i64 = 60;
+/// Pause after a failure, which doubles from the first to the last.
+const FIRST_PAUSE: Duration = Duration::from_secs(15);
+const LAST_PAUSE: Duration = Duration::from_secs(900);
 /// Requests that wait for a backup. Further ones wait for a place.
 const WAITING_REQUESTS: usize = 4;
 /// Length of the cluster's ID in the names of backups.
@@ -89,25 +91,34 @@ impl BackupTask {
     pub async fn run(mut self) -> Result<()> {
         // If the location cannot be read, the first backup is due at once, and reports why.
         let earlier = self.settings.repository.list().await.unwrap_or_default().into_iter().map(|backup| backup.name);
-        self.latest.time =
-            earlier.filter(|name| name.has_origin_of(&self.latest)).map(|name| name.time).max().unwrap_or(0);
-        let (mut due, mut retry_at, mut pause, mut failure) = (self.next_due(), 0, FIRST_PAUSE, String::new());
+        let own = earlier.filter(|name| name.has_origin_of(&self.latest)).map(|name| name.time);
+        // The age of a backup from the future is unknown.
+        self.latest.time = own.filter(|time| *time <= now()).max().unwrap_or(0);
+
+        let mut due = self.next_due();
+        let mut retry_at = Instant::now();
+        let mut pause = FIRST_PAUSE;
+        let mut failure = String::new();
         loop {
             self.publish(due, &failure);
+            let scheduled = async move {
+                sleep_until(retry_at).await;
+                wait_until(due, now).await;
+            };
             let request = tokio::select! {
                 Some(request) = self.requests.recv() => Some(request),
-                () = sleep_until(due.map(|due| due.max(retry_at))) => None,
+                () = scheduled => None,
             };
             let made = self.back_up().await;
             match &made {
                 Ok(name) => {
                     tracing::info!(name, "a backup is saved");
-                    (due, retry_at, pause, failure) = (self.next_due(), 0, FIRST_PAUSE, String::new());
+                    (due, retry_at, pause, failure) = (self.next_due(), Instant::now(), FIRST_PAUSE, String::new());
                 }
                 Err(error) => {
                     failure = format!("{error:#}");
                     tracing::warn!("a backup has failed: {failure}");
-                    (retry_at, pause) = (now() + pause, LAST_PAUSE.min(2 * pause));
+                    (retry_at, pause) = (Instant::now() + pause, LAST_PAUSE.min(2 * pause));
                 }
             }
             if let Some(request) = request {
@@ -165,10 +176,36 @@ fn now() -> i64 {
     timestamp::to_unix(SystemTime::now()).0
 }
 
-/// `time` is in seconds since 1970; `None` is never.
-async fn sleep_until(time: Option<i64>) {
-    let Some(time) = time.and_then(|time| timestamp::from_unix(time, 0)) else { return std::future::pending().await };
-    while let Ok(left) = time.duration_since(SystemTime::now()) {
-        sleep(left.min(CLOCK_INTERVAL)).await;
+/// Waits until `clock` shows the time `due`, or is set back so far that the schedule must begin again. Times are in
+/// seconds since 1970; `None` is never.
+async fn wait_until(due: Option<i64>, clock: impl Fn() -> i64) {
+    let Some(due) = due else { return std::future::pending().await };
+    let mut highest = clock();
+
+    loop {
+        let now = clock();
+        highest = highest.max(now);
+        if now >= due || highest - now > SMALL_STEP {
+            return;
+        }
+        sleep(Duration::from_secs(due.abs_diff(now)).min(CLOCK_INTERVAL)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_clock_that_is_set_back_does_not_suspend_the_schedule() {
+        const AHEAD: i64 = 300_000_000;
+        let ends_at_once = |step: i64| {
+            let time = std::cell::Cell::new(AHEAD);
+            wait_until(Some(AHEAD + 3600), || time.replace(AHEAD - step)).now_or_never().is_some()
+        };
+
+        assert_eq!([0, 5, AHEAD, -3600].map(ends_at_once), [false, false, true, true]);
     }
 }

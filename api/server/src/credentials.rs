@@ -1,14 +1,16 @@
 //! The certificates of this server. It signs them itself, so a renewal needs neither another server nor a quorum.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use kelson_kube::pki::{Identity, kubeconfig};
+use kelson_wire::kube::Kubeconfig;
 use tokio::sync::watch;
 
-use crate::data_dir::write;
-use crate::keys::{Authority, ClusterKeys, LeafSpec};
+use crate::data_dir::{DataDir, write};
+use crate::keys::{Authority, ClusterKeys, LeafSpec, SignedLeaf};
 use crate::options::ServerOptions;
 
 /// Group of administrators.
@@ -34,32 +36,107 @@ pub struct Credentials {
     pub kubelet_client: Identity,
     pub proxy_client: Identity,
     pub admin: Identity,
-    store: Identity,
-    issued: SystemTime,
+    /// When the certificates in memory and the two in files were signed.
+    issued: [SystemTime; 3],
+    /// The first end among them.
     pub expires: SystemTime,
 }
 
-impl Credentials {
-    /// Signs new certificates, and writes the files that the store and the administrator read.
-    pub fn renew(keys: Arc<ClusterKeys>, options: &ServerOptions) -> Result<Credentials> {
-        let credentials = Credentials::issue(keys, options, SystemTime::now())?;
-        let (dir, keys) = (&options.data_dir, &credentials.keys);
+/// The certificates that are in files. They outlast a restart, so that a start needs no free disk space.
+pub struct StoredCredentials {
+    store: SignedLeaf,
+    admin: SignedLeaf,
+}
+
+/// What these certificates and the kubeconfig say.
+pub struct StoredSpec {
+    /// Of the API server, for programs on this machine.
+    pub url: String,
+    /// Of the store member.
+    pub address: IpAddr,
+    pub life: Duration,
+}
+
+/// Which certificates in files are kept.
+#[derive(Clone, Copy)]
+pub enum Reuse {
+    /// Those with the wanted life that are not due.
+    Fresh,
+    /// All that have not ended.
+    Valid,
+}
+
+impl StoredCredentials {
+    /// Brings the files of keys and certificates up to date. A file that is right already is not written.
+    pub fn update(
+        dir: &DataDir,
+        keys: &ClusterKeys,
+        spec: &StoredSpec,
+        reuse: Reuse,
+        now: SystemTime,
+    ) -> Result<StoredCredentials> {
+        let is_kept = |leaf: &SignedLeaf| match reuse {
+            Reuse::Fresh => leaf.life.as_secs() == spec.life.as_secs() && !is_due(leaf.issued, leaf.life, now),
+            Reuse::Valid => true,
+        };
+        let keep_or_sign = |signer: &Authority, wanted: LeafSpec<'_>, found: Option<Identity>| -> Result<SignedLeaf> {
+            match found.and_then(|found| signer.recognize(found, &wanted, now)).filter(is_kept) {
+                Some(kept) => Ok(kept),
+                None => Ok(SignedLeaf { identity: signer.sign(wanted, now, spec.life)?, issued: now, life: spec.life }),
+            }
+        };
+
+        let hosts = vec![spec.address.to_string()];
+        let member = LeafSpec { name: "kelson-store-member", hosts, is_client: true, ..LeafSpec::default() };
+        let store = keep_or_sign(&keys.signers.store, member, read_store_identity(dir))?;
+        let admin = keep_or_sign(&keys.signers.cluster, client("kubernetes-admin", Some(MASTERS)), read_admin(dir))?;
+
         let bundle = keys.bundle(|set| &set.cluster);
         dir.save_keys(keys)?;
         write(&dir.store_bundle(), &keys.bundle(|set| &set.store))?;
-        write(&dir.store_identity(), &format!("{}{}", credentials.store.certificate, credentials.store.key))?;
+        write(&dir.store_identity(), &format!("{}{}", store.identity.certificate, store.identity.key))?;
         write(&dir.pki().join("ca.crt"), &bundle)?;
         write(&dir.pki().join("kubelet-ca.crt"), &keys.bundle(|set| &set.kubelet))?;
         write(&dir.token(), &format!("{}\n", keys.server_token()?.reveal()))?;
-        write(&dir.admin_kubeconfig(), &kubeconfig(&options.local_url(), &bundle, &credentials.admin))?;
-        Ok(credentials)
+        write(&dir.admin_kubeconfig(), &kubeconfig(&spec.url, &bundle, &admin.identity))?;
+        Ok(StoredCredentials { store, admin })
+    }
+}
+
+fn client<'a>(name: &'a str, group: Option<&'a str>) -> LeafSpec<'a> {
+    LeafSpec { name, group, is_client: true, ..LeafSpec::default() }
+}
+
+fn read_store_identity(dir: &DataDir) -> Option<Identity> {
+    let text = std::fs::read_to_string(dir.store_identity()).ok()?;
+    let (certificate, key) = text.split_at(text.rfind("-----BEGIN")?);
+    Some(Identity { certificate: certificate.into(), key: key.into() })
+}
+
+fn read_admin(dir: &DataDir) -> Option<Identity> {
+    let config = Kubeconfig::load(&dir.admin_kubeconfig()).ok()?;
+    let certificate = String::from_utf8(config.client_certificate).ok()?;
+    let key = String::from_utf8(config.client_key).ok()?;
+    Some(Identity { certificate, key })
+}
+
+impl Credentials {
+    /// The certificates for a start. One that is due but cannot be written serves on, and [`keep_fresh`] replaces it.
+    pub fn for_start(keys: Arc<ClusterKeys>, options: &ServerOptions) -> Result<Credentials> {
+        let now = SystemTime::now();
+        keys.check_validity(now)?;
+
+        let renewed = Credentials::renew(keys.clone(), options, Reuse::Fresh, now);
+        renewed.or_else(|_| Credentials::renew(keys, options, Reuse::Valid, now))
     }
 
-    fn issue(keys: Arc<ClusterKeys>, options: &ServerOptions, now: SystemTime) -> Result<Credentials> {
-        let (signers, life) = (&keys.signers, options.certificate_lifetime);
-        let client = |signer: &Authority, name: &str, group: Option<&str>| {
-            signer.sign(LeafSpec { name, group, is_client: true, ..LeafSpec::default() }, now, life)
-        };
+    /// Signs new certificates, and writes the files that the store and the administrator read.
+    fn renew(keys: Arc<ClusterKeys>, options: &ServerOptions, reuse: Reuse, now: SystemTime) -> Result<Credentials> {
+        let life = options.certificate_lifetime;
+        let spec = StoredSpec { url: options.local_url(), address: options.advertise, life };
+        let StoredCredentials { store, admin } =
+            StoredCredentials::update(&options.data_dir, &keys, &spec, reuse, now)?;
+
         let addresses = [keys.settings.service_address(1), options.advertise, options.bind];
         let addresses = addresses.into_iter().filter(|address| !address.is_unspecified());
         let mut hosts = Vec::from(API_NAMES.map(String::from));
@@ -67,21 +144,25 @@ impl Credentials {
         hosts.extend(options.tls_sans.iter().cloned());
         hosts.sort();
         hosts.dedup();
+
+        let signers = &keys.signers;
         let mut serving =
             signers.cluster.sign(LeafSpec { name: "kube-apiserver", hosts, ..LeafSpec::default() }, now, life)?;
         serving.certificate.push_str(&keys.cross_signed.concat());
-        let hosts = vec![options.advertise.to_string()];
-        let member = LeafSpec { name: "kelson-store-member", group: None, hosts, is_client: true };
+
         Ok(Credentials {
             serving,
-            kubelet_client: client(&signers.cluster, "kube-apiserver-kubelet-client", Some(MASTERS))?,
-            proxy_client: client(&signers.proxy, "front-proxy-client", None)?,
-            admin: client(&signers.cluster, "kubernetes-admin", Some(MASTERS))?,
-            store: signers.store.sign(member, now, life)?,
-            issued: now,
-            expires: now + life,
+            kubelet_client: signers.cluster.sign(client("kube-apiserver-kubelet-client", Some(MASTERS)), now, life)?,
+            proxy_client: signers.proxy.sign(client("front-proxy-client", None), now, life)?,
+            issued: [now, store.issued, admin.issued],
+            expires: (now + life).min(store.issued + store.life).min(admin.issued + admin.life),
+            admin: admin.identity,
             keys,
         })
+    }
+
+    fn are_due(&self, life: Duration, now: SystemTime) -> bool {
+        self.expires < now + life / 2 || self.issued.iter().any(|issued| is_due(*issued, life, now))
     }
 }
 
@@ -97,14 +178,23 @@ pub async fn keep_fresh(
     current: watch::Sender<Arc<Credentials>>,
 ) -> Result<()> {
     loop {
-        let (wanted, present) = (keys.borrow_and_update().clone(), current.borrow().clone());
-        if wanted != present.keys || is_due(present.issued, options.certificate_lifetime, SystemTime::now()) {
+        let wanted = keys.borrow_and_update().clone();
+        let present = current.borrow().clone();
+        if wanted != present.keys || present.are_due(options.certificate_lifetime, SystemTime::now()) {
             let options = options.clone();
-            match tokio::task::spawn_blocking(move || Credentials::renew(wanted, &options)).await? {
+            let renew = move || {
+                let now = SystemTime::now();
+                if let Err(error) = wanted.check_validity(now) {
+                    tracing::error!("{error:#}");
+                }
+                Credentials::renew(wanted, &options, Reuse::Fresh, now)
+            };
+            match tokio::task::spawn_blocking(renew).await? {
                 Ok(renewed) => drop(current.send_replace(Arc::new(renewed))),
                 Err(error) => tracing::error!("the certificates cannot be renewed: {error:#}"),
             }
         }
+
         if let Ok(changed) = tokio::time::timeout(CHECK_INTERVAL, keys.changed()).await {
             changed?;
         }
@@ -114,11 +204,45 @@ pub async fn keep_fresh(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::ClusterSettings;
 
     #[test]
     fn certificates_are_due_at_half_of_their_life_and_after_the_clock_was_set_back() {
         let (issued, life, second) = (SystemTime::now(), Duration::from_secs(120), Duration::from_secs(1));
         assert!(!is_due(issued, life, issued) && !is_due(issued, life, issued + 59 * second));
         assert!(is_due(issued, life, issued + 60 * second) && is_due(issued, life, issued - second));
+    }
+
+    #[test]
+    fn certificates_in_files_are_replaced_only_when_they_no_longer_fit() {
+        const DAY: Duration = Duration::from_secs(24 * 3600);
+        let now = SystemTime::now();
+        let keys = ClusterKeys::generate(ClusterSettings::default(), now).unwrap();
+        let other_keys = ClusterKeys::generate(ClusterSettings::default(), now).unwrap();
+        let spec = |last: u8, days: u32| StoredSpec {
+            url: "https://127.0.0.1:6443".into(),
+            address: [192, 0, 2, last].into(),
+            life: days * DAY,
+        };
+
+        // Whether the files of the store member and of the administrator survive a second start.
+        let kept = |keys_then: &ClusterKeys, spec_then: StoredSpec, reuse: Reuse, then: SystemTime| {
+            let folder = tempfile::tempdir().unwrap();
+            let dir = DataDir::new(folder.path());
+            let files = || [dir.store_identity(), dir.admin_kubeconfig()].map(|path| std::fs::read(path).unwrap());
+            StoredCredentials::update(&dir, &keys, &spec(1, 10), Reuse::Fresh, now).unwrap();
+            let before = files();
+            StoredCredentials::update(&dir, keys_then, &spec_then, reuse, then).unwrap();
+            [0, 1].map(|file| before[file] == files()[file])
+        };
+
+        assert_eq!(kept(&keys, spec(1, 10), Reuse::Fresh, now + 4 * DAY), [true; 2]);
+        assert_eq!(kept(&keys, spec(1, 10), Reuse::Fresh, now + 6 * DAY), [false; 2]);
+        assert_eq!(kept(&keys, spec(1, 10), Reuse::Valid, now + 6 * DAY), [true; 2]);
+        assert_eq!(kept(&keys, spec(1, 10), Reuse::Valid, now + 11 * DAY), [false; 2]);
+        assert_eq!(kept(&keys, spec(1, 10), Reuse::Valid, now - DAY), [false; 2], "they are from the future");
+        assert_eq!(kept(&keys, spec(1, 20), Reuse::Fresh, now), [false; 2]);
+        assert_eq!(kept(&keys, spec(2, 10), Reuse::Fresh, now), [false, true]);
+        assert_eq!(kept(&other_keys, spec(1, 10), Reuse::Valid, now), [false; 2]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use kelson_common::file::replace_private;
 use serde::{Deserialize, Serialize};
 
-use crate::keys::ClusterKeys;
+use crate::keys::{ClusterKeys, REPAIR};
 
 /// Free bytes that a new server needs for the first files of the store's log.
 const MIN_FREE_BYTES: u64 = 256 << 20;
@@ -35,6 +36,13 @@ pub(crate) struct MemberRecord {
     pub has_store: bool,
     /// `--disable` at the last start. Only a change of the flag changes the cluster's setting.
     pub disabled: Vec<String>,
+}
+
+impl MemberRecord {
+    /// `None` after a restore.
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        self.peer_url.strip_prefix("https://")?.parse().ok()
+    }
 }
 
 impl DataDir {
@@ -89,6 +97,11 @@ impl DataDir {
         self.pki().join("store.pem")
     }
 
+    /// The state of the clock that decides when the CAs are rotated.
+    pub(crate) fn clock(&self) -> PathBuf {
+        self.0.join("clock.json")
+    }
+
     pub(crate) fn pki(&self) -> PathBuf {
         self.0.join("pki")
     }
@@ -114,8 +127,7 @@ impl DataDir {
             "{shown} has a store without {MEMBER}: repeat the restore, or delete {}",
             self.store().display()
         );
-        let space = rustix::fs::statvfs(&self.0).with_context(|| format!("cannot use {shown}"))?;
-        let free = space.f_bavail.saturating_mul(space.f_frsize);
+        let free = free_bytes(&self.0).with_context(|| format!("cannot use {shown}"))?;
         ensure!(
             free >= MIN_FREE_BYTES,
             "{shown} has {} MiB free, and a server needs {} MiB: free some space, or change --data-dir",
@@ -169,8 +181,12 @@ impl DataDir {
     /// The copy of the cluster's keys, which the store member needs before it can read the store.
     pub(crate) fn keys(&self) -> Result<ClusterKeys> {
         let path = self.0.join(KEYS);
-        let read = || ClusterKeys::decode(&fs::read(&path)?);
-        read().with_context(|| format!("cannot read {} (copy it from another server)", path.display()))
+        let read = || -> Result<ClusterKeys> {
+            let keys = ClusterKeys::decode(&fs::read(&path)?)?;
+            ensure!(keys.are_intact(), "a CA is damaged");
+            Ok(keys)
+        };
+        read().with_context(|| format!("cannot read {} ({REPAIR}, or copy it from another server)", path.display()))
     }
 
     pub(crate) fn save_keys(&self, keys: &ClusterKeys) -> Result<()> {
@@ -179,7 +195,7 @@ impl DataDir {
 
     /// Deletes the membership and all keys. Manifests, backups and the node stay.
     pub(crate) fn forget_cluster(&self) -> Result<()> {
-        let files = [self.0.join(KEYS), self.token(), self.admin_kubeconfig()];
+        let files = [self.0.join(KEYS), self.token(), self.admin_kubeconfig(), self.clock()];
         // The record goes after the store, which could not be opened without it.
         for path in [self.store(), self.0.join(MEMBER), self.pki()].into_iter().chain(files) {
             match if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) } {
@@ -191,6 +207,11 @@ impl DataDir {
         }
         Ok(())
     }
+}
+
+pub(crate) fn free_bytes(folder: &Path) -> std::io::Result<u64> {
+    let space = rustix::fs::statvfs(folder)?;
+    Ok(space.f_bavail.saturating_mul(space.f_frsize))
 }
 
 fn create_private(folder: &Path) -> std::io::Result<()> {

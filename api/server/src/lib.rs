@@ -3,11 +3,12 @@
 //! | module | content |
 //! |---|---|
 //! | `run`, `join`, `member` | the start: a new cluster, a join, or a restart; the store member |
+//! | `identity` | the name and the address of the last start |
 //! | `keys` | CAs, keys and settings of the cluster, their sealed form, and the steps of rotations; no I/O |
 //! | `records`, `data_dir` | where these are kept: in the store, and as a copy on each server |
-//! | `credentials`, `api_server` | this server's certificates, their renewal, and their use |
+//! | `credentials`, `api_server`, `repair` | this server's certificates, their renewal, their use, and their repair |
 //! | `leader` | what only the store's leader runs: controllers, scheduler, promotions, rotations |
-//! | `local_node`, `quota` | the node on the same machine; the end of the alarm NOSPACE |
+//! | `local_node`, `quota`, `reserve` | the node on the same machine; the end of the alarm NOSPACE; room for a start |
 //! | `backup`, `restore`, `recovery` | backups on a schedule; a cluster from a backup, or from one server |
 //! | `routes`, `protocol`, `admin` | `/kelson/v1/` on the API port, and its client |
 //!
@@ -20,6 +21,7 @@ pub mod config_file;
 mod context;
 mod credentials;
 mod data_dir;
+mod identity;
 mod join;
 mod keys;
 mod leader;
@@ -31,6 +33,8 @@ mod protocol;
 mod quota;
 mod records;
 mod recovery;
+mod repair;
+mod reserve;
 mod restore;
 mod routes;
 mod run;
@@ -38,10 +42,12 @@ mod run;
 pub use admin::AdminClient;
 pub use backup::BackupSettings;
 pub use data_dir::DataDir;
+pub use identity::RecordedIdentity;
 pub use keys::RotationKind;
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset};
+pub use repair::{Repaired, repair_certificates};
 pub use restore::restore;
 pub use run::{RunningServer, run};
 

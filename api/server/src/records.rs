@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -71,6 +71,18 @@ impl Records {
         }
     }
 
+    /// Repairs the stored CAs if they are not valid and this server's are, as after a repair of its files.
+    pub async fn repair_cas(&self, now: SystemTime) -> Result<()> {
+        let own = self.known.borrow().clone();
+        let stored = self.keys().await?;
+        if let Some(repaired) = stored.keys.repaired(now)? {
+            own.check_validity(now)?;
+            self.replace_keys(stored.revision, &repaired).await?;
+            tracing::info!("the cluster's CAs are repaired in the store");
+        }
+        Ok(())
+    }
+
     /// Reads the keys into [`Records::known`].
     pub async fn refresh(&self) -> Result<()> {
         let keys = self.keys().await?.keys;
@@ -121,5 +133,30 @@ impl Records {
         };
         ensure!(matches!(written, Written::Done { .. }), "the report of a server has just changed");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelson_raft::{Config, Data, Node};
+
+    use super::*;
+    use crate::keys::ClusterSettings;
+
+    #[tokio::test]
+    async fn a_repaired_server_repairs_the_store_instead_of_taking_its_expired_cas() {
+        let now = SystemTime::now();
+        let long_ago = now - Duration::from_secs(4000 * 24 * 3600);
+        let expired = ClusterKeys::generate(ClusterSettings::default(), long_ago).unwrap();
+        let node = Node::open(Config::new("first", Data::Memory)).await.unwrap();
+        let store = Arc::new(crate::member::local_store(&node));
+        let records = Records { store, known: watch::Sender::new(Arc::new(expired.clone())) };
+        records.initialize().await.unwrap();
+        assert!(records.repair_cas(now).await.is_err(), "no administrator has confirmed the clock");
+
+        records.known.send_replace(Arc::new(expired.repaired(now).unwrap().unwrap()));
+        records.repair_cas(now).await.unwrap();
+        records.keys().await.unwrap().keys.check_validity(now).unwrap();
+        node.shutdown().await.unwrap();
     }
 }

@@ -3,14 +3,14 @@
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use kelson_backup::BackupSource;
-use kelson_bolt::Db;
+use kelson_backup::{BackupError, BackupSource};
+use kelson_bolt::{Db, schema};
 use kelson_node::discovery::JoinToken;
 use kelson_raft::{Config, Data, DataImport};
 
 use crate::data_dir::DataDir;
 use crate::join::server_secret;
-use crate::keys::random_id;
+use crate::keys::{check_clock, random_id};
 use crate::recovery::adopt_restored;
 
 /// Restores a backup, and returns its name. The server that starts in `dir` is then the only one of its cluster.
@@ -25,8 +25,9 @@ pub async fn restore(dir: &DataDir, source: &BackupSource, token: &JoinToken, re
         "{} has the data of a cluster: add --replace to delete it, or change --data-dir",
         dir.path().display()
     );
-    let (name, snapshot) = source.fetch(secret, dir.path()).await?;
-    let db = Db::of(snapshot, &name)?;
+    // The revision of the restored store depends on the time.
+    check_clock(SystemTime::now())?;
+    let (name, db) = fetch_newest(source, secret, dir).await?;
     // Without a member, a store can only be left from an interrupted restore.
     dir.forget_cluster()?;
     // The file may have been the only copy, and a restore that fails needs the token again.
@@ -42,4 +43,29 @@ pub async fn restore(dir: &DataDir, source: &BackupSource, token: &JoinToken, re
     drop(lock);
     adopt_restored(dir, token).await?;
     Ok(name)
+}
+
+/// If the location has a backup from the future, the revisions decide between it and the last other one.
+async fn fetch_newest(source: &BackupSource, secret: &str, dir: &DataDir) -> Result<(String, Db)> {
+    let (name, snapshot) = source.fetch(secret, dir.path()).await?;
+    let db = Db::of(snapshot, &name)?;
+
+    let later = match source.fetch_later(&name, secret, dir.path()).await {
+        // It is from before a rotation of the token, or needs a token that the caller does not have.
+        Err(BackupError::WrongSecret) => None,
+        later => later.with_context(|| format!("a backup from the future may be newer than {name}"))?,
+    };
+    let Some((later_name, snapshot)) = later else { return Ok((name, db)) };
+    let later_db = Db::of(snapshot, &later_name)?;
+
+    let compare = move || {
+        let is_newer = revision(&later_db)? > revision(&db)?;
+        anyhow::Ok(if is_newer { (later_name, later_db) } else { (name, db) })
+    };
+    tokio::task::spawn_blocking(compare).await?
+}
+
+fn revision(db: &Db) -> Result<i64> {
+    let last_write = db.status(|_| {})?.revision;
+    Ok(last_write.max(schema::parts(db)?.compacted()))
 }

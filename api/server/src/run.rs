@@ -1,7 +1,7 @@
 //! The life of a server: its start in the order of the dependencies, and its end in the reverse order.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail};
 use kelson_common::tasks::Tasks;
@@ -19,10 +19,11 @@ use crate::context::ServerContext;
 use crate::credentials::{self, Credentials};
 use crate::data_dir::MemberRecord;
 use crate::join::{self, Sponsor};
+use crate::keys::check_clock;
 use crate::options::ServerOptions;
 use crate::records::{RETRY_INTERVAL, Records};
 use crate::routes::Routes;
-use crate::{api_server, leader, local_node, member, quota};
+use crate::{api_server, leader, local_node, member, quota, reserve};
 
 /// Time between two messages while the server waits for the others.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -59,8 +60,10 @@ pub async fn run(
     mut on_ready: impl FnMut(&RunningServer, &mut Tasks),
 ) -> Result<()> {
     options.check()?;
+    check_clock(SystemTime::now())?;
     let options = Arc::new(options);
     let _lock = options.data_dir.lock()?;
+    reserve::release_if_full(&options.data_dir);
     // The port opens only when requests can be answered. Until then clients turn to other servers at once.
     drop(member::listen(&options, options.api_port, "--api-port").await?);
     loop {
@@ -122,7 +125,7 @@ async fn run_member(
     options.data_dir.check_store(record)?;
     let keys = Arc::new(options.data_dir.keys()?);
     keys.settings.check_ranges(&options.named_settings())?;
-    let (renewed, credentials) = watch::channel(Arc::new(Credentials::renew(keys.clone(), options)?));
+    let (renewed, credentials) = watch::channel(Arc::new(Credentials::for_start(keys.clone(), options)?));
     let mut tasks = TaskGroups::default();
     let node = member::open(options, record, listener, &mut tasks.store).await?;
     let records = Records { store: Arc::new(member::local_store(&node)), known: watch::Sender::new(keys) };
@@ -132,6 +135,7 @@ async fn run_member(
         take_part(&node, options, record).await?;
         load_keys(&records, options, record).await?;
         join::check_target(options, &records.known.borrow(), node.members().len())?;
+        start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
         start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());
         start_until_stopped(&mut tasks.keys, "quota", quota::run(node.clone()));
         let context = start_api(options, &node, &records, credentials, &mut tasks).await?;
@@ -183,7 +187,8 @@ async fn take_part(node: &Node, options: &ServerOptions, record: &mut MemberReco
         if !record.is_joining {
             tracing::warn!(
                 "waiting for most of the servers; if they are lost for good, see `kelson server reset`; if one was \
-                 restored or reset, delete store/ and member.json here, and use --join"
+                 restored or reset, delete store/ and member.json here, and use --join; if they run, compare the \
+                 clocks"
             );
         } else if waited >= CONTACT_TIMEOUT && node.status().term == 0 {
             let address = options.peer_address();
@@ -196,10 +201,11 @@ async fn take_part(node: &Node, options: &ServerOptions, record: &mut MemberReco
     options.data_dir.save_member(record)
 }
 
-/// Reads the keys from the store, and writes a changed `--disable` to it.
+/// Reads the keys from the store, and writes a repair of the CAs and a changed `--disable` to it.
 async fn load_keys(records: &Records, options: &ServerOptions, record: &mut MemberRecord) -> Result<()> {
     let load = async || {
         records.initialize().await?;
+        records.repair_cas(SystemTime::now()).await?;
         let stored = records.keys().await?;
         if record.disabled != options.disabled && stored.keys.settings.disabled != options.disabled {
             let mut changed = stored.keys.successor();

@@ -1,21 +1,32 @@
 //! Certificate authorities, and the certificates that they sign. Keys are ECDSA P-256.
 
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
+use kelson_common::tls::{CertificateContents, PublicKey, Subject, Verifier, load_certificate, pem_blocks};
 use kelson_kube::pki::Identity;
+use kelson_wire::kube::timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PublicKeyData,
 };
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use serde::{Deserialize, Serialize};
 
 use super::random::random_hex;
 
-/// How long an authority is valid.
+/// How long an authority is valid after it is made.
 pub const CA_LIFE: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// Certificates are valid from this long before they are signed, for clocks that are behind.
 const BACKDATE: Duration = Duration::from_secs(3600);
+
+/// All authorities are valid from the start of 2001, so one that a wrong clock has made locks no client out. The clock
+/// of a machine with a dead battery shows an earlier time.
+pub fn ca_start() -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_secs(978_307_200)
+}
 
 /// A certificate authority with its key, both PEM.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,12 +47,53 @@ pub struct LeafSpec<'a> {
     pub is_client: bool,
 }
 
+/// A certificate with its key and its times.
+pub struct SignedLeaf {
+    pub identity: Identity,
+    pub issued: SystemTime,
+    pub life: Duration,
+}
+
 impl Authority {
     /// A new authority for a purpose.
     pub fn generate(purpose: &str, now: SystemTime) -> Result<Authority> {
         let (name, key) = (format!("kelson-{purpose}-ca-{}", random_hex::<4>()?), KeyPair::generate()?);
         let certificate = authority_params(&name, now).self_signed(&key)?.pem();
         Ok(Authority { name, certificate, key: key.serialize_pem() })
+    }
+
+    /// Replaces the certificate with a new one for the same name and key.
+    pub fn sign_again(&mut self, now: SystemTime) -> Result<()> {
+        self.certificate = authority_params(&self.name, now).self_signed(&KeyPair::from_pem(&self.key)?)?.pem();
+        Ok(())
+    }
+
+    /// Whether the certificate is readable, and belongs to the key.
+    pub fn is_intact(&self) -> bool {
+        let key = KeyPair::from_pem(&self.key).ok();
+        let public = key.map(|key| key.subject_public_key_info());
+        let public = public.and_then(|public| PublicKey::parse(&public));
+        contents(&self.certificate).is_some_and(|certificate| Some(certificate.key) == public)
+    }
+
+    /// The times of a client certificate, if this authority has signed it for `spec`, it is valid, and has its key.
+    pub fn recognize(&self, identity: Identity, spec: &LeafSpec<'_>, now: SystemTime) -> Option<SignedLeaf> {
+        let der = first_certificate(&identity.certificate)?;
+        let time = UnixTime::since_unix_epoch(now.duration_since(SystemTime::UNIX_EPOCH).ok()?);
+        Verifier::new("CA", self.certificate.as_bytes()).ok()?.verify_client_cert(&der, &[], time).ok()?;
+        load_certificate(spec.name, identity.certificate.as_bytes(), spec.name, identity.key.as_bytes()).ok()?;
+
+        let subject = Subject::of(&der).ok()?;
+        let names = contents(&identity.certificate)?.names;
+        let hosts = names.dns.into_iter().chain(names.addresses.iter().map(ToString::to_string));
+        let is_wanted = subject.common_name() == spec.name
+            && subject.organizations().eq(spec.group)
+            && hosts.eq(spec.hosts.iter().cloned());
+
+        let period = validity(&identity.certificate)?;
+        let issued = period.start + BACKDATE;
+        let life = period.end.duration_since(issued).ok()?;
+        is_wanted.then_some(SignedLeaf { identity, issued, life })
     }
 
     /// A certificate of `successor` as an intermediate authority. With it, clients that trust only this authority
@@ -71,11 +123,25 @@ impl Authority {
     }
 }
 
+fn first_certificate(pem: &str) -> Option<CertificateDer<'static>> {
+    pem_blocks(pem.as_bytes()).into_iter().next().map(|block| block.der.into())
+}
+
+fn contents(pem: &str) -> Option<CertificateContents> {
+    CertificateContents::parse(&first_certificate(pem)?).ok()
+}
+
+/// When a certificate in PEM is valid. `None` if it is damaged.
+pub fn validity(pem: &str) -> Option<Range<SystemTime>> {
+    let certificate = contents(pem)?;
+    Some(timestamp::from_unix(certificate.not_before, 0)?..timestamp::from_unix(certificate.not_after, 0)?)
+}
+
 /// The path length has no limit, because a successor is cross-signed.
 fn authority_params(name: &str, now: SystemTime) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = subject(name, None);
-    (params.not_before, params.not_after) = (validity_time(now - BACKDATE), validity_time(now + CA_LIFE));
+    (params.not_before, params.not_after) = (validity_time(ca_start()), validity_time(now + CA_LIFE));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     params

@@ -30,7 +30,7 @@ pub struct Authorities {
     /// For members of the store.
     pub store: Authority,
     /// End of their validity, in seconds since 1970.
-    expires: u64,
+    pub(super) expires: u64,
 }
 
 /// Settings that are the same on all servers.
@@ -111,6 +111,11 @@ impl Authorities {
 
     pub fn expires(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(self.expires)
+    }
+
+    /// What the clock showed when they were made.
+    pub fn issued(&self) -> SystemTime {
+        self.expires() - CA_LIFE
     }
 }
 

@@ -7,7 +7,9 @@ mod rotation;
 mod seal;
 #[cfg(test)]
 mod tests;
+mod validity;
 
-pub use authority::{Authority, LeafSpec};
+pub use authority::{Authority, LeafSpec, SignedLeaf};
 pub use cluster_keys::{ClusterKeys, ClusterSettings, Rotation, RotationKind, SERVER_CREDENTIAL};
 pub use random::random_id;
+pub use validity::{REPAIR, check_clock};

@@ -34,7 +34,8 @@ impl ClusterKeys {
     pub fn begin_rotation(&self, kind: RotationKind, now: SystemTime) -> Result<ClusterKeys> {
         let mut next = self.at_step(kind, 1);
         match kind {
-            RotationKind::Ca => next.also_trusted = Some(Authorities::generate(now)?),
+            // With a clock that is behind, the successors must not end before their predecessors.
+            RotationKind::Ca => next.also_trusted = Some(Authorities::generate(now.max(self.signers.issued()))?),
             RotationKind::EncryptionKey => next.encryption_keys.push(EncryptionKey::generate()?),
             RotationKind::Token => next.token_secrets.push(random_hex::<32>()?),
         }
@@ -52,7 +53,8 @@ impl ClusterKeys {
         match (kind, step) {
             (RotationKind::Ca, 1) => {
                 let successors = self.also_trusted.clone().context("the new CAs are missing")?;
-                next.cross_signed.insert(0, self.signers.cluster.cross_sign(&successors.cluster, now)?);
+                let issued = now.max(successors.issued());
+                next.cross_signed.insert(0, self.signers.cluster.cross_sign(&successors.cluster, issued)?);
                 next.cross_signed.truncate(CROSS_SIGNED);
                 next.also_trusted = Some(std::mem::replace(&mut next.signers, successors));
             }

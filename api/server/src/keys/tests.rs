@@ -101,3 +101,30 @@ fn fields_of_a_newer_release_survive_and_its_format_is_refused() {
     value["format"] = json!(2);
     assert!(decode(&value).err().unwrap().to_string().contains("upgrade this server"));
 }
+
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+
+#[test]
+fn a_rotation_with_a_wrong_clock_gives_cas_that_are_valid_at_the_right_time() {
+    let now = SystemTime::now();
+    for wrong in [now + 9 * YEAR, now - 20 * YEAR] {
+        let first = new_keys();
+        let rotated = first.begin_rotation(RotationKind::Ca, wrong).unwrap().advance_rotation(wrong).unwrap();
+
+        assert!(verifies(&rotated.signers.cluster.certificate, &rotated.signers.cluster, &[]));
+        assert!(verifies(&first.signers.cluster.certificate, &rotated.signers.cluster, &rotated.cross_signed));
+    }
+}
+
+#[test]
+fn servers_that_repair_expired_cas_one_by_one_accept_each_other() {
+    let now = SystemTime::now();
+    let expired = ClusterKeys::generate(ClusterSettings::default(), now - 11 * YEAR).unwrap();
+    let refusal = expired.check_validity(now).unwrap_err().to_string();
+    assert!(refusal.contains("have expired") && refusal.contains("repair-certificates"), "{refusal}");
+
+    let [one, other] = [now, now + YEAR].map(|time| expired.repaired(time).unwrap().unwrap());
+    assert!(verifies(&one.bundle(|set| &set.store), &other.signers.store, &[]));
+    assert!(one.repaired(now).unwrap().is_none() && one.signers.expires() > now + 9 * YEAR);
+    assert!(expired.repaired(SystemTime::UNIX_EPOCH).is_err(), "the clock was never set");
+}

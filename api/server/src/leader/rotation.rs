@@ -1,11 +1,13 @@
 //! Takes a rotation from step to step. Its state is in the store, so the next leader continues it.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use kelson_common::clock::{ClockFile, ClockReading, SAVE_INTERVAL};
 use kelson_wire::kube::{Client, Gvr, PatchKind};
 use kelson_wire::store::{ListOptions, Object};
 use serde::de::IgnoredAny;
@@ -19,8 +21,6 @@ use crate::records::StoredKeys;
 /// Time between two checks while a rotation waits, and after a failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Time between two checks of the CAs' end.
-const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The CAs are replaced without a command when less than this is left.
 const ROTATE_BEFORE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Time in which aggregated API servers and kubelets read a changed bundle.
@@ -32,11 +32,12 @@ const CONCURRENT_WRITES: usize = 8;
 
 pub async fn run(context: &ServerContext) -> Infallible {
     let mut known = context.records.known.subscribe();
+    let clock = Arc::new(ClockFile::open(context.options.data_dir.clock(), || context.keys().signers.issued()));
     loop {
         known.mark_unchanged();
-        match step(context).await {
+        match step(context, &clock).await {
             Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
-            Ok(false) => drop(tokio::time::timeout(IDLE_INTERVAL, known.changed()).await),
+            Ok(false) => drop(tokio::time::timeout(SAVE_INTERVAL, known.changed()).await),
             Err(error) => {
                 tracing::warn!("a rotation of the cluster's keys is delayed: {error:#}");
                 tokio::time::sleep(RETRY_INTERVAL).await;
@@ -45,12 +46,22 @@ pub async fn run(context: &ServerContext) -> Infallible {
     }
 }
 
+/// Whether the CAs are to be replaced without a command. That ends all client certificates, so the wall clock alone
+/// does not decide it. CAs that seem to have expired need an administrator's word on the clock.
+fn is_due(keys: &ClusterKeys, time: ClockReading) -> bool {
+    let expires = keys.signers.expires();
+    expires < time.earliest() + ROTATE_BEFORE && time.latest() < expires
+}
+
 /// Takes the next step if all have applied the last one. Returns whether a rotation is under way.
-async fn step(context: &ServerContext) -> Result<bool> {
+async fn step(context: &ServerContext, clock: &Arc<ClockFile>) -> Result<bool> {
+    let clock = clock.clone();
+    let time = tokio::task::spawn_blocking(move || clock.read_and_save()).await?;
+
     let records = &context.records;
     let StoredKeys { keys, revision } = records.keys().await?;
     let Some(status) = rotation_status(context, &keys).await? else {
-        let is_due = keys.signers.expires() < SystemTime::now() + ROTATE_BEFORE;
+        let is_due = is_due(&keys, time);
         if is_due {
             tracing::warn!("the cluster's CAs end within a year, and are rotated now");
             records.replace_keys(revision, &keys.begin_rotation(RotationKind::Ca, SystemTime::now())?).await?;
@@ -59,6 +70,9 @@ async fn step(context: &ServerContext) -> Result<bool> {
     };
     if !status.waits_for.is_empty() {
         return Ok(true);
+    }
+    if status.kind == RotationKind::Ca {
+        keys.check_validity(SystemTime::now())?;
     }
     match (status.kind, status.step) {
         (RotationKind::Ca, _) => tokio::time::sleep(CA_SETTLE_TIME).await,
@@ -124,5 +138,29 @@ async fn rewrite(client: &Client, object: Object) -> Result<()> {
     match client.patch::<IgnoredAny>(&Gvr::SECRETS, namespace, name, "", PatchKind::Merge, &json!({})).await {
         Err(error) if !error.is_not_found() => Err(error).with_context(|| format!("cannot write the Secret {path}")),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelson_common::clock::{CheckedClock, ClockState};
+
+    use super::*;
+    use crate::keys::ClusterSettings;
+
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+
+    #[test]
+    fn the_cas_are_rotated_after_nine_years_and_not_after_a_jump_of_the_clock() {
+        let founded = SystemTime::now();
+        let keys = ClusterKeys::generate(ClusterSettings::default(), founded).unwrap();
+        let after = |days: u32| founded + days * DAY;
+        let is_due_at = |last_trusted: u32, shown: u32| {
+            is_due(&keys, CheckedClock::new(ClockState::at(after(last_trusted))).read(after(shown)))
+        };
+
+        assert!(!is_due_at(3000, 3000) && is_due_at(3400, 3400));
+        assert!(!is_due_at(0, 3400) && !is_due_at(3400, 4000), "the clock has jumped");
+        assert!(!is_due_at(4000, 4000), "the clock has been wrong for days");
     }
 }

@@ -54,8 +54,9 @@ impl Archive {
                 }
             }
         }
-        // Revisions grow also through restores, and when the clock is set back.
-        backups.sort_by_key(|backup| (backup.revision, backup.time));
+        // Revisions grow also through restores, and when the clock is set back. In an idle store they are equal.
+        let is_closed = |backup: &Backup| backup.is_scheduled() && backup.end.is_some();
+        backups.sort_by_key(|backup| (backup.revision, !is_closed(backup), backup.time));
         // A crash can come between a new backup and the end of the one before.
         let mut next = None;
         for backup in backups.iter_mut().rev().filter(|backup| backup.is_scheduled()) {

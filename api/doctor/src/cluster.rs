@@ -68,7 +68,10 @@ pub async fn check_context(context: &RestConfig, is_on_node: bool) -> Vec<Findin
     let (version, api) = match connected.await {
         Ok(connected) => connected,
         Err(why) => {
-            let remedy = "start the server and most of the others, and see its log: `journalctl -u kelson-server`";
+            let remedy = match why.contains("certificate") {
+                true => "if the clocks are right, stop the server and run `kelson server repair-certificates`",
+                false => "start the server and most of the others, and see its log: `journalctl -u kelson-server`",
+            };
             return vec![Finding::failed("API server", format!("{}: {why}", config.server), remedy)];
         }
     };

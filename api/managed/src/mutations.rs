@@ -1,5 +1,6 @@
 //! Samples with random changes: every parser answers or says what is wrong, and never panics.
 
+use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -138,10 +139,18 @@ fn templates_never_panic() {
 
 #[test]
 fn price_lists_never_panic() {
-    let disks = include_str!("../data/disks.csv");
-    let short: String = disks.lines().take(8).flat_map(|line| [line, "\n"]).collect();
-    hold(&[&short], |text| {
-        let file = |name: &str| if name == "disks.csv" { Ok(text.into()) } else { Err(ErrorKind::NotFound.into()) };
+    let start = |file: &str| file.lines().take(8).flat_map(|line| [line, "\n"]).collect::<String>();
+    let first_rows = HashMap::from([
+        ("sizes.csv", start(include_str!("../data/sizes.csv"))),
+        ("prices.csv", start(include_str!("../data/prices.csv"))),
+        ("ratios.csv", start(include_str!("../data/ratios.csv"))),
+    ]);
+    hold(&[&start(include_str!("../data/disks.csv"))], |text| {
+        let file = |name: &str| match (name, first_rows.get(name)) {
+            ("disks.csv", _) => Ok(text.into()),
+            (_, Some(rows)) => Ok(rows.as_str().into()),
+            _ => Err(ErrorKind::NotFound.into()),
+        };
         Catalogue::from_files(file).map(drop).map_err(|error| error.to_string())
     });
 }

@@ -165,7 +165,7 @@ impl PoolEntry {
         }
         let fitting =
             catalogue.sizes_in(location).filter(|size| size.gpus == gpus && (size.zones || self.zones.is_empty()));
-        let smallest = fitting.min_by_key(|size| (size.vcpus, &size.name));
+        let smallest = fitting.min_by_key(|size| (size.vcpus, size.memory_mib, &size.name));
         Ok(smallest.with_context(|| format!("no VM size in {location} has {gpus} GPUs"))?.name.clone())
     }
 }

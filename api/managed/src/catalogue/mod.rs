@@ -109,7 +109,9 @@ impl Catalogue {
         let sizes = size::read_sizes(&CsvTable::read(SIZES, &content(SIZES)?, size::SIZE_COLUMNS)?)?;
         let ratios = CsvTable::read(RATIOS, &content(RATIOS)?, size::RATIO_COLUMNS)?;
         let sizes = size::with_ratios(sizes, &ratios)?;
-        let prices = price::read_prices(&CsvTable::read(PRICES, &content(PRICES)?, price::PRICE_COLUMNS)?, &sizes)?;
+        let prices = content(PRICES)?;
+        let is_embedded = prices == embedded(PRICES);
+        let prices = price::read_prices(&CsvTable::read(PRICES, &prices, price::PRICE_COLUMNS)?, &sizes, is_embedded)?;
         let regions: BTreeSet<String> = prices.keys().map(|(_, region, _)| region.clone()).collect();
         let mut locations: BTreeMap<String, Location> = location::public().collect();
         for region in &regions {
@@ -158,7 +160,11 @@ impl Catalogue {
 
     /// The size whose name is nearest to a mistyped one.
     pub fn closest_size(&self, name: &str) -> Option<&str> {
-        kelson_common::text::closest(name, self.sizes.values().map(|size| size.name.as_str()))
+        let names = || self.sizes.values().map(|size| size.name.as_str());
+        // Many sizes are one letter apart, so one that differs only in underscores comes first.
+        let letters = name.replace('_', "");
+        let same = names().find(|known| known.replace('_', "").eq_ignore_ascii_case(&letters));
+        same.or_else(|| kelson_common::text::closest(name, names()))
     }
 
     /// All sizes, in the order of their names.

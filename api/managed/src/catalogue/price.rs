@@ -33,14 +33,19 @@ pub struct VmPrice {
     pub reserved_3y: Option<NanoUsd>,
 }
 
+/// `is_embedded`: the table may have more sizes than a user's own list of them.
 pub fn read_prices(
     table: &CsvTable,
     sizes: &BTreeMap<String, VmSize>,
+    is_embedded: bool,
 ) -> Result<HashMap<(String, String, Os), VmPrice>, CatalogueError> {
     let mut prices = HashMap::new();
     for record in table.records() {
         let name = record.required("name")?;
         if !sizes.contains_key(&name.to_ascii_lowercase()) {
+            if is_embedded {
+                continue;
+            }
             return Err(record.error("name", format!("{name} is not in sizes.csv")));
         }
         let region = normalize_region(record.required("region")?);

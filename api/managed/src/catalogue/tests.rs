@@ -16,12 +16,33 @@ fn the_embedded_files_answer_by_size_and_region() {
     let price = catalogue.price("Standard_D4s_v5", "East US", Os::Linux).unwrap();
     assert_eq!(price.on_demand, 192_000_000);
     assert!(catalogue.price("Standard_D4s_v5", "mars", Os::Linux).is_none());
-    assert_eq!(catalogue.sizes_in("northeurope").count(), 123);
+    assert_eq!(catalogue.sizes_in("northeurope").count(), 687);
     assert_eq!(catalogue.price("Standard_D4s_v5", "East US 2", Os::Linux), Some(price));
     assert!(catalogue.locations().all(|(name, _)| catalogue.sizes_in(name).count() > 100));
     assert_eq!(catalogue.regions().count(), 5);
     assert_eq!(catalogue.closest_size("standard_d4sv5"), Some("Standard_D4s_v5"));
     assert_eq!(DiskSku::kind("premium_lrs").map(DiskSku::name), Some("Premium_LRS"));
+}
+
+#[test]
+fn the_current_series_have_their_sizes_and_prices() {
+    let catalogue = Catalogue::embedded();
+    for (name, vcpus, memory_gib, arch, millis_an_hour) in [
+        ("D2_v4", 2, 8, "amd64", 96),
+        ("D4ads_v6", 4, 16, "amd64", 228),
+        ("D16as_v7", 16, 64, "amd64", 726),
+        ("D2ps_v6", 2, 8, "arm64", 70),
+        ("E4ds_v6", 4, 32, "amd64", 328),
+        ("E96as_v5", 96, 672, "amd64", 5424),
+        ("F8als_v6", 8, 16, "amd64", 484),
+        ("B2s_v2", 2, 8, "amd64", 83),
+        ("ND96isr_H200_v5", 96, 1850, "amd64", 84_800),
+    ] {
+        let size = catalogue.size(&format!("Standard_{name}")).unwrap_or_else(|| panic!("{name} is missing"));
+        assert_eq!((size.vcpus, size.memory_mib >> 10, size.arch.as_str()), (vcpus, memory_gib, arch), "{name}");
+        let price = catalogue.price(&size.name, "westus2", Os::Linux).unwrap();
+        assert_eq!(price.on_demand / 1_000_000, millis_an_hour, "{name}");
+    }
 }
 
 #[test]
@@ -62,6 +83,14 @@ fn the_os_disk_follows_the_size() {
     assert_eq!(disk("Standard_D4ds_v5", 200, None), managed("P15", 200));
     assert_eq!(disk("Standard_D4ds_v5", 200, Some(true)), None);
     assert_eq!(disk("Standard_D2ds_v5", 60, Some(true)), Some(OsDisk::Ephemeral { gib: 60 }));
+}
+
+#[test]
+fn a_shorter_list_of_sizes_gets_the_embedded_prices() {
+    let folder = tempfile::tempdir().unwrap();
+    let sizes: Vec<&str> = std::str::from_utf8(embedded(SIZES)).unwrap().lines().take(4).collect();
+    fs::write(folder.path().join(SIZES), sizes.join("\n")).unwrap();
+    assert_eq!(Catalogue::load(folder.path()).unwrap().sizes_in("eastus").count(), 3);
 }
 
 /// Loads a folder whose `prices.csv` has this text.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::changes::lose_machines;
+use super::query;
 use super::request::{Reply, Request};
-use crate::catalogue::VmSize;
+use crate::catalogue::{VmSize, normalize_region};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationKind, Region};
@@ -22,8 +23,7 @@ pub fn get(region: &Region, request: &Request, path: &[&str]) -> ArmResult<Reply
         }
         ["locations", location, "usages"] => Ok(Reply::list(vec![usage(region, location)])),
         ["skus"] => {
-            // `location eq 'westus2'`
-            let filter = request.query("$filter").and_then(|filter| filter.split('\'').nth(1)).map(str::to_lowercase);
+            let filter = query::only_value(request, "location").map(|location| normalize_region(&location));
             // One entry stands for all locations with the same sizes: clients read the whole list and filter it.
             let mut alike: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
             for (name, location) in region.catalogue.locations() {

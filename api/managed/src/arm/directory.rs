@@ -68,12 +68,6 @@ fn is_named(object: &Value, name: &str) -> bool {
     names.iter().any(|field| object[*field].as_str().is_some_and(|found| found.eq_ignore_ascii_case(name)))
 }
 
-/// The objects that satisfy `$filter`. All filters of these clients compare one name with a text in quotes.
-fn filtered(request: &Request, objects: Vec<Value>) -> Reply {
-    let wanted = request.query("$filter").and_then(|filter| filter.split('\'').nth(1));
-    Reply::list(objects.into_iter().filter(|object| wanted.is_none_or(|name| is_named(object, name))).collect())
-}
-
 /// The rest of a path that is one of the directory's.
 pub fn path_of<'a>(region: &Region, path: &'a [&'a str]) -> Option<&'a [&'a str]> {
     match path {
@@ -100,12 +94,12 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
     let group = |id: &str| region.resources.get(&format!("{GROUPS}{id}")).ok_or_else(|| missing(id));
     let user = user(region.identity());
     match (&request.method, path) {
-        (&Method::GET, ["serviceprincipals"]) => Ok(filtered(request, principals(region))),
+        (&Method::GET, ["serviceprincipals"]) => Ok(Reply::list(principals(region))),
         (&Method::GET, ["serviceprincipals", name]) => one(principals(region), name),
-        (&Method::GET, ["users"]) => Ok(filtered(request, vec![user])),
+        (&Method::GET, ["users"]) => Ok(Reply::list(vec![user])),
         (&Method::GET, ["users", name]) => one(vec![user], name),
         (&Method::GET, ["me"]) => Ok(Reply::ok(user)),
-        (&Method::GET, ["groups"]) => Ok(filtered(request, groups(region))),
+        (&Method::GET, ["groups"]) => Ok(Reply::list(groups(region))),
         (&Method::GET, ["groups", name]) => one(groups(region), name),
         (&Method::GET, ["groups", id, "members"]) => Ok(Reply::list(by_ids(region, &group(id)?["members"]))),
         (&Method::POST, ["groups"]) => {

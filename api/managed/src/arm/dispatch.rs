@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use http::Method;
 
-use super::extensions;
 use super::request::{Reply, Request, no_such_path};
 use super::{
-    clusters, compute, generic, groups, locations, locks, reservations, roles, scale_sets, subscriptions, vaults,
+    cluster_operations, clusters, compute, extensions, generic, groups, locations, locks, reservations, roles,
+    scale_sets, subscriptions, vaults,
 };
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
@@ -78,6 +78,7 @@ pub async fn route(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> 
     if let Some(reply) = roles::read(region, request) {
         return reply;
     }
+    check_method(request, &path)?;
     match path[..] {
         ["tenants"] => Ok(subscriptions::tenants(region)),
         ["providers", "microsoft.capacity", "reservationorders", ..] => reservations::route(region, request).await,
@@ -86,6 +87,26 @@ pub async fn route(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> 
         ["subscriptions", _, ref rest @ ..] => in_subscription(region, request, rest).await,
         _ => Err(no_such_path(request)),
     }
+}
+
+/// Refuses a method that a path with only one does not have: a `DELETE` of it must not look like a success.
+fn check_method(request: &Request, path: &[&str]) -> ArmResult<()> {
+    let below_cluster = match path {
+        [_, _, _, _, _, "microsoft.containerservice", "managedclusters", _, rest @ ..] => rest,
+        _ => &[],
+    };
+    let only = match (path, below_cluster) {
+        (["tenants" | "subscriptions"] | ["subscriptions", _], _) => Method::GET,
+        (["subscriptions", _, "providers", _, "register" | "unregister"], _) | (_, ["simulate"]) => Method::POST,
+        (_, ["agentpools" | "availableagentpoolversions"] | ["upgradeprofiles" | "operations", ..]) => Method::GET,
+        (_, ["agentpools", _, "machines" | "upgradeprofiles" | "operations", ..]) => Method::GET,
+        _ => return Ok(()),
+    };
+    if request.method == only {
+        return Ok(());
+    }
+    let message = format!("{} does not support {}, only {only}.", request.path(), request.method);
+    Err(ArmError::new(405, "MethodNotAllowed", message))
 }
 
 async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str]) -> ArmResult<Reply> {
@@ -140,6 +161,9 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
         ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters", rest @ ..] => {
             match rest {
                 [] if is_get => clusters::list(region, Some(group)),
+                [cluster, rest @ ..] if cluster_operations::serves(rest) => {
+                    cluster_operations::get(region, request, &format!("{group}/{cluster}"), rest)
+                }
                 [cluster, rest @ ..] if extensions::serves(rest) => {
                     extensions::route(region, request, &format!("{group}/{cluster}"), rest).await
                 }

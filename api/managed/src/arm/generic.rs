@@ -12,7 +12,7 @@ use super::{groups, ssh_keys, vaults};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::region::Region;
-use crate::resource::{InlineChild, ResourceId};
+use crate::resource::{InlineChild, ResourceId, types};
 use crate::vault::VAULTS;
 
 /// A request for a resource, a collection or an action.
@@ -21,6 +21,9 @@ pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
     if let Some(group) = id.group.as_ref().filter(|_| !matches!(request.method, Method::GET | Method::DELETE)) {
         groups::existing(region, &group.to_lowercase())?;
     }
+    if matches!(request.method, Method::HEAD | Method::PATCH | Method::DELETE) {
+        check_type(region, &id)?;
+    }
     match request.method {
         Method::GET => get(region, request),
         Method::HEAD => Ok(Reply::empty(if region.resource(&id.text).is_some() { 204 } else { 404 })),
@@ -28,7 +31,7 @@ pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
             vaults::change_policies(region, request, &id).await
         }
         Method::PUT | Method::PATCH if id.is_resource() => put(region, request, &id).await,
-        Method::DELETE => {
+        Method::DELETE if id.is_resource() => {
             let Some(resource) = region.resource(&id.text) else { return Ok(Reply::empty(204)) };
             region.delete_resource(&id).await?;
             Ok(
@@ -47,6 +50,24 @@ pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
         Method::POST => act(region, request, &id),
         _ => Err(no_such_path(request)),
     }
+}
+
+/// Refuses a type that its provider does not have, unless an earlier release has stored a resource of it.
+fn check_type(region: &Region, id: &ResourceId) -> ArmResult<()> {
+    types::check_known(id).or_else(|error| if region.resources_of(&id.kind()).is_empty() { Err(error) } else { Ok(()) })
+}
+
+/// Refuses a child whose top-level resource is missing. Levels between the two can be implicit, such as `default`.
+fn check_parent(region: &Region, id: &ResourceId) -> ArmResult<()> {
+    if id.types.len() == 1 || id.group.is_none() {
+        return Ok(());
+    }
+    let parent = format!("{}/providers/{}/{}/{}", id.scope, id.namespace, id.types[0], id.names[0]);
+    let is_cluster = || region.clusters.list("").iter().any(|(_, cluster)| cluster.id().eq_ignore_ascii_case(&parent));
+    if region.resource(&parent).is_some() || is_cluster() {
+        return Ok(());
+    }
+    Err(ArmError::new(404, "ParentResourceNotFound", format!("The parent resource '{parent}' could not be found.")))
 }
 
 fn missing(id: &ResourceId) -> ArmError {
@@ -91,6 +112,7 @@ pub fn get(region: &Region, request: &Request) -> ArmResult<Reply> {
     let key = request.path().to_lowercase();
     let id = ResourceId::parse(&request.path()).filter(|_| key.contains("/providers/"));
     let id = id.ok_or_else(|| no_such_path(request))?;
+    check_type(region, &id)?;
     if id.is_resource() {
         return region.resource(&key).map(Reply::ok).ok_or_else(|| missing(&id));
     }
@@ -115,6 +137,9 @@ pub fn get(region: &Region, request: &Request) -> ArmResult<Reply> {
 
 async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
     let mut body = request.json()?;
+    if region.resource(&id.text).is_none() {
+        check_parent(region, id)?;
+    }
     if id.is(VAULTS) {
         region.prepare_vault(id, &mut body).await?;
     } else if id.is("Microsoft.KeyVault/vaults/secrets") {
@@ -154,8 +179,7 @@ pub fn merge(target: &mut Value, patch: &Value) {
     }
 }
 
-/// `GET .../resources`: everything in the subscription or in one group, by
-/// `$filter=resourceType eq '...' and name eq '...'`.
+/// `GET .../resources`: everything in the subscription or in one group.
 pub fn list_all(region: &Region, request: &Request, group: Option<&str>) -> ArmResult<Reply> {
     groups::check_listed(region, group)?;
     let clusters = region.clusters.list(&group.map_or(String::new(), |group| format!("{group}/")));
@@ -170,22 +194,15 @@ pub fn list_all(region: &Region, request: &Request, group: Option<&str>) -> ArmR
         .into_iter()
         .filter(|(id, _)| ResourceId::parse(id).is_some_and(|id| id.is_tracked()));
     let others = others.map(|(_, resource)| Value::clone(&resource));
-    let filter = request.query("$filter").unwrap_or_default();
-    let wanted = |field: &str| {
-        let (_, rest) = filter.split_once(&format!("{field} eq '"))?;
-        Some(rest.split('\'').next().unwrap_or_default().to_lowercase())
-    };
-    let (kind, name) = (wanted("resourceType"), wanted("name"));
-    let matches = |resource: &Value, field: &str, wanted: &Option<String>| {
-        wanted
-            .as_ref()
-            .is_none_or(|wanted| resource[field].as_str().is_some_and(|value| value.to_lowercase() == *wanted))
-    };
-    let all = clusters.chain(others).filter(|one| matches(one, "type", &kind) && matches(one, "name", &name));
-    let short = all.map(|resource| {
+    let has_state = request.query("$expand").is_some_and(|fields| fields.to_lowercase().contains("provisioningstate"));
+    let short = clusters.chain(others).map(|resource| {
         let fields = ["id", "name", "type", "location", "tags", "sku", "kind", "identity"];
         let kept = fields.iter().filter(|field| !resource[**field].is_null());
-        kept.map(|field| ((*field).to_owned(), resource[*field].clone())).collect::<serde_json::Map<_, _>>().into()
+        let mut short: Value = kept.map(|field| (*field, resource[*field].clone())).collect();
+        if has_state {
+            short["provisioningState"] = resource["properties"]["provisioningState"].clone();
+        }
+        short
     });
     Ok(Reply::list(short.collect()))
 }

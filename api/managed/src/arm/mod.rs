@@ -2,6 +2,7 @@
 //! `api-version` will do.
 
 mod changes;
+mod cluster_operations;
 mod cluster_webhooks;
 mod clusters;
 mod compute;
@@ -17,6 +18,7 @@ mod locks;
 mod login;
 mod logs;
 mod pools;
+mod query;
 mod request;
 mod reservations;
 mod roles;
@@ -32,6 +34,7 @@ mod workload_identity;
 
 pub use crate::error::{ArmError, ArmResult};
 pub use crate::region::throttle::Throttle;
+pub use query::Filter;
 pub use request::{Reply, Request};
 pub use router::handle;
 pub use serve::{ServeError, serve};

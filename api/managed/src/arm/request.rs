@@ -61,13 +61,6 @@ impl Request {
         &self.body
     }
 
-    /// The text in quotes after `start` in `$filter`, such as the name in `roleName eq 'Reader'`.
-    pub(super) fn filter(&self, start: &str) -> Option<&str> {
-        let filter = self.query("$filter")?;
-        let at = filter.to_ascii_lowercase().find(&start.to_ascii_lowercase())?;
-        filter[at..].split('\'').nth(1)
-    }
-
     /// The path's segments in lower case.
     pub fn lower(&self) -> Vec<String> {
         self.segments.iter().map(|segment| segment.to_lowercase()).collect()
@@ -86,6 +79,11 @@ impl Request {
     /// A parameter of the query, in any letter case.
     pub fn query(&self, name: &str) -> Option<&str> {
         self.query.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+    }
+
+    /// All parameters of the query, in their order.
+    pub(super) fn options(&self) -> &[(String, String)] {
+        &self.query
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -165,11 +163,20 @@ impl Reply {
         Reply { content: Content::List(values), ..Reply::empty(200) }
     }
 
+    /// The items of a list.
+    pub(super) fn items(&mut self) -> Option<&mut Vec<Value>> {
+        match &mut self.content {
+            Content::List(items) => Some(items),
+            _ => None,
+        }
+    }
+
     /// Cuts a list to the page that `$top` and `$skiptoken` ask for. Pages are in the order of the ids, so that changes
     /// between two requests neither repeat nor hide an item.
     pub(super) fn paged(mut self, region: &Region, request: &Request) -> ArmResult<Reply> {
-        let (Content::List(items), Some(top)) = (&mut self.content, request.query("$top")) else { return Ok(self) };
-        let top = top.parse::<usize>().ok().filter(|top| *top > 0);
+        let is_paged = request.query("$top").or(request.query("$skiptoken")).is_some();
+        let Some(items) = self.items().filter(|_| is_paged) else { return Ok(self) };
+        let top = request.query("$top").map_or(Some(usize::MAX), |top| top.parse().ok()).filter(|top| *top > 0);
         let top = top.ok_or_else(|| ArmError::parameter("$top", "$top must be a whole number above 0."))?;
         let key = |item: &Value| item["id"].as_str().map_or_else(|| item.to_string(), str::to_lowercase);
         let after = request.query("$skiptoken").unwrap_or_default();

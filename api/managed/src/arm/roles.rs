@@ -3,6 +3,7 @@
 use http::Method;
 use serde_json::Value;
 
+use super::query;
 use super::request::{Reply, Request};
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::{self, ASSIGNMENT, DEFINITION};
@@ -19,7 +20,7 @@ pub fn read(region: &Region, request: &Request) -> Option<ArmResult<Reply>> {
             Some(found.map(Reply::ok).ok_or_else(|| ArmError::new(404, "RoleDefinitionDoesNotExist", message)))
         }
         (true, _, false) => Some(Ok(Reply::list(definitions(region, request)))),
-        (_, true, false) => Some(Ok(Reply::list(assignments(region, request, &id.scope.to_lowercase())))),
+        (_, true, false) => Some(Ok(Reply::list(assignments(region, &id.scope.to_lowercase())))),
         _ => None,
     }
 }
@@ -27,24 +28,17 @@ pub fn read(region: &Region, request: &Request) -> Option<ArmResult<Reply>> {
 /// Clients look the id of a role up by its name before they assign it.
 fn definitions(region: &Region, request: &Request) -> Vec<Value> {
     let mut roles = region.roles();
-    let Some(name) = request.filter("roleName eq") else { return roles };
-    roles.retain(|role| role["properties"]["roleName"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
-    let unknown = || vec![rbac::role_without_permissions(&region.identity().subscription, name)];
+    let Some(name) = query::only_value(request, "rolename") else { return roles };
+    roles.retain(|role| role["properties"]["roleName"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(&name)));
+    let unknown = || vec![rbac::role_without_permissions(&region.identity().subscription, &name)];
     if roles.is_empty() { unknown() } else { roles }
 }
 
-/// Those at and above the scope, and without `atScope()` also those below it.
-fn assignments(region: &Region, request: &Request, scope: &str) -> Vec<Value> {
-    let is_at_scope = request.query("$filter").is_some_and(|filter| filter.to_lowercase().contains("atscope()"));
-    let principals = match (request.filter("principalId eq"), request.filter("assignedTo(")) {
-        (Some(id), _) => Some(vec![id.to_owned()]),
-        (_, Some(id)) => Some([vec![id.to_owned()], region.groups_of(id)].concat()),
-        _ => None,
-    };
+/// Those at, above and below the scope.
+fn assignments(region: &Region, scope: &str) -> Vec<Value> {
     let all = region.resources_of(ASSIGNMENT).into_iter().filter(|(_, assignment)| {
-        let text = |name: &str| assignment["properties"][name].as_str().unwrap_or_default().to_lowercase();
-        (rbac::contains(&text("scope"), scope) || (!is_at_scope && rbac::contains(scope, &text("scope"))))
-            && principals.as_ref().is_none_or(|all| all.iter().any(|id| id.eq_ignore_ascii_case(&text("principalId"))))
+        let own = assignment["properties"]["scope"].as_str().unwrap_or_default().to_lowercase();
+        rbac::contains(&own, scope) || rbac::contains(scope, &own)
     });
     all.map(|(_, assignment)| Value::clone(&assignment)).collect()
 }

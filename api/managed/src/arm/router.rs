@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
+use super::query::{Query, Service};
 use super::request::{Reply, Request};
 use super::{cluster_webhooks, deployments, directory, dispatch, login, logs, secrets_store, vaults};
 use crate::error::{ArmError, ArmResult};
@@ -61,20 +62,24 @@ async fn route(region: &Arc<Region>, mut request: Request) -> ArmResult<Reply> {
         (caller, _) => caller?,
     };
     if let ["vaults", vault, ref rest @ ..] = path[..] {
-        return vaults::route(region, &request, vault, rest).await;
+        let query = Query::parse(Service::Vault, &request)?;
+        return query.apply(region, &request, vaults::route(region, &request, vault, rest).await?);
     }
     if let (["nodes", uid, "volumes"], &http::Method::POST) = (&path[..], &request.method) {
         return secrets_store::mount(region, &request, uid).await;
     }
     if let ["v1", "workspaces", workspace, "query"] = path[..] {
+        Query::parse(Service::LogAnalytics, &request)?;
         return logs::query(region, &request, workspace).await;
     }
     if let Some(path) = directory::path_of(region, &path) {
-        return directory::route(region, &request, path).await;
+        let query = Query::parse(Service::Directory, &request)?;
+        return query.apply(region, &request, directory::route(region, &request, path).await?);
     }
+    let query = Query::parse(Service::ResourceManager, &request)?;
     let reply = match deployments::route(region, &request).await {
         Some(reply) => reply,
         None => dispatch::route(region, &request).await,
     };
-    reply?.paged(region, &request)
+    query.apply(region, &request, reply?)
 }

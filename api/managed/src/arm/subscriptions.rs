@@ -4,21 +4,27 @@ use serde_json::{Value, json};
 
 use super::request::Reply;
 use crate::region::Region;
+use crate::resource::types::types_of;
 
-/// Resource types with a meaning here, by provider. All others are stored and returned.
-const PROVIDERS: &[(&str, &[&str])] = &[
-    ("Microsoft.ContainerService", &["managedClusters", "managedClusters/agentPools", "locations/kubernetesVersions"]),
-    ("Microsoft.Compute", &["skus", "locations/vmSizes", "locations/usages"]),
-    ("Microsoft.Resources", &["resourceGroups", "subscriptions", "deployments"]),
-    ("Microsoft.Authorization", &["roleAssignments", "roleDefinitions"]),
-    ("Microsoft.ManagedIdentity", &["userAssignedIdentities"]),
-    ("Microsoft.Network", &["virtualNetworks", "publicIPAddresses", "loadBalancers"]),
-    ("Microsoft.OperationalInsights", &["workspaces"]),
-    ("Microsoft.Insights", &["dataCollectionRules", "dataCollectionRuleAssociations"]),
-    ("Microsoft.ContainerRegistry", &["registries"]),
-    ("Microsoft.KeyVault", &["vaults"]),
-    ("Microsoft.Monitor", &["accounts"]),
+/// The providers whose types are known. Those of all others are stored and returned.
+const PROVIDERS: &[&str] = &[
+    "Microsoft.ContainerService",
+    "Microsoft.Compute",
+    "Microsoft.Resources",
+    "Microsoft.Authorization",
+    "Microsoft.ManagedIdentity",
+    "Microsoft.Network",
+    "Microsoft.OperationalInsights",
+    "Microsoft.Insights",
+    "Microsoft.ContainerRegistry",
+    "Microsoft.KeyVault",
+    "Microsoft.Monitor",
+    "Microsoft.Capacity",
 ];
+
+/// Types that a provider lists although no path has them after its namespace.
+const FURTHER_TYPES: &[(&str, &str)] =
+    &[("Microsoft.Resources", "resourceGroups"), ("Microsoft.Resources", "subscriptions")];
 
 pub fn tenants(region: &Region) -> Reply {
     let tenant = &region.identity().tenant;
@@ -61,10 +67,11 @@ pub fn locations(region: &Region) -> Reply {
     Reply::list(locations.collect())
 }
 
-fn document(region: &Region, namespace: &str, types: &[&str]) -> Value {
+fn document(region: &Region, namespace: &str) -> Value {
     let locations: Vec<&str> = region.catalogue.locations().map(|(_, one)| one.display_name.as_str()).collect();
-    let types =
-        types.iter().map(|name| json!({"resourceType": name, "locations": locations, "apiVersions": ["2026-06-01"]}));
+    let further = FURTHER_TYPES.iter().filter(|(owner, _)| *owner == namespace).map(|(_, name)| *name);
+    let types = types_of(namespace).chain(further);
+    let types = types.map(|name| json!({"resourceType": name, "locations": locations, "apiVersions": ["2026-06-01"]}));
     json!({
         "id": format!("/subscriptions/{}/providers/{namespace}", region.identity().subscription),
         "namespace": namespace,
@@ -75,13 +82,11 @@ fn document(region: &Region, namespace: &str, types: &[&str]) -> Value {
 }
 
 pub fn providers(region: &Region) -> Reply {
-    Reply::list(PROVIDERS.iter().map(|(namespace, types)| document(region, namespace, types)).collect())
+    Reply::list(PROVIDERS.iter().map(|namespace| document(region, namespace)).collect())
 }
 
 /// One provider: every one is registered. `name` as it was sent, `lower` in lower case.
 pub fn provider(region: &Region, name: &str, lower: &str) -> Reply {
-    let known = PROVIDERS.iter().find(|(namespace, _)| namespace.eq_ignore_ascii_case(lower));
-    Reply::ok(
-        known.map_or_else(|| document(region, name, &[]), |(namespace, types)| document(region, namespace, types)),
-    )
+    let known = PROVIDERS.iter().find(|namespace| namespace.eq_ignore_ascii_case(lower));
+    Reply::ok(document(region, known.unwrap_or(&name)))
 }

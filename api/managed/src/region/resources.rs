@@ -41,6 +41,9 @@ impl Region {
     /// What the service of its type refuses.
     pub(crate) fn completed(&self, id: &ResourceId, mut body: Value, before: Option<&Value>) -> ArmResult<Value> {
         let kind = id.kind();
+        if before.is_none() {
+            resource::types::check_creatable(id)?;
+        }
         if let Some(location) = body["location"].as_str().map(normalize_region) {
             let earlier = before.and_then(|before| before["location"].as_str()).map(normalize_region);
             match earlier {

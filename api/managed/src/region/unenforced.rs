@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-/// Types, in lower case, that are not enforced: they restrict access, or promise to run something.
-const UNENFORCED: [&str; 7] = [
+/// Types, in lower case, that are not enforced: they restrict access, or promise to run or change something.
+const UNENFORCED: [&str; 8] = [
     "microsoft.authorization/denyassignments",
     "microsoft.authorization/policyassignments",
     "microsoft.containerservice/deploymentsafeguards",
@@ -11,6 +11,7 @@ const UNENFORCED: [&str; 7] = [
     "microsoft.containerservice/managedclusters/privateendpointconnections",
     "microsoft.resources/deploymentscripts",
     "microsoft.resources/deploymentstacks",
+    "microsoft.resources/tags",
 ];
 
 /// Whether a stored resource has a type that restricts access and is not enforced.

@@ -4,6 +4,7 @@ pub mod deployment;
 mod id;
 mod inline;
 mod services;
+pub mod types;
 
 pub use id::{ResourceId, is_group_name};
 pub use inline::{InlineChild, check_subnets};

@@ -102,7 +102,13 @@ async fn a_preview_below_another_resource_shows_nothing_of_a_cluster() {
     let kind = "Microsoft.ContainerService/managedClusters/agentPools";
     let pool = json!({"type": kind, "name": "c/work", "scope": "Microsoft.Network/publicIPAddresses/a"});
     let template = json!({"resources": [pool]}).to_string();
-    deploy(&api, &template, json!({"mode": "Incremental"})).await;
+    let (status, answer) = request(&api, "PUT", "", &template, json!({"mode": "Incremental"})).await;
+    assert!(status == 400 && !answer.to_string().contains("vmSize"), "{answer}");
+
+    // An earlier release has stored such a resource.
+    let below = "Microsoft.Network/publicIPAddresses/a/providers/Microsoft.ContainerService/managedClusters/c";
+    let id = api.id(&format!("{GROUP}/providers/{below}/agentPools/work"));
+    api.region.resources.put(&id.to_lowercase(), json!({"id": id, "name": "work", "type": kind})).await.unwrap();
     let (_, answer) = request(&api, "POST", "/whatIf", &template, json!({"mode": "Incremental"})).await;
     assert!(answer["status"] == "Succeeded" && !answer.to_string().contains("vmSize"), "{answer}");
 }

@@ -1,0 +1,56 @@
+//! `operations` of a cluster and of a pool, which `az aks operation` reads. The region keeps them for 24 hours.
+
+use serde_json::Value;
+
+use super::request::{Reply, Request, no_such_path};
+use crate::error::{ArmError, ArmResult};
+use crate::region::{OperationStatus, Region, Target};
+
+/// Whether a path below a cluster is one of these.
+pub fn serves(path: &[&str]) -> bool {
+    matches!(path, ["operations", ..] | ["agentpools", _, "operations", ..])
+}
+
+/// Responds to a `GET` of such a path. `key` is `group/name` in lower case.
+pub fn get(region: &Region, request: &Request, key: &str, path: &[&str]) -> ArmResult<Reply> {
+    let kind = "Microsoft.ContainerService/managedClusters";
+    let cluster = region.clusters.get(key);
+    let cluster = cluster.ok_or_else(|| ArmError::no_resource(kind, request.segment(7), request.segment(3)))?;
+    let (pool, rest) = match path {
+        ["agentpools", name, _, rest @ ..] => {
+            let missing = || ArmError::no_resource(&format!("{kind}/agentPools"), name, &cluster.group);
+            (Some(cluster.pool(name).ok_or_else(missing)?.pool.name.as_str()), rest)
+        }
+        _ => (None, &path[1..]),
+    };
+
+    // An operation on the whole cluster is one of each pool, too. An earlier cluster may have had the same name.
+    let mut operations = region.operations.list("");
+    operations.retain(|(_, operation)| {
+        matches!(&operation.target, Target::Cluster(target) if target == key)
+            && operation.ended.is_none_or(|ended| ended >= cluster.created)
+            && pool.zip(operation.pool.as_deref()).is_none_or(|(wanted, own)| wanted == own)
+    });
+    operations.sort_by_key(|(_, operation)| (operation.status == OperationStatus::InProgress, operation.started));
+
+    let owner = pool.map_or_else(|| cluster.id(), |pool| format!("{}/agentPools/{pool}", cluster.id()));
+    let documents = operations.iter().rev().map(|(id, operation)| {
+        let mut document = operation.document(id, &format!("{owner}/operations/{id}"));
+        document["resourceId"] = owner.as_str().into();
+        if operation.status == OperationStatus::Succeeded {
+            document["percentComplete"] = 100.into();
+        }
+        document
+    });
+    let mut documents: Vec<Value> = documents.collect();
+    match rest {
+        [] => Ok(Reply::list(documents)),
+        [name] => {
+            let position = documents.iter().position(|document| *name == "latest" || document["name"] == *name);
+            let message = format!("The operation {name} was not found. Operations are kept for 24 hours.");
+            let position = position.ok_or_else(|| ArmError::new(404, "OperationNotFound", message))?;
+            Ok(Reply::ok(documents.swap_remove(position)))
+        }
+        _ => Err(no_such_path(request)),
+    }
+}

@@ -16,10 +16,11 @@ use crate::program::Program;
 mod commands;
 mod items;
 mod region;
+mod server;
 mod upgrade;
 
 /// Releases (commits) that must stay compatible.
-const RELEASES: [&str; 2] = ["70dc292", "f4f88b1"];
+const RELEASES: [&str; 3] = ["70dc292", "f4f88b1", "c0788007"];
 
 fn file(release: &str, name: &str) -> PathBuf {
     Path::new("tests/released").join(release).join(name)

@@ -28,15 +28,21 @@ fn every_flag_is_still_there() {
 }
 
 #[test]
-fn every_flag_of_kube_apiserver_is_still_there() {
+fn every_flag_of_the_programs_of_kubernetes_is_still_there() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let program = folder.path().join("kube-apiserver");
-    std::os::unix::fs::symlink(KELSON, &program).expect("a link");
-    let help = succeeds(Command::new(program).arg("--help").output().expect("kelson starts"));
-    let words: Vec<&str> = help.split(|letter: char| letter.is_whitespace() || ",=[".contains(letter)).collect();
-    let flags = text("f4f88b1", "apiserver-flags.txt");
-    let lost: Vec<&str> = flags.lines().filter(|flag| !words.contains(flag)).collect();
-    assert!(lost.is_empty(), "f4f88b1 had {lost:?}");
+    for (name, releases) in
+        [("apiserver", &RELEASES[1..]), ("controller-manager", &RELEASES[2..]), ("scheduler", &RELEASES[2..])]
+    {
+        let program = folder.path().join(format!("kube-{name}"));
+        std::os::unix::fs::symlink(KELSON, &program).expect("a link");
+        let help = succeeds(Command::new(program).arg("--help").output().expect("kelson starts"));
+        let words: Vec<&str> = help.split(|letter: char| letter.is_whitespace() || ",=[".contains(letter)).collect();
+        for release in releases {
+            let flags = text(release, &format!("{name}-flags.txt"));
+            let lost: Vec<&str> = flags.lines().filter(|flag| !words.contains(flag)).collect();
+            assert!(lost.is_empty(), "kube-{name} of {release} had {lost:?}");
+        }
+    }
 }
 
 /// Each line of `commands.txt` succeeds and prints the JSON fields that it printed before.

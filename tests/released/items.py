@@ -26,6 +26,8 @@ class Members:
     methods: list[str] = field(default_factory=list)
     fields: list[str] = field(default_factory=list)
     variants: list[str] = field(default_factory=list)
+    # Other crates can name all fields or variants, so a further one breaks them.
+    is_exhaustive: bool = False
 
 
 @dataclass
@@ -91,6 +93,8 @@ def read_module(name: str, text: str, folder: str) -> None:
                 members.fields = re.findall(r"^    pub ([\w#]+):", body, re.M)
             elif definition[1] == "enum" and not is_generic:
                 members.variants = re.findall(r"^    ([A-Z]\w*)", body, re.M)
+            has_private_field = definition[1] == "struct" and re.search(r"^    (pub\(.*\) )?[\w#]+:", item, re.M)
+            members.is_exhaustive = not ("non_exhaustive" in attributes or "#[cfg" in item or has_private_field)
 
 
 def resolve(name: str, path: list[str], depth: int = 0) -> str | Members | None:
@@ -131,14 +135,16 @@ def write_crate(crate: str, file: Path) -> None:
     for path, members in sorted(items.items(), key=lambda export: export[0].count(":")):
         if members and id(members) not in written:
             written.add(id(members))
-            for kind, names in vars(members).items():
+            prefix = "all_" if members.is_exhaustive else ""
+            macros = {"methods": members.methods, f"{prefix}fields": members.fields}
+            for kind, names in (macros | {f"{prefix}variants": members.variants}).items():
                 line = f"{kind}! {{ {crate}::{path}: {' '.join(names)} }}"
                 lines += textwrap.wrap(line, 120) if names else []
     file.write_text("\n".join(lines) + "\n")
 
 
 for root in sorted(file.removesuffix("/src/lib.rs") for file in files if file.endswith("/src/lib.rs")):
-    if package := re.search(r'^name = "(kelson-.*)"', show(f"{root}/Cargo.toml"), re.M):
+    if package := re.search(r'^name = "(kelson-(?!skip).*)"', show(f"{root}/Cargo.toml"), re.M):
         read_module(package[1].replace("-", "_"), show(f"{root}/src/lib.rs"), f"{root}/src")
 for owner, content in modules.items():
     for type_path, names in content.implementations:

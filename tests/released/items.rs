@@ -1,5 +1,6 @@
 //! The public items of the released commits. This module compiles as long as code that names them does: a moved item
-//! keeps its path through a re-export, and a renamed one keeps its old name as a deprecated alias.
+//! keeps its path through a re-export, and a renamed one keeps its old name as a deprecated alias. From c0788007
+//! on, a new field or variant of an exhaustive type is an error, too.
 
 #![allow(deprecated, unused_imports)]
 
@@ -32,7 +33,31 @@ macro_rules! variants {
     };
 }
 
+/// Names all fields of a struct that other crates can construct, so that a new one does not compile.
+macro_rules! all_fields {
+    ($type:path: $($name:ident)+) => {
+        const _: fn(&$type) = |released| {
+            use $type as Released;
+            let Released { $($name: _,)+ } = released;
+        };
+    };
+}
+
+/// Names all variants of an enum that other crates can match without a wildcard.
+macro_rules! all_variants {
+    ($type:path: $($name:ident)+) => {
+        const _: fn(&$type) = |released| {
+            use $type as Released;
+            match released {
+                $(Released::$name { .. } => {})+
+            }
+        };
+    };
+}
+
 #[path = "70dc292/items.rs"]
 mod at_70dc292;
+#[path = "c0788007/items/mod.rs"]
+mod at_c0788007;
 #[path = "f4f88b1/items/mod.rs"]
 mod at_f4f88b1;

@@ -92,6 +92,25 @@ owner='"apiVersion":"example.com/v1","kind":"Widget","name":"first","uid":"'$("$
 kill $pid; wait $pid || true
 pack dev dev
 
+echo "a server, and a backup of it from before its last change"
+server() { "$kelson" server "$@" --data-dir server; }
+server --no-node --name first --bind-address 127.70.29.4 --api-port 16443 --peer-port 12380 >server.log 2>&1 &
+pid=$!
+until grep -q '^ready' server.log; do kill -0 $pid; sleep 0.2; done
+kubectl=(kubectl --kubeconfig server/admin.kubeconfig)
+"${kubectl[@]}" create deployment web --image=nginx
+"${kubectl[@]}" create secret generic key --from-literal=word=hush
+"${kubectl[@]}" create serviceaccount robot
+"${kubectl[@]}" create rolebinding robot --clusterrole=view --serviceaccount=default:robot
+"${kubectl[@]}" create token robot --duration=87600h >robot.txt
+"${kubectl[@]}" get namespaces,deployments,secrets,serviceaccounts -A --no-headers \
+  -o custom-columns=KIND:kind,NAMESPACE:metadata.namespace,NAME:metadata.name,UID:metadata.uid | sort >"$out/server.txt"
+server backup
+server token >server-token.txt
+"${kubectl[@]}" create configmap later
+pkill -P $pid; wait $pid || true
+pack server server server-token.txt robot.txt
+
 echo "a region of two months ago, so that the invoice of its month is final"
 began=$(date -u -d "$(date -u +%Y-%m-10) - 2 months" +%s)
 date -u -d "@$began" +%Y-%m >"$out/month.txt"
@@ -113,6 +132,9 @@ kubectl=(kubectl --kubeconfig running.kubeconfig)
 "${kubectl[@]}" create deployment web --image=nginx --replicas=3
 "${kubectl[@]}" create configmap settings --from-literal=colour=blue
 "${kubectl[@]}" rollout status deployment web --timeout=60s
+cluster backup running prepared
+cluster fork running copy
+"${kubectl[@]}" create configmap later
 stop_region
 at 3
 start_region cloud
@@ -122,7 +144,8 @@ change stop stopped
 change delete deleted
 change scale running --node-count 3
 until "$kelson" logs running --data-dir cloud -q 'KubePodInventory | take 1' | grep -q web-; do sleep 1; done
-for name in running stopped; do cluster show $name; done >"$out/clusters.json"
+change sleep copy
+for name in running stopped copy; do cluster show $name; done >"$out/clusters.json"
 stop_region
 for table in AKSControlPlane AKSAudit KubeEvents KubePodInventory KubeNodeInventory Perf; do
   echo "$table $("$kelson" logs running --data-dir cloud -q $table -o json | sha256sum | cut -c1-32)"
@@ -141,6 +164,8 @@ flags() {
 }
 commands() { "$kelson" "$@" --help 2>/dev/null | sed -n '/^Commands:/,/^$/s/^  \([a-z][a-z-]*\) .*/\1/p'; }
 for command in $(commands); do flags "$command"; done >"$out/flags.txt"
-ln -s "$kelson" kube-apiserver
-./kube-apiserver --help | grep -oE '^ +(-[a-zA-Z], )?--[a-z0-9-]+' | grep -oE -- '--[a-z0-9-]+' >"$out/apiserver-flags.txt"
+for program in apiserver controller-manager scheduler; do
+  ln -s "$kelson" kube-$program
+  ./kube-$program --help | grep -oE '^ +(-[a-zA-Z], )?--[a-z0-9-]+' | grep -oE -- '--[a-z0-9-]+' >"$out/$program-flags.txt"
+done
 ls -l "$out"

@@ -1,4 +1,5 @@
-//! A region of f4f88b1: a running, a stopped and a deleted cluster, a reservation, logs and a final invoice.
+//! The regions of releases: a running, a stopped and a deleted cluster, a reservation, logs and a final invoice. That
+//! of c0788007 also has a named backup and a sleeping fork, both from before the ConfigMap `later`.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,13 +7,12 @@ use std::process::Command;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::{KELSON, assert_kept, succeeds, text, unpack};
+use super::{KELSON, RELEASES, assert_kept, succeeds, text, unpack};
 use crate::cluster::START;
 use crate::kubectl::Kubectl;
 use crate::poll;
 use crate::program::Program;
 
-const RELEASE: &str = "f4f88b1";
 /// Longest time for a change of a cluster on a busy machine, in seconds.
 const CHANGE: u64 = 240;
 
@@ -32,49 +32,83 @@ fn cluster(region: &Path, arguments: &[&str]) -> String {
 /// The region does not run here, because it would remove rows of more than 30 days.
 #[test]
 fn every_row_of_the_logs_is_read() {
-    let folder = unpack(RELEASE, "cloud");
-    for line in text(RELEASE, "logs.txt").lines() {
-        let (table, expected) = line.split_once(' ').expect("a table and a hash");
-        let mut query = kelson("logs", &folder.path().join("cloud"), &["running", "-q", table, "-o", "json"]);
-        let printed = succeeds(query.output().expect("kelson starts"));
-        let answer: Value = serde_json::from_str(&printed).expect("JSON");
-        assert!(answer["tables"][0]["rows"][0].is_array(), "{table} has no rows");
-        assert_eq!(&format!("{:x}", Sha256::digest(&printed))[..32], expected, "{table}");
+    for release in &RELEASES[1..] {
+        let folder = unpack(release, "cloud");
+        for line in text(release, "logs.txt").lines() {
+            let (table, expected) = line.split_once(' ').expect("a table and a hash");
+            let mut query = kelson("logs", &folder.path().join("cloud"), &["running", "-q", table, "-o", "json"]);
+            let printed = succeeds(query.output().expect("kelson starts"));
+            let answer: Value = serde_json::from_str(&printed).expect("JSON");
+            assert!(answer["tables"][0]["rows"][0].is_array(), "{release}: {table} has no rows");
+            assert_eq!(&format!("{:x}", Sha256::digest(&printed))[..32], expected, "{release}: {table}");
+        }
     }
+}
+
+/// Starts the region of a release, and checks its invoice and its clusters.
+fn start(release: &str, region: &Path) -> Program {
+    let mut command = kelson("cloud", region, &["--listen", "127.0.0.1:0", "--portal-listen", "127.0.0.1:0"]);
+    let mut program = Program::start("kelson cloud", &mut command);
+    program.wait_until_ready(START);
+
+    let invoice = cluster(region, &["cost", "--month", text(release, "month.txt").trim(), "-o", "json"]);
+    let parse = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
+    assert_kept("invoice", &parse(&text(release, "invoice.json")), &parse(&invoice), &[]);
+
+    for before in serde_json::Deserializer::from_str(&text(release, "clusters.json")).into_iter::<Value>() {
+        let mut before = before.expect("JSON");
+        // These releases showed the pools of a stopped cluster as running.
+        let power_state = before["properties"]["powerState"].clone();
+        before["properties"]["agentPoolProfiles"][0]["powerState"] = power_state;
+        let name = before["name"].as_str().expect("a name");
+        // A newer node image is rolled out at the start.
+        let changing = ["eTag", "provisioningState", "nodeImageVersion"];
+        assert_kept(name, &before, &parse(&cluster(region, &["show", name])), &changing);
+    }
+    assert!(!cluster(region, &["list"]).contains("deleted"));
+    program
+}
+
+/// Repeats a command until it succeeds. The region is ready before the clusters that it starts again, and the roll-out
+/// of a newer node image may be in the way.
+fn change(region: &Path, arguments: &[&str]) {
+    poll::until(&arguments.join(" "), CHANGE, || {
+        let output = kelson("cluster", region, arguments).output().expect("kelson starts");
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+    });
+}
+
+#[test]
+fn a_fork_wakes_and_a_backup_is_restored() {
+    let folder = unpack("c0788007", "cloud");
+    let region = folder.path().join("cloud");
+    let _program = start("c0788007", &region);
+    let has_the_earlier_state = |kubectl: &Kubectl| {
+        kubectl.until(&["get", "configmap", "later"], "NotFound");
+        kubectl.until(&["get", "deployment", "web"], "3/3");
+        assert_eq!(kubectl.ok(&["get", "configmap", "settings", "-o", "jsonpath={.data.colour}"]), "blue");
+    };
+
+    change(&region, &["wake", "copy"]);
+    change(&region, &["credentials", "copy"]);
+    let Some(kubectl) = Kubectl::new(&folder.path().join("kubeconfig")) else { return };
+    has_the_earlier_state(&kubectl);
+
+    change(&region, &["credentials", "running"]);
+    kubectl.until(&["get", "configmap", "later", "-o", "name"], "configmap/later");
+    change(&region, &["restore", "running", "--backup", "prepared"]);
+    has_the_earlier_state(&kubectl);
 }
 
 #[test]
 fn clusters_and_invoices_of_a_region_go_on() {
-    let folder = unpack(RELEASE, "cloud");
+    let folder = unpack("f4f88b1", "cloud");
     let region = folder.path().join("cloud");
-    let mut command = kelson("cloud", &region, &["--listen", "127.0.0.1:0", "--portal-listen", "127.0.0.1:0"]);
-    let mut program = Program::start("kelson cloud", &mut command);
-    program.wait_until_ready(START);
-
-    let invoice = cluster(&region, &["cost", "--month", text(RELEASE, "month.txt").trim(), "-o", "json"]);
-    let parse = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
-    assert_kept("invoice", &parse(&text(RELEASE, "invoice.json")), &parse(&invoice), &[]);
-
-    for before in serde_json::Deserializer::from_str(&text(RELEASE, "clusters.json")).into_iter::<Value>() {
-        let before = before.expect("JSON");
-        let name = before["name"].as_str().expect("a name");
-        // A newer node image is rolled out at the start.
-        let changing = ["eTag", "provisioningState", "nodeImageVersion"];
-        assert_kept(name, &before, &parse(&cluster(&region, &["show", name])), &changing);
-    }
-    assert!(!cluster(&region, &["list"]).contains("deleted"));
+    let _program = start("f4f88b1", &region);
 
     cluster(&region, &["start", "stopped"]);
     let kubeconfig = folder.path().join("kubeconfig");
-    // The region is ready before the clusters that it starts again.
-    let credentials = |name: &str| {
-        let mut command = kelson("cluster", &region, &["credentials", name, "--kubeconfig"]);
-        command.arg(&kubeconfig);
-        poll::until(&format!("{name} has credentials"), CHANGE, || {
-            let output = command.output().expect("kelson starts");
-            if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
-        });
-    };
+    let credentials = |name: &str| change(&region, &["credentials", name]);
     credentials("stopped");
     let Some(kubectl) = Kubectl::new(&kubeconfig) else { return };
     poll::until("the stopped cluster has its nodes", CHANGE, || {
@@ -89,13 +123,7 @@ fn clusters_and_invoices_of_a_region_go_on() {
 
 /// Scales, upgrades, updates and deletes the stored clusters. `kubectl` is a client of the cluster `running`.
 fn change_and_delete(region: &Path, kubectl: &Kubectl) {
-    // The roll-out of a newer node image may be in the way.
-    let change = |arguments: &[&str]| {
-        poll::until(&arguments.join(" "), CHANGE, || {
-            let output = kelson("cluster", region, arguments).output().expect("kelson starts");
-            if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
-        });
-    };
+    let change = |arguments: &[&str]| change(region, arguments);
     change(&["delete", "stopped"]);
     change(&["scale", "running", "--node-count", "1"]);
     // This sends the whole document back, as `az aks update` does.

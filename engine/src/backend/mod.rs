@@ -127,7 +127,8 @@ pub trait Backend: Send + Sync + 'static {
         Err(Error::Storage("a store in memory has no checkpoints".to_owned()))
     }
 
-    /// Estimated size of the data in bytes, including data that is only in memory.
+    /// Estimated size of the data in bytes, including data that is only in memory. Copies that exist only for a
+    /// running compaction or a pinned view do not count.
     fn size_bytes(&self) -> u64;
 
     /// Estimated part of [`Backend::size_bytes`] that is not occupied by overwritten or deleted values.

@@ -444,7 +444,8 @@ impl Backend for RocksBackend {
     }
 
     fn size_bytes(&self) -> u64 {
-        self.sum_properties(["rocksdb.total-sst-files-size", "rocksdb.cur-size-all-mem-tables"])
+        // The total size would include replaced files for as long as a reader has them open.
+        self.sum_properties(["rocksdb.live-sst-files-size", "rocksdb.cur-size-all-mem-tables"])
     }
 
     fn in_use_bytes(&self) -> u64 {

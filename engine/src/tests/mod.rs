@@ -15,6 +15,8 @@ mod readers;
 mod replay;
 mod responses;
 mod sequences;
+#[cfg(feature = "rocksdb")]
+mod size;
 mod txn;
 mod watch;
 

@@ -51,7 +51,7 @@ pub enum Error {
     /// The target of a leadership transfer is not a voter.
     #[error("etcdserver: bad leader transferee")]
     BadTransferee,
-    /// The leadership was not transferred within the election timeout.
+    /// The leadership was not transferred in time.
     #[error("etcdserver: request timed out, leader transfer took too long")]
     TransferTimeout,
     /// This member was removed from its cluster. The node stops.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kelson_engine::Reader;
 
 use crate::{
+    cluster::leader_transfer::LeaderTransfer,
     leases::{Leases, renewals::Renewals},
     log::LogStore,
     peer::Transport,
@@ -23,6 +24,7 @@ pub(crate) struct Handles {
     pub(crate) forwarder: Arc<Forwarder>,
     pub(crate) queue: Arc<Queue>,
     pub(crate) sole_commits: Arc<SoleCommits>,
+    pub(crate) leader_transfer: Arc<LeaderTransfer>,
     pub(crate) read_index: Arc<ReadIndex>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) renewals: Arc<Renewals>,

@@ -22,6 +22,7 @@ use crate::state::Raft;
 use crate::{
     Config, Data, Error, Member, Stats, Status,
     cluster::{
+        leader_transfer,
         membership::{self, Change},
         reconfiguration::ChangeRequest,
     },
@@ -185,6 +186,42 @@ impl Node {
         self.inner.config.request_timeout
     }
 
+    /// The configured [`Config::election`].
+    pub fn election_timeout(&self) -> Duration {
+        self.inner.config.election
+    }
+
+    /// Time for which the running write of the log has lasted; zero if there is none.
+    pub fn log_write_time(&self) -> Duration {
+        self.inner.handles.log.shared().writing_since().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns when the running writes of log and state have ended. Reads do not wait for them, so only this shows a
+    /// disk that hangs.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] when a write has lasted for [`Config::request_timeout`], [`Error::Stopped`].
+    pub async fn confirm_storage(&self) -> Result<(), Error> {
+        const PAUSE: Duration = Duration::from_millis(5);
+        let log = self.inner.handles.log.shared();
+        let running = log.writing_since();
+        let written = async {
+            self.wait_for_running_task().await?;
+            while running.is_some() && log.writing_since() == running {
+                tokio::time::sleep(PAUSE).await;
+            }
+            Ok(())
+        };
+
+        let left = self.inner.config.request_timeout.saturating_sub(self.log_write_time());
+        timeout(left, written).await.unwrap_or(Err(Error::Timeout))
+    }
+
+    /// Returns when the node's running task has yielded. One task runs at a time, and applies an entry in one step.
+    async fn wait_for_running_task(&self) -> Result<(), Error> {
+        self.inner.executor.spawn(async {}).await.map_err(|_| self.explain(Error::Stopped))
+    }
+
     /// Returns when all writes that were acknowledged before the call can be read here. A linearizable read is this
     /// followed by a read. Returns immediately if this member is the only voter. Otherwise all waiting readers share
     /// one round of heartbeats.
@@ -324,22 +361,25 @@ impl Node {
         read_index::applied(&self.inner.handles.raft, index, self.inner.config.request_timeout).await
     }
 
-    /// Transfers the leadership and returns when `to` leads.
+    /// Transfers the leadership and returns when `to` leads. This member leads on, in the same term, if `to` does not
+    /// answer and catch up within two election timeouts, or if a later call names another member before that.
     ///
     /// # Errors
-    /// [`Error::NotLeader`], [`Error::BadTransferee`] if `to` is not a voter, [`Error::TransferTimeout`].
+    /// [`Error::NotLeader`], [`Error::BadTransferee`] for a learner or an unknown ID, [`Error::TransferTimeout`].
     pub async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
-        if !self.is_leader() {
-            return Err(Error::NotLeader);
-        }
-        let votes = self.inner.metrics.borrow_watched().membership_config.voter_ids().any(|id| id == to);
-        if !votes {
-            return Err(Error::BadTransferee);
-        }
+        let transfer = self.inner.handles.leader_transfer.clone();
+        transfer.select(to)?;
         if to == self.inner.config.node_id {
             return Ok(());
         }
-        self.inner.handles.raft.trigger().transfer_leader(to).await.map_err(|_| self.explain(Error::Stopped))?;
+
+        let started = if leader_transfer::IS_PREPARED {
+            self.inner.executor.spawn(async move { transfer.start(to).await }).await.unwrap_or(Err(Error::Stopped))
+        } else {
+            transfer.trigger(to).await
+        };
+        started.map_err(|error| self.explain(error))?;
+
         let mut metrics = self.inner.metrics.clone();
         let moved = async {
             while metrics.borrow_watched().current_leader != Some(to) {
@@ -350,6 +390,14 @@ impl Node {
             Ok(())
         };
         timeout(self.inner.config.election * 2, moved).await.unwrap_or(Err(Error::TransferTimeout))
+    }
+
+    /// Transfers the leadership, if this member has it, to any voter that answers and has caught up. Takes two election
+    /// timeouts at most. [`Node::shutdown`] does this too, but the successor cannot connect to closed listeners.
+    pub async fn hand_over(&self) {
+        let transfer = self.inner.handles.leader_transfer.clone();
+        // An error means that the node has stopped.
+        let _ = self.inner.executor.spawn(async move { transfer.hand_over().await }).await;
     }
 
     /// Starts an election without waiting for the election timeout, for members that start at the same time. It begins
@@ -541,6 +589,8 @@ impl Node {
     /// # Errors
     /// [`Error::Stopped`] if the node stops before, [`Error::Engine`] if the disk fails.
     pub async fn compaction_done(&self) -> Result<(), Error> {
+        // A compaction is visible to readers shortly before it is marked as pending.
+        self.wait_for_running_task().await?;
         let mut compacting = self.inner.compacting.clone();
         let done = compacting.wait_for(|pending| !pending).await.map(drop);
         done.map_err(|_| self.explain(Error::Stopped))?;

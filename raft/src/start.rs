@@ -12,13 +12,14 @@ use std::{
 
 use kelson_engine::{Backend, Engine, Reader};
 use openraft::{ServerState, SnapshotPolicy, async_runtime::WatchReceiver, errors::Fatal};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
 use crate::{
     Config, Error, Member,
     cluster::{
         bootstrap::{self, Bootstrap},
         cluster_log,
+        leader_transfer::{self, LeaderTransfer},
         membership::Change,
         reconfiguration::{self, Reconfigurator},
         sole_member,
@@ -31,7 +32,7 @@ use crate::{
     },
     log::{self, LogStore, retention::LogRetention, writer::LogThread},
     node::Inner,
-    peer::{Dial, PeerServer, Receiving, Timing, Transport, network::Network, prober},
+    peer::{Dial, MAX_HANDSHAKES, PeerServer, Receiving, Timing, Transport, network::Network, prober},
     proposal::{
         batch_delay::BatchDelay,
         forwarder::Forwarder,
@@ -159,6 +160,7 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
 
     let failure = Arc::new(OnceLock::new());
     let (stop, stopping) = watch::channel(false);
+    let (close_streams, closing) = watch::channel(false);
     let (ended_tx, ended) = watch::channel(None);
     let (fail, failing) = mpsc::channel(1);
     handles.transport.set_failure_channel(fail.clone());
@@ -168,11 +170,12 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
         staging: parts.staging.clone(),
         receiving: Receiving::default(),
         fail,
+        handshakes: Semaphore::new(MAX_HANDSHAKES),
         stopping: stopping.clone(),
+        closing: if leader_transfer::IS_PREPARED { closing } else { stopping.clone() },
     });
     let background = BackgroundTasks {
         handles: handles.clone(),
-        election: config.election,
         proposer,
         tasks,
         log_thread,
@@ -180,6 +183,7 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
         failure: failure.clone(),
         failing,
         stopping,
+        close_streams,
         ended: ended_tx,
     };
     let inner = Inner {
@@ -249,6 +253,7 @@ async fn start_raft(
     Ok(Handles {
         read_index: Arc::new(ReadIndex::new(config.max_inflight)),
         renewals: Arc::new(Renewals::new(config.max_inflight)),
+        leader_transfer: Arc::new(LeaderTransfer::new(raft.clone(), transport.clone(), config.election)),
         defrag: Defrag::new(reader.clone(), log.clone()),
         sole_commits: SoleCommits::new(raft.clone(), log.clone(), transport.clone(), applier),
         raft,
@@ -487,7 +492,6 @@ async fn flush_when_wanted(handles: Handles, wanted: Arc<Notify>, limits: Retent
 /// Tasks that run until the node stops.
 pub(crate) struct BackgroundTasks {
     handles: Handles,
-    election: Duration,
     proposer: JoinHandle<()>,
     tasks: Vec<JoinHandle<()>>,
     log_thread: LogThread,
@@ -496,6 +500,8 @@ pub(crate) struct BackgroundTasks {
     /// Receives errors from other parts of the node that must stop it.
     failing: mpsc::Receiver<Error>,
     stopping: watch::Receiver<bool>,
+    /// Ends the streams of other members.
+    close_streams: watch::Sender<bool>,
     ended: watch::Sender<Option<Result<(), Error>>>,
 }
 
@@ -535,7 +541,9 @@ impl BackgroundTasks {
         self.handles.queue.close();
         let _ = self.proposer.await;
         drain(&self.handles).await;
-        transfer_leadership(&self.handles.raft, self.election).await;
+        // The successor may need the vote of this member, and its first heartbeat ends the wait.
+        self.handles.leader_transfer.hand_over().await;
+        self.close_streams.send_replace(true);
         // Waits for the raft core. An error means that it had stopped before.
         let _ = self.handles.raft.shutdown().await;
         self.handles.read_index.close();
@@ -574,33 +582,6 @@ async fn drain(handles: &Handles) {
     };
     if tokio::time::timeout(PATIENCE, settled).await.is_err() {
         tracing::warn!("stopping with commands under way: the disk does not answer");
-    }
-}
-
-/// Transfers the leadership to the voter with the longest log, which avoids an election timeout.
-async fn transfer_leadership(raft: &Raft, limit: Duration) {
-    let mut metrics = raft.metrics();
-    let me = *raft.node_id();
-    let next = {
-        let now = metrics.borrow_watched();
-        let leads = now.running_state.is_ok() && now.state == ServerState::Leader;
-        let votes: Vec<u64> = now.membership_config.voter_ids().collect();
-        let matched = now.replication.iter().flatten().filter(|(id, _)| **id != me && votes.contains(id));
-        if leads { matched.max_by_key(|(_, at)| **at).map(|(id, _)| *id) } else { None }
-    };
-    let Some(next) = next else { return };
-    if raft.trigger().transfer_leader(next).await.is_err() {
-        return;
-    }
-    let handed = async {
-        while metrics.borrow_watched().current_leader.is_none_or(|leader| leader == me) {
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        }
-    };
-    if tokio::time::timeout(limit, handed).await.is_err() {
-        tracing::warn!("member {next:x} has not taken the lead in time");
     }
 }
 

@@ -64,6 +64,8 @@ pub(crate) struct Shared {
     /// Newest committed log ID. Written together with the next batch, never alone.
     pub(crate) committed: Mutex<Option<LogId>>,
     pub(crate) syncs: SyncHistogram,
+    /// Start of the running write.
+    writing_since: Mutex<Option<Instant>>,
     /// Number of unfinished requests, without [`Request::Stop`].
     pending: AtomicUsize,
     /// Notified when a request waits.
@@ -77,10 +79,15 @@ impl Shared {
             durable_end: AtomicU64::new(last.map_or(0, |last| last + 1)),
             committed: Mutex::new(committed),
             syncs: SyncHistogram::default(),
+            writing_since: Mutex::new(None),
             pending: AtomicUsize::new(0),
             #[cfg(feature = "sim")]
             filled: tokio::sync::Notify::new(),
         }
+    }
+
+    pub(crate) fn writing_since(&self) -> Option<Instant> {
+        *self.writing_since.lock()
     }
 
     pub(crate) fn durable(&self) -> Option<u64> {
@@ -339,7 +346,10 @@ impl Writer {
             return;
         }
         let start = Instant::now();
-        if let Err(error) = self.disk.write(changes, sync) {
+        *self.shared.writing_since.lock() = Some(start);
+        let written = self.disk.write(changes, sync);
+        *self.shared.writing_since.lock() = None;
+        if let Err(error) = written {
             self.fail(&error);
         } else if sync {
             self.shared.syncs.record(start.elapsed());

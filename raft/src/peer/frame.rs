@@ -26,6 +26,10 @@ pub(super) const HEAD: usize = 4;
 /// as large as the limit of a request. Memory is allocated only for received data.
 pub(super) const LONGEST_BEFORE: usize = 256 << 20;
 
+/// Longest frame before the handshake is complete, when the other end can be any client. A handshake has less than 100
+/// bytes, and a refusal one sentence.
+const LONGEST_HANDSHAKE: usize = 8 << 10;
+
 /// Pieces up to this length are copied into a common buffer. Longer ones are written directly.
 const COPIED: usize = 8 << 10;
 
@@ -57,7 +61,8 @@ impl Agreed {
     /// Longest allowed frame.
     fn longest(self) -> usize {
         match self.version {
-            0 | 1 => LONGEST_BEFORE,
+            0 => LONGEST_HANDSHAKE,
+            1 => LONGEST_BEFORE,
             _ => u32::MAX as usize,
         }
     }
@@ -332,6 +337,13 @@ mod tests {
             done = both => assert!(done.is_ok(), "the sender waits for a receipt"),
             () = receipts => {}
         }
+    }
+
+    #[tokio::test]
+    async fn a_long_frame_before_the_handshake_is_refused_by_its_length() {
+        let head = u32::try_from(LONGEST_HANDSHAKE + 1).unwrap().to_le_bytes();
+        let refused = Frames::new(&head[..]).next().await.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::InvalidData, "{refused}");
     }
 
     #[tokio::test]

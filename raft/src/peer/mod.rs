@@ -25,7 +25,7 @@ pub(crate) use append::Appends;
 pub use discovery::{ClusterInfo, discover_cluster};
 pub(crate) use link::CallError;
 pub(crate) use message::Kind;
-pub(crate) use server::PeerServer;
+pub(crate) use server::{MAX_HANDSHAKES, PeerServer};
 #[cfg(feature = "rocksdb")]
 pub(crate) use staging::DirStaging;
 pub(crate) use staging::{MemoryStaging, Staging};

@@ -65,18 +65,23 @@ pub(crate) async fn probe(transport: &Transport) -> Vec<(u64, Result<Duration, S
     let others = transport.others();
     transport.active_peers.retain(&others);
     let calls = others.into_iter().map(|member| async move {
-        // Members of every version answer this at once, and it changes nothing: no lease has the ID 0.
-        let (link, begun) = (transport.link(member), Instant::now());
-        let no_lease = message::encode_number(0);
-        let call = link.call(transport, Kind::Left, transport.timing.stall, |frame| frame.put(&no_lease)).await;
-        let now = Instant::now();
-        let answer = match call {
-            Ok(_) | Err(CallError::Refused(_)) => Ok(now - begun),
-            Err(CallError::Unreached(error)) => Err(error.to_string()),
-            Err(CallError::Lost(why)) => Err(why),
-        };
-        transport.active_peers.probed(member, answer.is_ok(), now);
+        let answer = ping(transport, member).await;
+        transport.active_peers.probed(member, answer.is_ok(), Instant::now());
         (member, answer)
     });
     futures_util::future::join_all(calls).await
+}
+
+/// Calls a member. Returns how long the call took, or why it has failed.
+pub(crate) async fn ping(transport: &Transport, member: u64) -> Result<Duration, String> {
+    let link = transport.link(member);
+    let begun = Instant::now();
+
+    // Members of every version answer this at once, and it changes nothing: no lease has the ID 0.
+    let no_lease = message::encode_number(0);
+    match link.call(transport, Kind::Left, transport.timing.stall, |frame| frame.put(&no_lease)).await {
+        Ok(_) | Err(CallError::Refused(_)) => Ok(begun.elapsed()),
+        Err(CallError::Unreached(error)) => Err(error.to_string()),
+        Err(CallError::Lost(why)) => Err(why),
+    }
 }

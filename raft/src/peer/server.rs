@@ -14,7 +14,7 @@ use openraft::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::{mpsc, oneshot, watch},
+    sync::{Semaphore, mpsc, oneshot, watch},
     time::timeout,
 };
 
@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     Error, Member,
-    cluster::{append_check::check_append, history, membership, reconfiguration::Reconfigurator},
+    cluster::{append_check::check_append, history, leader_transfer, membership, reconfiguration::Reconfigurator},
     handles::Handles,
     leases::renewals,
     proposal::batch::Batch,
@@ -39,6 +39,8 @@ use crate::{
 
 /// Timeout of the handshake.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Most streams whose handshake is incomplete. Further ones are closed, and members dial again.
+pub(crate) const MAX_HANDSHAKES: usize = 512;
 
 /// Everything that is needed to serve other members.
 pub(crate) struct PeerServer {
@@ -48,17 +50,21 @@ pub(crate) struct PeerServer {
     pub(crate) receiving: Receiving,
     /// Stops the node with this error.
     pub(crate) fail: mpsc::Sender<Error>,
+    pub(crate) handshakes: Semaphore,
+    /// Set when the node begins to stop. From then on it only takes part in the election of its successor.
     pub(crate) stopping: watch::Receiver<bool>,
+    /// Set when the streams have to end.
+    pub(crate) closing: watch::Receiver<bool>,
 }
 
 impl PeerServer {
     /// Serves a stream until it ends or the node stops.
     pub(crate) async fn serve(self: Arc<Self>, stream: Box<dyn Connection>) {
-        let mut stopping = self.stopping.clone();
+        let mut closing = self.closing.clone();
         let ended = tokio::select! {
             biased;
             ended = self.stream(stream) => ended,
-            _ = stopping.wait_for(|stop| *stop) => return,
+            _ = closing.wait_for(|close| *close) => return,
         };
         if let Err(error) = ended {
             tracing::debug!("a stream of another member has ended: {error}");
@@ -68,6 +74,7 @@ impl PeerServer {
     async fn stream(self: &Arc<Self>, stream: Box<dyn Connection>) -> io::Result<()> {
         let mut stream = CountedStream::new(stream, None);
         let greeted = async {
+            let _place = self.handshakes.try_acquire().map_err(|_| io::Error::other("too many handshakes"))?;
             handshake::greeting(&mut stream).await?;
             let mut frames = Frames::new(stream);
             let handshake = handshake::answer(
@@ -141,7 +148,15 @@ impl PeerServer {
         if !matches!(kind, Kind::Append | Kind::Transfer) && self.is_removed(from) {
             return Err(Error::Removed);
         }
+        // The caller repeats its request at the next leader. New entries would delay the handover.
+        if matches!(kind, Kind::Propose | Kind::Read | Kind::Renew | Kind::Change) && self.is_stopping() {
+            return Err(Error::NoLeader);
+        }
         match self.carry_out(from, kind, body).await {
+            // These calls can be repeated. The caller's own node has not stopped.
+            Err(Error::Stopped) if matches!(kind, Kind::Read | Kind::Renew) && self.is_stopping() => {
+                Err(Error::NoLeader)
+            }
             // Another member has said this about this one. The caller must not relate it to itself.
             Err(Error::Removed) => Err(Error::NoLeader),
             answer => answer,
@@ -225,6 +240,10 @@ impl PeerServer {
         let renewed =
             renewals::renew(&self.handles.leases, &self.handles.queue, Some(&self.handles.read_index), ids, term).await;
         if self.leads() == Some(term) { renewed } else { Err(Error::NoLeader) }
+    }
+
+    fn is_stopping(&self) -> bool {
+        leader_transfer::IS_PREPARED && *self.stopping.borrow()
     }
 
     /// The term in which this member leads.

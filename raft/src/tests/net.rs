@@ -1,8 +1,10 @@
 //! A network within the process, whose links can be cut one by one, and a cluster on it.
 
+mod hung;
 mod lost;
 mod older;
 mod slow;
+mod transfers;
 mod versions;
 
 use std::{

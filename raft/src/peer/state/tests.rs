@@ -27,7 +27,7 @@ use super::{
 use crate::{
     peer::{
         MemoryStaging,
-        frame::{self, Frame, Frames},
+        frame::{self, Agreed, Frame, Frames},
         message,
     },
     types::{LeaderId, LocalVote, LogId},
@@ -37,6 +37,13 @@ use crate::{
 const LAST: u64 = 7;
 /// Number of pieces of a whole snapshot.
 const PIECES: u64 = 20;
+
+/// A stream after its handshake.
+fn agreed(stream: DuplexStream) -> Frames<DuplexStream> {
+    let mut frames = Frames::new(stream);
+    frames.agree(Agreed { version: 1, caller: 1 });
+    frames
+}
 
 fn head(term: u64, number: u64) -> Vec<u8> {
     let leader = LeaderId { term, node_id: 1 };
@@ -82,14 +89,14 @@ impl Receiver {
     fn receive(&self, stream: DuplexStream) -> JoinHandle<io::Result<bool>> {
         let (staging, receiving, applied) = (self.staging.clone(), self.receiving.clone(), self.applied.clone());
         let applied = move || applied.load(Ordering::Relaxed);
-        tokio::spawn(async move { receive(Frames::new(stream), applied, staging, &receiving).await })
+        tokio::spawn(async move { receive(agreed(stream), applied, staging, &receiving).await })
     }
 
     /// Opens a stream that delivers these pieces and stays open.
     async fn with(&self, head: &[u8], pieces: &[Bytes]) -> (Frames<DuplexStream>, JoinHandle<io::Result<bool>>) {
         let (near, far) = duplex(64 << 10);
         let received = self.receive(far);
-        let mut near = Frames::new(near);
+        let mut near = agreed(near);
         frame::write(near.stream(), Frame::with(BEGIN, head)).await.unwrap();
         for (stored, piece) in (1_u64..).zip(pieces) {
             frame::write(near.stream(), Frame::with(PIECE, piece)).await.unwrap();
@@ -101,7 +108,7 @@ impl Receiver {
     async fn sends(&self, sending: &mut Outgoing, head: &[u8]) -> io::Result<Ended> {
         let (near, far) = duplex(64 << 10);
         let _received = self.receive(far);
-        sending.deliver(Frames::new(near), head).await
+        sending.deliver(agreed(near), head).await
     }
 
     /// Restarts with the stored snapshot.
@@ -148,7 +155,7 @@ async fn a_state_goes_on_where_its_stream_broke() {
     for _ in 0..PIECES {
         let (near, far) = cut(3 * PIECE_SIZE as u64 + 1000);
         let _received = member.receive(far);
-        assert!(sending.deliver(Frames::new(near), &head(1, 0)).await.is_err());
+        assert!(sending.deliver(agreed(near), &head(1, 0)).await.is_err());
         if member.has(&state) {
             break;
         }
@@ -176,7 +183,7 @@ async fn who_lost_what_it_had_gets_a_new_state() {
     let (near, far) = duplex(64 << 10);
     // Acknowledges only the first piece.
     let first = tokio::spawn(async move {
-        let mut far = Frames::new(far);
+        let mut far = agreed(far);
         assert_eq!(far.next().await.unwrap().unwrap().0, BEGIN);
         frame::write(far.stream(), Frame::with(READY, &message::encode_number(0))).await.unwrap();
         assert_eq!(far.next().await.unwrap().unwrap().0, PIECE);
@@ -184,7 +191,7 @@ async fn who_lost_what_it_had_gets_a_new_state() {
         far.stream().shutdown().await.unwrap();
         while let Ok(Some(_)) = far.next().await {}
     });
-    assert!(sending.deliver(Frames::new(near), &head(1, 0)).await.is_err());
+    assert!(sending.deliver(agreed(near), &head(1, 0)).await.is_err());
     first.await.unwrap();
     assert_eq!(sending.stored, 1);
     assert_eq!(Receiver::default().sends(&mut sending, &head(1, 0)).await.unwrap(), Ended::Forgotten);

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::grpc::backlog::ReadGate;
 use crate::grpc::send_queue::SendQueue;
+use crate::idle::Activity;
 use crate::listener::Serves;
 use crate::router::Router;
 use crate::tls::PeerCertificates;
@@ -14,4 +16,6 @@ pub(crate) struct ConnectionContext {
     pub(crate) is_encrypted: bool,
     pub(crate) peer: Option<PeerCertificates>,
     pub(crate) queue: SendQueue,
+    pub(crate) activity: Arc<Activity>,
+    pub(crate) read_gate: ReadGate,
 }

@@ -1,5 +1,6 @@
 //! State that all services share.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use kelson_engine::command::{Command, Outcome};
@@ -12,6 +13,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::auth::Authenticator;
 use crate::backup::SnapshotSender;
+use crate::grpc::backlog::Backlogs;
 use crate::grpc::send_budget::SendBudget;
 use crate::kv::quota::Quota;
 use crate::kv::read_executor::ReadExecutor;
@@ -31,6 +33,8 @@ pub(crate) struct Context {
     pub(crate) quota: Quota,
     /// Bounds the memory of large responses that are being sent.
     pub(crate) send_budget: SendBudget,
+    /// Bounds the memory of the other responses.
+    pub(crate) backlogs: Arc<Backlogs>,
     /// Bounds the requests that wait for a lock or an election.
     pub(crate) waiters: Semaphore,
     pub(crate) leader_monitor: LeaderMonitor,
@@ -52,6 +56,7 @@ impl Context {
                 options.unsent_patience,
                 options.unsent_stall,
             ),
+            backlogs: Backlogs::new(options.max_unsent_bytes / 2, options.max_large_reads),
             waiters: Semaphore::new(options.max_waiters.min(Semaphore::MAX_PERMITS)),
             metrics: Metrics::new(options.slow_request, options.extensive_metrics),
             node,

@@ -20,6 +20,7 @@ mod gateway;
 mod grpc;
 mod http1;
 mod http2;
+mod idle;
 mod kv;
 mod leader_monitor;
 mod lease;

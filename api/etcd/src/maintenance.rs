@@ -73,7 +73,9 @@ impl MaintenanceService {
         let action = match (AlarmAction::try_from(request.action), kind) {
             (Ok(AlarmAction::Get), _) => {
                 let node = &self.context.node;
-                node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
+                // etcd lists alarms through its log, by which `etcdctl endpoint health` notices a disk that hangs.
+                let confirmed = tokio::try_join!(node.read_barrier(), node.confirm_storage());
+                confirmed.map_err(|error| rpc_errors::from_raft(&error))?;
                 let all = node.reader().alarms();
                 return Ok(self.alarms(all.iter().filter(|alarm| kind.is_none_or(|kind| kind == alarm.kind))));
             }

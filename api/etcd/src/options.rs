@@ -55,6 +55,7 @@ pub struct ServerOptions {
     /// Maximum number of concurrent large reads; further ones wait. Bounds their memory and threads.
     pub max_large_reads: usize,
     /// Maximum memory of large responses (1 MiB and more) that are being sent, in bytes. Further responses wait.
+    /// Smaller responses may take half as much in addition.
     pub max_unsent_bytes: usize,
     /// Maximum time that a large response or a snapshot waits to be sent. Then it fails with `etcdserver: too many
     /// requests`.

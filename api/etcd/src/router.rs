@@ -29,6 +29,7 @@ use crate::endpoints::{access_control, peers, response};
 use crate::gateway::Gateway;
 use crate::grpc::body::{CountedRequest, CountedResponse, RequestBody};
 use crate::grpc::encoded_body::EncodedBody;
+use crate::grpc::send_budget::SendPermit;
 use crate::grpc::{compression, deadline};
 use crate::kv::KvService;
 use crate::lease::LeaseService;
@@ -230,6 +231,9 @@ impl Router {
         let mut response = translate_decode_error(response.unwrap_or_else(|never| match never {}));
         if let Some(body) = EncodedBody::detach(&mut response) {
             *response.body_mut() = body;
+        }
+        if let Some(permit) = response.extensions().get::<Arc<SendPermit>>().cloned() {
+            response = response.map(|body| permit.hold_with(body));
         }
         call.record_status(response.headers());
         let response = response.map(|body| Body::new(CountedResponse::new(body, call, deadline)));

@@ -29,7 +29,6 @@ pub(crate) const DOWNGRADE_FORMAT: &str = "etcdserver: wrong downgrade target ve
 pub(crate) const DOWNGRADE_TARGET: &str = "etcdserver: invalid downgrade target version";
 pub(crate) const UNKNOWN_METHOD: &str = "etcdserver: unknown method";
 pub(crate) const STOPPED: &str = "etcdserver: server stopped";
-pub(crate) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 pub(crate) const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 
 pub(crate) fn invalid(text: &str) -> Status {

@@ -27,9 +27,10 @@ pub(crate) async fn compact(context: Arc<Context>) {
     }
 }
 
-/// Ends the streams that require a leader whenever there is none, until the server stops.
+/// Ends the streams that require a leader after a lasting loss of it, until the server stops.
 pub(crate) async fn monitor_leader(context: Arc<Context>) {
-    context.shutdown.run_until_cancelled(context.leader_monitor.run(|| context.node.has_leader())).await;
+    let checks = context.leader_monitor.run(context.node.election_timeout(), || context.node.has_leader());
+    context.shutdown.run_until_cancelled(checks).await;
 }
 
 /// Compacts if the schedule says so. `now`: time since the start.

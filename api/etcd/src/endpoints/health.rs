@@ -22,7 +22,7 @@ pub(crate) enum Check {
     DataCorruption,
     /// This member's own state can be read.
     SerializableRead,
-    /// A linearizable read succeeds.
+    /// A linearizable read succeeds, and no write to the disk hangs.
     LinearizableRead,
     /// This member is a voter, so it serves all requests.
     NonLearner,
@@ -85,7 +85,11 @@ pub(crate) async fn read(context: &Context, serializable: bool) -> Result<(), St
         max_create_revision: 0,
     };
     let reads = &context.reads;
-    let confirmed = if serializable { Ok(()) } else { reads.confirm_leader().await };
+    // etcd's linearizable reads wait for a running sync. Those of clients do not here, so the check asks the storage.
+    let confirmed = match serializable {
+        true => Ok(()),
+        false => tokio::try_join!(reads.confirm_leader(), context.node.confirm_storage()).map(drop),
+    };
     let answer = match confirmed {
         Ok(()) => reads.local(request).await.map(drop),
         // The read waited for the full request timeout, and etcd reports a timeout.

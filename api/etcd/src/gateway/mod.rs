@@ -7,6 +7,7 @@ mod routes;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
@@ -33,6 +34,8 @@ const IGNORED_NAME: &str =
     "CommonName of client sending a request against gateway will be ignored and not used as expected";
 /// Headers with this prefix become gRPC metadata under the rest of their name.
 const METADATA: &str = "grpc-metadata-";
+/// Maximum time for the body of a unary request.
+const BODY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Routes of the gateway.
 pub(crate) struct Gateway {
@@ -150,7 +153,8 @@ impl Gateway {
         if body.size_hint().lower() > self.max_bytes as u64 {
             return Err(too_large(self.max_bytes));
         }
-        match Limited::new(body, self.max_bytes).collect().await {
+        let read = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, self.max_bytes).collect()).await;
+        match read.map_err(|_| Status::deadline_exceeded("the body of the request has not arrived in time"))? {
             Ok(whole) => Ok(whole.to_bytes()),
             Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(too_large(self.max_bytes)),
             Err(error) => Err(Status::invalid_argument(error.to_string())),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use tonic::Response;
 use tonic::body::Body;
@@ -20,4 +21,9 @@ impl EncodedBody {
     pub(crate) fn detach<T>(answer: &mut http::Response<T>) -> Option<Body> {
         answer.extensions_mut().remove::<Self>()?.0.lock().take()
     }
+}
+
+/// Trailers of a successful call.
+pub(crate) fn ok_trailers() -> HeaderMap {
+    HeaderMap::from_iter([(HeaderName::from_static("grpc-status"), HeaderValue::from_static("0"))])
 }

@@ -1,5 +1,6 @@
 //! gRPC over HTTP: request and response bodies, deadlines, compression, and the memory of responses on their way.
 
+pub(crate) mod backlog;
 pub(crate) mod body;
 pub(crate) mod compression;
 pub(crate) mod deadline;

@@ -7,15 +7,17 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::Status;
+use tonic::body::Body;
 
 use crate::rpc_errors;
 
 /// Number of checks per stall timeout.
-const CHECKS_PER_TIMEOUT: u32 = 8;
+pub(crate) const CHECKS_PER_TIMEOUT: u32 = 8;
 
 /// A bounded number of units for all large responses.
 pub(crate) struct SendBudget {
@@ -128,6 +130,14 @@ impl SendPermit {
     /// Counts a piece that the connection has taken.
     pub(crate) fn count_piece(&self) {
         self.pieces.fetch_add(1, Relaxed);
+    }
+
+    /// Keeps the permit for as long as `body` exists.
+    pub(crate) fn hold_with(self: Arc<Self>, body: Body) -> Body {
+        Body::new(body.map_frame(move |frame| {
+            self.count_piece();
+            frame
+        }))
     }
 
     pub(crate) fn pieces(&self) -> u64 {

@@ -1,6 +1,5 @@
 //! HTTP/1 connections, served by hyper.
 
-mod header_timeout;
 mod websocket;
 
 use std::convert::Infallible;
@@ -15,7 +14,7 @@ use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
@@ -25,18 +24,14 @@ use tonic::body::Body;
 use crate::connection_context::ConnectionContext;
 use crate::grpc::body::RequestBody;
 use crate::grpc::send_budget::{SendPermit, SendProgress, SendState, StallDetector};
-use header_timeout::HeaderTimer;
 use websocket::AcceptedWebSocket;
 
-/// Maximum time for the headers of a request, from their first byte, as in etcd. Idle time between two requests is not
-/// limited.
+/// Maximum time from a response to the end of the next request's headers. etcd allows as much for the headers alone.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// State of one connection.
 pub(super) struct Http1Connection {
     pub(super) shared: Arc<ConnectionContext>,
-    /// Bytes received from the client.
-    read: Arc<AtomicU64>,
     /// Bytes written to the client.
     written: AtomicU64,
     /// Detector for the current response if it holds a permit, with the interval of its checks.
@@ -50,7 +45,6 @@ impl Http1Connection {
     pub(super) fn new(shared: Arc<ConnectionContext>) -> Arc<Self> {
         Arc::new(Self {
             shared,
-            read: Arc::default(),
             written: AtomicU64::new(0),
             detector: Mutex::new(None),
             detector_set: Notify::new(),
@@ -68,7 +62,7 @@ impl Http1Connection {
             async move { Ok::<_, Infallible>(connection.answer(request).await) }
         });
         let mut builder = http1::Builder::new();
-        builder.timer(HeaderTimer(self.read.clone())).header_read_timeout(HEADER_TIMEOUT);
+        builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
         let stream = TokioIo::new(CountedStream { stream, connection: self.clone() });
         let mut served = pin!(builder.serve_connection(stream, service).with_upgrades());
         let all = async {
@@ -96,6 +90,7 @@ impl Http1Connection {
     }
 
     async fn answer(self: Arc<Self>, mut request: Request<Incoming>) -> http::Response<Body> {
+        let _running = self.shared.activity.begin_request();
         if let Some(peer) = &self.shared.peer {
             request.extensions_mut().insert(peer.clone());
         }
@@ -157,7 +152,7 @@ impl Http1Connection {
     }
 }
 
-/// Counts the bytes of a connection in both directions.
+/// Counts the written bytes of a connection.
 struct CountedStream<S> {
     stream: S,
     connection: Arc<Http1Connection>,
@@ -174,11 +169,7 @@ impl<S> CountedStream<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
-        let this = self.get_mut();
-        let before = into.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(task, into);
-        this.connection.read.fetch_add((into.filled().len() - before) as u64, Relaxed);
-        read
+        Pin::new(&mut self.get_mut().stream).poll_read(task, into)
     }
 }
 

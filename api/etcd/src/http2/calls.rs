@@ -2,6 +2,7 @@
 //! deadline, or when the client cancels it.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Request;
@@ -17,19 +18,20 @@ use tonic::body::Body as Answer;
 
 use super::call_headers::{CallHeaders, KvMethod};
 use super::connection::Connection;
-use super::limits::{MAX_PARTIAL_REQUEST_BYTES, MAX_PENDING_RESPONSE_BYTES, STREAM_WINDOW};
+use super::limits::{MAX_PARTIAL_REQUEST_BYTES, STREAM_WINDOW};
 use super::message_reader::MessageReader;
 use super::response::{self, EncodedResponse, ZERO_COPY_MIN};
 use super::stream::{PartialCall, Stage, Stream};
 use super::task::{HttpFuture, ResponseFuture, Task, TaskOutput, Work};
 use crate::auth::Caller;
+use crate::connection_context::ConnectionContext;
 use crate::cpu_scheduling::is_exclusive_thread;
 use crate::endpoints::response::internal_error;
 use crate::grpc::body::RequestBody;
 use crate::grpc::deadline;
 use crate::grpc::http2_body::{BodySender, Http2Body};
+use crate::kv::SubmittedWrite;
 use crate::kv::streamed_range::RangeResult;
-use crate::kv::{KvService, SubmittedWrite};
 use crate::listener::Serves;
 use crate::{metrics, panics, rpc_errors};
 
@@ -100,11 +102,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let request = Request::from_parts(head, RequestBody::Http2(Http2Body::new(request_body.clone())));
         let shared = self.shared.clone();
+        let running = shared.activity.begin_request();
+        let routed = async move {
+            let _running = running;
+            shared.router.route(shared.serves, shared.is_encrypted, request).await
+        };
         let routing: HttpFuture = match is_grpc {
-            true => Box::pin(async move { shared.router.route(shared.serves, shared.is_encrypted, request).await }),
+            true => Box::pin(routed),
             // Other requests may take long, so they run in their own task.
             false => {
-                let routed = async move { shared.router.route(shared.serves, shared.is_encrypted, request).await };
                 let task = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(panics::catch_async(routed)));
                 Box::pin(async move { task.await.ok().and_then(Result::ok).unwrap_or_else(internal_error) })
             }
@@ -116,10 +122,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         ControlFlow::Continue(())
     }
 
-    /// Starts calls that were blocked by [`MAX_PENDING_RESPONSE_BYTES`].
+    /// Starts calls that were blocked by a full backlog.
     pub(super) fn start_blocked_calls(&mut self) -> bool {
         let mut some = false;
-        while self.pending_response_bytes < MAX_PENDING_RESPONSE_BYTES
+        while !self.is_backlog_full()
             && let Some(id) = self.blocked_on_limit.pop_front()
         {
             if let Some(Stream { stage: Stage::Receiving(call), recv_open, .. }) = self.streams.get_mut(&id) {
@@ -137,8 +143,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Starts a call with its first data and returns whether it may continue. It is blocked while the client has too
     /// many unread responses. A call that is already refused gets its response.
     fn start_call(&mut self, id: u32) -> bool {
+        let is_full = self.is_backlog_full();
         let Some(Stream { stage: Stage::Receiving(call), .. }) = self.streams.get_mut(&id) else { return false };
-        if self.pending_response_bytes >= MAX_PENDING_RESPONSE_BYTES {
+        if is_full {
             if !std::mem::replace(&mut call.is_blocked, true) {
                 self.blocked_on_limit.push_back(id);
             }
@@ -255,7 +262,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             ControlFlow::Break(Err(status)) => self.respond(id, Err(status), metrics, None),
             ControlFlow::Continue(message) => {
-                let answering = execute_async(kv.clone(), method, caller, message);
+                let answering = execute_async(self.shared.clone(), method, caller, message);
                 self.await_response(id, answering, metrics, deadline);
             }
         }
@@ -280,7 +287,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             ControlFlow::Break(answer) => self.respond(id, answer.map(response::range), metrics, None),
             ControlFlow::Continue(request) => {
-                let answering = Box::pin(range(kv.clone(), caller, request));
+                let answering = Box::pin(range(self.shared.clone(), caller, request));
                 self.await_response(id, answering, metrics, deadline);
             }
         }
@@ -399,24 +406,25 @@ pub(super) fn decode<T: Message + Default>(message: Bytes) -> Result<T, Status> 
 }
 
 /// Executes a call that has to wait before it can start.
-fn execute_async(kv: KvService, method: KvMethod, caller: Caller, message: Bytes) -> ResponseFuture {
+fn execute_async(shared: Arc<ConnectionContext>, method: KvMethod, caller: Caller, message: Bytes) -> ResponseFuture {
     Box::pin(async move {
+        let kv = &shared.router.kv_service;
         Ok(match method {
-            KvMethod::Range => range(kv, caller, decode(message)?).await?,
+            KvMethod::Range => range(shared.clone(), caller, decode(message)?).await?,
             KvMethod::Put => response::whole(&kv.do_put(&caller, decode(message)?).await?),
             KvMethod::DeleteRange => response::whole(&kv.do_delete(&caller, decode(message)?).await?),
-            KvMethod::Txn => response::whole(&kv.do_txn(&caller, decode(message)?).await?),
+            KvMethod::Txn => response::reserved(kv.do_txn(&caller, decode(message)?, Some(&shared.read_gate)).await?),
             KvMethod::Compact => response::whole(&kv.do_compact(&caller, decode(message)?).await?),
         })
     })
 }
 
 async fn range(
-    kv: KvService,
+    shared: Arc<ConnectionContext>,
     caller: Caller,
     request: kelson_wire::pb::etcdserverpb::RangeRequest,
 ) -> Result<EncodedResponse, Status> {
-    Ok(match kv.do_range(&caller, request).await? {
+    Ok(match shared.router.kv_service.do_range(&caller, request, Some(&shared.read_gate)).await? {
         RangeResult::Small(answer) => response::range(answer),
         RangeResult::Streamed(large) => {
             let permit = large.permit().cloned();

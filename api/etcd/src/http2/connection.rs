@@ -25,10 +25,11 @@ use super::limits::{CONNECTION_WINDOW, MAX_FRAME, STREAM_WINDOW};
 use super::output::{Output, yield_to_runtime};
 use super::request_headers::{FieldBlock, HeaderFields, MAX_HEADERS};
 use super::response_headers::ResponseHeaders;
-use super::stream::{StallDetectors, Stream};
-use super::task::Task;
+use super::stream::{BacklogProgress, StallDetectors, Stream};
+use super::task::{Task, TaskOutput};
 use crate::connection_context::ConnectionContext;
 use crate::cpu_scheduling::is_exclusive_thread;
+use crate::grpc::backlog::BacklogShare;
 use crate::grpc::http2_body::ReceiveCredit;
 
 /// Maximum number of rounds before other tasks of the runtime run.
@@ -95,6 +96,13 @@ pub(crate) struct Connection<S> {
     pub(super) stall_detectors: StallDetectors,
     /// Bytes of KV responses that wait for the client's flow-control windows.
     pub(super) pending_response_bytes: usize,
+    /// The same for responses that are sent as a body.
+    pub(super) pending_body_bytes: usize,
+    /// Number of DATA frames that were taken from these responses.
+    pub(super) data_frames: u64,
+    pub(super) backlog: BacklogShare,
+    /// `None` if there was no backlog at the last check.
+    pub(super) backlog_progress: Option<BacklogProgress>,
     /// Bytes of incomplete request messages.
     pub(super) partial_request_bytes: usize,
     pub(super) floods: FloodCounters,
@@ -166,6 +174,8 @@ pub(crate) enum ConnectionEnd {
     Io(io::Error),
     /// The client did not answer a ping.
     PingTimeout,
+    /// The client read nothing while the backlogs of all connections exceeded their limit.
+    Stalled,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -174,6 +184,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         begun.advance(PREFACE.len().min(begun.len()));
         let context = shared.router.context();
         let stop = Some(Box::pin(context.shutdown.clone().cancelled_owned()));
+        let backlog = BacklogShare::new(context.backlogs.clone());
         let options = &context.options;
         let keep_alive = options.keep_alive.map(|interval| KeepAlive::new(interval, options.keep_alive_timeout));
         let mut output = Output::default();
@@ -218,6 +229,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             },
             stall_detectors: StallDetectors::default(),
             pending_response_bytes: 0,
+            pending_body_bytes: 0,
+            data_frames: 0,
+            backlog,
+            backlog_progress: None,
             partial_request_bytes: 0,
             floods: FloodCounters::default(),
             due: None,
@@ -278,7 +293,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     fn poll_tasks(&mut self, task: &mut Context<'_>) -> bool {
         for waits in 0..MAX_TASKS_PER_ROUND {
             match self.tasks.poll_next_unpin(task) {
-                Poll::Ready(Some((stream, Some(done)))) => self.on_task_output(stream, done),
+                Poll::Ready(Some((stream, Some(done)))) => {
+                    let is_response = matches!(done, TaskOutput::Response(_));
+                    self.on_task_output(stream, done);
+                    // The next task may be a read that has to wait now.
+                    if is_response {
+                        self.update_backlog();
+                    }
+                }
                 Poll::Ready(Some((_, None))) => {}
                 Poll::Ready(None) | Poll::Pending => return waits > 0,
             }
@@ -372,6 +394,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return Poll::Ready(Err(ConnectionEnd::Closed));
             }
         }
+        self.update_backlog();
+        more |= !self.blocked_on_limit.is_empty() && !self.shared.read_gate.is_closed();
         if more { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
@@ -385,7 +409,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if self.clock.as_mut().poll(task).is_pending() {
                 break;
             }
-            self.expire_calls(Instant::now());
+            let now = Instant::now();
+            self.expire_calls(now);
+            if self.is_backlog_stalled(now) {
+                return Poll::Ready(Err(ConnectionEnd::Stalled));
+            }
             due = true;
         }
         match self.keep_alive.as_mut().map(|keep_alive| keep_alive.poll(task)) {

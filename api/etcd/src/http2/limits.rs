@@ -8,8 +8,10 @@ pub(super) const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Maximum payload of a frame in both directions, in bytes.
 pub(super) const MAX_FRAME: usize = 64 << 10;
 
-/// Maximum size of responses that wait for the client, in bytes. Beyond it no new calls start.
+/// Maximum size of responses that wait for the client, in bytes. Beyond it no call starts or reads.
 pub(super) const MAX_PENDING_RESPONSE_BYTES: usize = 8 << 20;
+/// Size in bytes from which on these responses count for the limit of all connections.
+pub(super) const MIN_BACKLOG: usize = 64 << 10;
 /// Maximum size of incomplete request messages, in bytes. Beyond it they are refused.
 pub(super) const MAX_PARTIAL_REQUEST_BYTES: usize = 256 << 20;
 

@@ -3,6 +3,7 @@
 //! One task serves all streams of a connection. KV calls, which are by far the most frequent, are decoded, executed and
 //! encoded in that task. All other calls go to tonic's services, the JSON gateway or the plain HTTP endpoints.
 
+mod backlog;
 mod call_headers;
 mod calls;
 pub(crate) mod connection;

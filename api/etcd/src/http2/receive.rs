@@ -11,6 +11,7 @@ use super::connection::{ACK, Connection, SHUTDOWN_PING, reset};
 use super::limits::{LOCAL_RESETS, MAX_FRAME, PENDING_RESETS, STREAM_WINDOW};
 use super::request_headers::FieldBlock;
 use super::stream::Stage;
+use crate::listener::Serves;
 
 /// Maximum size of an encoded field block, in bytes. Encoded headers are rarely longer than decoded ones.
 const MAX_BLOCK: usize = 64 << 10;
@@ -281,6 +282,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let (settings, []) = payload.as_chunks::<6>() else { return Err(Reason::FrameSize) };
         self.peer_settings.is_received = true;
+        // etcd's clients connect before they have a request.
+        if matches!(self.shared.serves, Serves::Everything | Serves::Grpc) {
+            self.shared.activity.mark_used();
+        }
         for [a, b, value @ ..] in settings {
             let value = u32::from_be_bytes(*value);
             match u16::from_be_bytes([*a, *b]) {

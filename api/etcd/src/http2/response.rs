@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::stream;
 use http::Response;
+use http_body::Frame;
+use http_body_util::StreamBody;
 use kelson_wire::pb::etcdserverpb::RangeResponse;
 use kelson_wire::pb::mvccpb::KeyValue;
 use prost::Message;
@@ -12,7 +15,9 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::grpc::body::PREFIX_LEN;
+use crate::grpc::encoded_body::ok_trailers;
 use crate::grpc::send_budget::SendPermit;
+use crate::kv::reserved::Reserved;
 
 /// Minimum size of a value that is not copied, in bytes.
 pub(super) const ZERO_COPY_MIN: usize = 16 << 10;
@@ -39,11 +44,24 @@ pub(super) fn failure(status: Status) -> Response<()> {
 
 /// Encodes a message with its prefix.
 pub(super) fn whole(message: &impl Message) -> EncodedResponse {
-    let length = message.encoded_len();
+    EncodedResponse::Whole(encode(message, message.encoded_len()))
+}
+
+/// [`whole`] for a response that may have a send permit. The permit is held until the client has taken the message.
+pub(super) fn reserved(response: Reserved<impl Message>) -> EncodedResponse {
+    let message = encode(&response.message, response.length);
+    let Some(permit) = response.permit else { return EncodedResponse::Whole(message) };
+
+    let frames = [Frame::data(message), Frame::trailers(ok_trailers())].map(Ok::<_, Status>);
+    let body = Body::new(StreamBody::new(stream::iter(frames)));
+    EncodedResponse::Body(permit.clone().hold_with(body), Some(permit))
+}
+
+fn encode(message: &impl Message, length: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(PREFIX_LEN + length);
     prefix(&mut out, length);
     message.encode_raw(&mut out);
-    EncodedResponse::Whole(out.freeze())
+    out.freeze()
 }
 
 /// Appends a message of `length` bytes with its prefix.

@@ -26,7 +26,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Removes a stream and aborts its work. `reset`: frames from the client may still arrive.
     pub(super) fn remove_stream(&mut self, id: u32, reset: bool) {
         let Some(stream) = self.streams.remove(&id) else { return };
-        self.pending_response_bytes -= stream.pending_response_bytes();
+        match stream.stage {
+            Stage::Sending => self.pending_response_bytes -= stream.pending_bytes(),
+            _ => self.pending_body_bytes -= stream.pending_bytes(),
+        }
         if let Stage::Receiving(call) = &stream.stage {
             self.partial_request_bytes -= call.message.buffered_bytes();
         }
@@ -72,8 +75,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.output.piece(part);
             stream.send_window -= length as i64;
             self.send_window -= length as i64;
+            self.data_frames += 1;
             if is_kv_call {
                 self.pending_response_bytes -= length;
+            } else {
+                self.pending_body_bytes -= length;
             }
             if ended {
                 return self.finish_stream(id);
@@ -225,6 +231,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     *body = Some(read);
                 }
                 if !data.is_empty() {
+                    self.pending_body_bytes += data.len();
                     stream.pending_data.push_back(data);
                 }
             }

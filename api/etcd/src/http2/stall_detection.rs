@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kelson_wire::http2::Reason;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use super::connection::{Connection, reset};
+use super::stream::Stream;
 use crate::grpc::send_budget::{SendPermit, SendProgress, SendState, StallDetector};
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -42,14 +42,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn progress(&self, id: u32, detector: &StallDetector) -> SendProgress {
-        let unsent: usize = self.streams.get(&id).map_or(0, |stream| stream.pending_data.iter().map(Bytes::len).sum());
-        let sent = self.output.total();
+        let unsent: usize = self.streams.get(&id).map_or(0, Stream::pending_bytes);
         SendProgress {
             taken: (detector.permit().map_or(0, |permit| permit.pieces()), unsent),
             // Unsent data of a stream always waits for flow control.
             held_back: unsent > 0,
-            queued: sent + self.output.waiting() as u64,
-            acknowledged: sent.saturating_sub(self.shared.queue.bytes()),
+            queued: self.output.total() + self.output.waiting() as u64,
+            acknowledged: self.acknowledged_bytes(),
         }
     }
 }

@@ -48,6 +48,18 @@ pub(super) struct StallDetectors {
     pub(super) next_check: Option<Instant>,
 }
 
+/// State of a connection with a backlog at the last check of its progress.
+#[derive(Clone, Copy)]
+pub(super) struct BacklogProgress {
+    pub(super) next_check: Instant,
+    /// Number of consecutive checks without progress.
+    pub(super) stalled_checks: u32,
+    pub(super) data_frames: u64,
+    /// Bytes that the connection had sent or queued.
+    pub(super) queued: u64,
+    pub(super) acknowledged: u64,
+}
+
 /// End of a response.
 pub(super) enum ResponseEnd {
     /// Trailers of a successful call.
@@ -105,12 +117,9 @@ impl Stream {
         }
     }
 
-    /// Bytes of a KV response that wait for the flow-control windows.
-    pub(super) fn pending_response_bytes(&self) -> usize {
-        match self.stage {
-            Stage::Sending => self.pending_data.iter().map(Bytes::len).sum(),
-            _ => 0,
-        }
+    /// Bytes that wait for the flow-control windows.
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.pending_data.iter().map(Bytes::len).sum()
     }
 
     /// Aborts the work for a closed stream.

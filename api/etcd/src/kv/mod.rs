@@ -7,6 +7,8 @@ mod range_entry;
 mod range_stream;
 pub(crate) mod read_executor;
 mod read_txn;
+mod reclaim;
+pub(crate) mod reserved;
 pub(crate) mod streamed_range;
 pub(crate) mod validate;
 
@@ -28,9 +30,11 @@ use tonic::{Request, Response, Status};
 
 use crate::auth::Caller;
 use crate::context::Context;
+use crate::grpc::backlog::{Admission, ReadGate};
 use crate::grpc::encoded_body::EncodedBody;
 use crate::rpc_errors::{self, mismatch};
 use read_executor::RangeRead;
+use reserved::{LARGE_WITHOUT_GATE, Reserved};
 use streamed_range::{RangeResult, StreamedRange};
 
 /// A write that was submitted, with what its response and metrics need.
@@ -110,13 +114,32 @@ impl KvService {
         ControlFlow::Break(answer)
     }
 
-    pub(crate) async fn do_range(&self, caller: &Caller, request: RangeRequest) -> Result<RangeResult, Status> {
+    /// Waits until the connection has room for the response of a read. A small read completes within the current poll,
+    /// so it passes an open gate at once.
+    async fn admit<'a>(&'a self, gate: Option<&'a ReadGate>, is_small: bool) -> Admission<'a> {
+        // Boxed, so that the futures of small reads stay small.
+        match gate {
+            Some(gate) if !is_small => Box::pin(gate.admit_large_read(&self.context.backlogs)).await,
+            Some(gate) if gate.is_closed() => Box::pin(gate.admit()).await,
+            _ => Admission::default(),
+        }
+    }
+
+    /// `gate`: that of the connection, if it executes the call itself.
+    pub(crate) async fn do_range(
+        &self,
+        caller: &Caller,
+        request: RangeRequest,
+        gate: Option<&ReadGate>,
+    ) -> Result<RangeResult, Status> {
         validate::range(&request)?;
         self.barrier(request.serializable).await?;
         let read = convert::range(request)?;
         let permission = self.context.permit_read(caller, &read.range).await?;
         let Context { reads, send_budget, metrics, .. } = &*self.context;
+        let mut admission = self.admit(gate, read_executor::is_small(&read)).await;
         let found = reads.list_or_read(read, streamed_range::LARGE, range_entry::length).await;
+        admission.end_read();
         let found = found.map_err(|error| rpc_errors::from_raft(&error))?;
         self.context.check_unchanged(permission)?;
         metrics.counters().ranges.fetch_add(1, Relaxed);
@@ -181,12 +204,13 @@ impl KvService {
         self.submit(message, |_| 0, |request, length| self.prepare_delete(request, length).map(Some), inbox, stream)
     }
 
-    /// [`KvService::submit_put`] for a transaction. One that only reads comes back, too.
+    /// [`KvService::submit_put`] for a transaction. One that only reads or returns many keys comes back, too.
     pub(crate) fn submit_txn(&self, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
-        let prepare = |request: TxnRequest, length| match self.is_read_only(&request)? {
-            true => Ok(None),
-            false => self.prepare_txn(request, length).map(Some),
-        };
+        let prepare =
+            |request: TxnRequest, length| match self.is_read_only(&request)? || read_txn::returns_many(&request) {
+                true => Ok(None),
+                false => self.prepare_txn(request, length).map(Some),
+            };
         self.submit(message, quota::txn, prepare, inbox, stream)
     }
 
@@ -267,26 +291,49 @@ impl KvService {
         }
     }
 
-    pub(crate) async fn do_txn(&self, caller: &Caller, request: TxnRequest) -> Result<TxnResponse, Status> {
+    /// `gate`: as for [`KvService::do_range`].
+    pub(crate) async fn do_txn(
+        &self,
+        caller: &Caller,
+        request: TxnRequest,
+        gate: Option<&ReadGate>,
+    ) -> Result<Reserved<TxnResponse>, Status> {
         self.context.quota.check(&self.context.node, quota::txn(&request)).await?;
+        let large = if gate.is_some() { streamed_range::LARGE } else { LARGE_WITHOUT_GATE };
         if self.is_read_only(&request)? {
-            return self.read_txn(caller, request).await;
+            let (answer, _admission) = self.read_txn(caller, request, gate).await?;
+            return Reserved::for_read(answer, large, &self.context.send_budget).await;
         }
+
+        let _admission = match gate {
+            Some(gate) if read_txn::returns_many(&request) => Box::pin(gate.admit()).await,
+            _ => Admission::default(),
+        };
         let length = request.encoded_len();
         let (command, write) = self.prepare_txn(request, length)?;
-        self.committed_txn_response(self.context.propose_as(caller, command).await?, write)
+        let answer = self.committed_txn_response(self.context.propose_as(caller, command).await?, write)?;
+        Reserved::for_write(answer, large, &self.context.send_budget).await
     }
 
     /// Runs a transaction that only reads, without a log entry.
-    async fn read_txn(&self, caller: &Caller, request: TxnRequest) -> Result<TxnResponse, Status> {
+    async fn read_txn<'a>(
+        &'a self,
+        caller: &Caller,
+        request: TxnRequest,
+        gate: Option<&'a ReadGate>,
+    ) -> Result<(TxnResponse, Admission<'a>), Status> {
         self.barrier(read_txn::is_serializable(&request)).await?;
         let (txn, context) = (convert::txn(request)?, &self.context);
         let check = |auth: &_, user: &_| context.node.reader().check_txn(auth, user, &txn);
         let permission = context.permit(caller, check).await?;
+
+        let mut admission = self.admit(gate, read_txn::is_small(&txn)).await;
         let run = read_txn::run(&context.node, &context.reads, txn).await;
+        admission.end_read();
+
         let (revision, answer) = run.map_err(|error| rpc_errors::from_raft(&error))?;
         context.check_unchanged(permission)?;
-        Ok(self.txn_response(revision, answer))
+        Ok((self.txn_response(revision, answer), admission))
     }
 
     /// The response to a transaction that was committed.
@@ -337,8 +384,11 @@ impl KvService {
 impl Kv for KvService {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         self.context.require_leader(request.metadata())?;
-        match self.do_range(&Caller::of(&request), request.into_inner()).await? {
-            RangeResult::Small(answer) => Ok(Response::new(answer)),
+        match self.do_range(&Caller::of(&request), request.into_inner(), None).await? {
+            RangeResult::Small(answer) => {
+                let reserved = Reserved::for_read(answer, LARGE_WITHOUT_GATE, &self.context.send_budget).await;
+                reserved.map(Reserved::into_response)
+            }
             RangeResult::Streamed(large) => {
                 let mut response = Response::new(RangeResponse::default());
                 large.permit().map(|permit| response.extensions_mut().insert(permit.clone()));
@@ -373,12 +423,13 @@ impl Kv for KvService {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         self.context.require_leader(request.metadata())?;
-        self.do_delete(&Caller::of(&request), request.into_inner()).await.map(Response::new)
+        let answer = self.do_delete(&Caller::of(&request), request.into_inner()).await?;
+        Reserved::for_write(answer, LARGE_WITHOUT_GATE, &self.context.send_budget).await.map(Reserved::into_response)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         self.context.require_leader(request.metadata())?;
-        self.do_txn(&Caller::of(&request), request.into_inner()).await.map(Response::new)
+        self.do_txn(&Caller::of(&request), request.into_inner(), None).await.map(Reserved::into_response)
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {

@@ -219,7 +219,8 @@ impl ReadExecutor {
     }
 }
 
-fn is_small(request: &RangeRequest) -> bool {
+/// Whether a range is read on the thread of its caller.
+pub(super) fn is_small(request: &RangeRequest) -> bool {
     let one_key = request.range.end.is_empty();
     let filtered = request.min_mod_revision != 0
         || request.max_mod_revision != 0

@@ -8,7 +8,7 @@ use kelson_raft::{Error, Node};
 use kelson_wire::pb::etcdserverpb::TxnRequest;
 use kelson_wire::pb::etcdserverpb::request_op::Request;
 
-use super::read_executor::ReadExecutor;
+use super::read_executor::{self, ReadExecutor};
 
 /// Maximum number of attempts if a compaction interferes.
 const ATTEMPTS: usize = 4;
@@ -16,6 +16,22 @@ const ATTEMPTS: usize = 4;
 /// Whether both branches contain only ranges. Nested transactions are committed to the log, as in etcd.
 pub(crate) fn is_read_only(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).all(|op| matches!(op.request, Some(Request::RequestRange(_))))
+}
+
+/// Whether a range of the transaction can return several keys.
+pub(crate) fn returns_many(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|op| match &op.request {
+        Some(Request::RequestRange(range)) => !range.range_end.is_empty() && !range.count_only && range.limit != 1,
+        Some(Request::RequestTxn(nested)) => returns_many(nested),
+        _ => false,
+    })
+}
+
+/// Whether a read-only transaction runs on the thread of its caller.
+pub(super) fn is_small(txn: &Txn) -> bool {
+    let is_small = |op: &Op| matches!(op, Op::Range(range) if read_executor::is_small(range));
+    txn.compares.iter().all(|compare| compare.range.end.is_empty())
+        && txn.success.iter().chain(&txn.failure).all(is_small)
 }
 
 /// Whether all ranges are serializable.

@@ -8,7 +8,6 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use crossbeam_queue::ArrayQueue;
-use http::{HeaderMap, HeaderValue};
 use http_body::Frame;
 use kelson_engine::Listing;
 use kelson_wire::pb::etcdserverpb::{RangeResponse, ResponseHeader};
@@ -20,6 +19,7 @@ use tonic::Status;
 use super::range_entry;
 use crate::cpu_scheduling::yield_core;
 use crate::grpc::body::PREFIX_LEN;
+use crate::grpc::encoded_body::ok_trailers;
 use crate::grpc::send_budget::{SendBudget, SendPermit};
 use crate::rpc_errors;
 
@@ -217,12 +217,7 @@ impl http_body::Body for StreamedRange {
         if !this.back.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut this.back)))));
         }
-        let end = this.permit.take().map(|_| {
-            Ok(Frame::trailers(HeaderMap::from_iter([(
-                http::HeaderName::from_static("grpc-status"),
-                HeaderValue::from_static("0"),
-            )])))
-        });
+        let end = this.permit.take().map(|_| Ok(Frame::trailers(ok_trailers())));
         Poll::Ready(end)
     }
 }

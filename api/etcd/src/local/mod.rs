@@ -55,7 +55,7 @@ impl LocalStore {
 
     /// Refuses a write of `cost` bytes if it exceeds the quota, as the etcd API does.
     async fn check_quota(&self, cost: usize) -> Result<(), StoreError> {
-        if self.quota.has_room(&self.shared.node, cost).await { Ok(()) } else { Err(StoreError::NoSpace) }
+        self.quota.require_room(&self.shared.node, cost).await.map_err(|error| self.refused(error))
     }
 
     async fn read(&self, request: RangeRequest) -> Result<(i64, kelson_engine::command::RangeResponse), StoreError> {

@@ -9,9 +9,11 @@ use tokio_util::sync::CancellationToken;
 use super::preface::{self, Protocol};
 use crate::connection_context::ConnectionContext;
 use crate::context::Context;
+use crate::grpc::backlog::ReadGate;
 use crate::grpc::send_queue::SendQueue;
 use crate::http1::Http1Connection;
 use crate::http2::connection::{Connection, ConnectionEnd};
+use crate::idle::Activity;
 use crate::listener::Serves;
 use crate::router::Router;
 use crate::tls::PeerCertificates;
@@ -43,6 +45,7 @@ impl ConnectionServer {
         router: Arc<Router>,
         serves: Serves,
         client: TlsClient,
+        activity: Arc<Activity>,
     ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -60,7 +63,9 @@ impl ConnectionServer {
                 self.context.node.accept(Box::new(preface::ReplayStream::new(begun.freeze(), stream)));
             }
             Ok(Some(protocol)) => {
-                let shared = Arc::new(ConnectionContext { router, serves, is_encrypted, peer, queue });
+                let read_gate = ReadGate::default();
+                let shared =
+                    Arc::new(ConnectionContext { router, serves, is_encrypted, peer, queue, activity, read_gate });
                 tokio::select! {
                     () = async {
                         match protocol {
@@ -93,5 +98,8 @@ where
         }
         ConnectionEnd::Io(error) => tracing::debug!("a connection ended: {error}"),
         ConnectionEnd::PingTimeout => tracing::debug!("a connection ended: its client did not answer"),
+        ConnectionEnd::Stalled => {
+            tracing::warn!("closing a connection: its client reads nothing, and unsent responses are at their limit")
+        }
     }
 }

@@ -6,6 +6,8 @@ mod connection_threads;
 mod peer_socket;
 mod preface;
 mod socket_owner;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -21,6 +23,7 @@ use kelson_raft::Node;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_rustls::LazyConfigAcceptor;
@@ -30,6 +33,7 @@ use tokio_util::task::TaskTracker;
 use crate::background::corruption;
 use crate::context::Context;
 use crate::grpc::send_queue::SendQueue;
+use crate::idle::{Activity, IdleLimits};
 use crate::listener::{Listener, Serves, Socket};
 use crate::options::ServerOptions;
 use crate::router::Router;
@@ -40,9 +44,13 @@ use connection::{ConnectionServer, TlsClient};
 use connection_threads::ConnectionThreads;
 use peer_socket::PeerSocket;
 
-/// Maximum number of connections for metrics and peers. They have their own limit, so that they are served when there
-/// are too many clients.
-const OTHER_CONNECTIONS: usize = 512;
+/// Maximum numbers of connections for metrics, and on the peer port. Each kind has its own limit, so that members and
+/// probes are served when there are too many others. The stream of a member counts only until its greeting.
+const METRICS_CONNECTIONS: usize = 512;
+const PEER_CONNECTIONS: usize = 512;
+
+/// Duration of a write of the log from which on new connections avoid the connection threads.
+const HUNG_WRITE: Duration = Duration::from_millis(250);
 
 /// First byte of a TLS handshake (RFC 8446, section 5.1). No plain-text request starts with it.
 const HANDSHAKE_RECORD: u8 = 22;
@@ -124,7 +132,7 @@ fn run(
     audience: Audience,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(check_and_serve(node, listeners, options, audience, shutdown))
+    Box::pin(check_and_serve(node, listeners, options, audience, IdleLimits::of, shutdown))
 }
 
 async fn check_and_serve(
@@ -132,6 +140,7 @@ async fn check_and_serve(
     listeners: Vec<Listener>,
     options: ServerOptions,
     audience: Audience,
+    idle_limits: fn(Serves) -> IdleLimits,
     shutdown: CancellationToken,
 ) -> Result<(), Error> {
     tokio::select! {
@@ -139,7 +148,8 @@ async fn check_and_serve(
         () = shutdown.cancelled() => return Ok(()),
     }
     let clients = Arc::new(Semaphore::new(options.max_connections.max(1)));
-    let others = Arc::new(Semaphore::new(OTHER_CONNECTIONS));
+    let metrics = Arc::new(Semaphore::new(METRICS_CONNECTIONS));
+    let peers = Arc::new(Semaphore::new(PEER_CONNECTIONS));
     let context = Arc::new(Context::new(node, options, shutdown.clone()));
     let server = Arc::new(Server {
         grace: context.options.shutdown_grace,
@@ -161,17 +171,26 @@ async fn check_and_serve(
     let threads = Arc::new(ConnectionThreads::start().map_err(Error::Accept)?);
     let mut accepting = JoinSet::new();
     for listener in listeners {
+        let serves = listener.serves;
         let listener_context =
-            Arc::new(ListenerContext { serves: listener.serves, tls: listener.tls, router: router.clone() });
-        let is_clients = matches!(listener_context.serves, Serves::Everything | Serves::Grpc | Serves::Http);
-        let connections = if is_clients { clients.clone() } else { others.clone() };
+            Arc::new(ListenerContext { serves, tls: listener.tls, idle: idle_limits(serves), router: router.clone() });
+        let is_clients = matches!(serves, Serves::Everything | Serves::Grpc | Serves::Http);
+        let connections = match serves {
+            Serves::Everything | Serves::Grpc | Serves::Http => clients.clone(),
+            Serves::Metrics => metrics.clone(),
+            Serves::Peers => peers.clone(),
+        };
         let (server, tasks, shutdown, threads) = (server.clone(), tasks.clone(), shutdown.clone(), threads.clone());
         accepting.spawn(async move {
             if is_clients && !server.wait_for_data().await {
                 return Ok(());
             }
+            let here = Handle::current();
             let take = |stream: Stream, permit| {
-                let Some((thread, slot)) = threads.pick() else { return };
+                // A connection thread may write the log itself, and then hangs with the disk. Probes must be answered.
+                let stays_here = serves == Serves::Metrics || server.context.node.log_write_time() >= HUNG_WRITE;
+                let picked = if stays_here { None } else { threads.pick() };
+                let (thread, slot) = picked.unzip();
                 let (server, listener_context) = (server.clone(), listener_context.clone());
                 let served = async move {
                     let open = &server.context.metrics.counters().connections;
@@ -182,7 +201,7 @@ async fn check_and_serve(
                     open.fetch_sub(1, Relaxed);
                     drop((permit, slot));
                 };
-                tasks.spawn_on(served, thread);
+                tasks.spawn_on(served, thread.unwrap_or(&here));
             };
             accept(&listener.socket, &shutdown, &connections, take).await
         });
@@ -215,6 +234,7 @@ struct Server {
 struct ListenerContext {
     serves: Serves,
     tls: Option<Arc<dyn TlsSource>>,
+    idle: IdleLimits,
     router: Arc<Router>,
 }
 
@@ -310,8 +330,25 @@ impl Server {
         }
     }
 
-    /// Serves a connection in the current runtime.
+    /// Serves a connection in the current runtime, until it ends or is idle for too long.
     async fn serve(&self, stream: Stream, listener_context: &ListenerContext) -> io::Result<()> {
+        let activity = Activity::new();
+        tokio::select! {
+            biased;
+            served = self.serve_stream(stream, listener_context, activity.clone()) => served,
+            () = activity.expired(listener_context.idle) => {
+                tracing::debug!("a connection ended: its client sent no request in time");
+                Ok(())
+            }
+        }
+    }
+
+    async fn serve_stream(
+        &self,
+        stream: Stream,
+        listener_context: &ListenerContext,
+        activity: Arc<Activity>,
+    ) -> io::Result<()> {
         match stream {
             Stream::Tcp(mut stream, from) => {
                 if self.checks_owner {
@@ -331,9 +368,10 @@ impl Server {
                 let queue = SendQueue::of(&stream);
                 match listener_context.serves {
                     Serves::Peers => {
-                        self.connection(PeerSocket::new(stream), queue, Some(from), tls, listener_context).await;
+                        self.connection(PeerSocket::new(stream), queue, Some(from), tls, listener_context, activity)
+                            .await;
                     }
-                    _ => self.connection(stream, queue, Some(from), tls, listener_context).await,
+                    _ => self.connection(stream, queue, Some(from), tls, listener_context, activity).await,
                 }
             }
             Stream::Unix(stream) => {
@@ -342,7 +380,7 @@ impl Server {
                     .select_tls(stream.async_io(Interest::READABLE, || first_byte(&stream)), &self.context)
                     .await?;
                 let queue = SendQueue::of(&stream);
-                self.connection(stream, queue, None, tls, listener_context).await;
+                self.connection(stream, queue, None, tls, listener_context, activity).await;
             }
         }
         Ok(())
@@ -370,13 +408,14 @@ impl Server {
         from: Option<SocketAddr>,
         tls: Option<&dyn TlsSource>,
         listener_context: &ListenerContext,
+        activity: Arc<Activity>,
     ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         match tls {
             None => {
                 let ListenerContext { router, serves, .. } = listener_context;
-                self.connections.serve(stream, queue, router.clone(), *serves, TlsClient::Plaintext).await
+                self.connections.serve(stream, queue, router.clone(), *serves, TlsClient::Plaintext, activity).await
             }
             Some(tls) => {
                 let handshake = tokio::time::timeout(HANDSHAKE, handshake(stream, tls));
@@ -389,7 +428,7 @@ impl Server {
                             match self.check_peer_address(*serves, peer.as_ref(), from).await {
                                 Ok(()) => {
                                     let client = TlsClient::Encrypted(peer);
-                                    self.connections.serve(stream, queue, router.clone(), *serves, client).await;
+                                    self.connections.serve(stream, queue, router.clone(), *serves, client, activity).await;
                                 }
                                 Err(why) => log_rejected(from, "", *serves, &why),
                             }

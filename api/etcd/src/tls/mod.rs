@@ -4,6 +4,7 @@ mod files;
 mod peer_address;
 mod peer_certificates;
 mod peer_dial;
+mod resolver;
 
 pub use files::{TlsFiles, TlsOptions, TlsVersion};
 pub use kelson_common::tls::Allowed;

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use kelson_common::tls::SubjectAltNames;
 use socket2::SockAddr;
 
-use super::PeerCertificates;
+use super::{PeerCertificates, resolver};
 
 /// Maximum length of a host name with its final zero byte (`NI_MAXHOST`).
 const MAX_HOST: usize = 1025;
@@ -28,8 +28,8 @@ pub(crate) async fn check_address(peer: &PeerCertificates, address: IpAddr) -> R
         return Ok(());
     }
     for name in names.dns.iter().filter(|name| !name.starts_with("*.")) {
-        let Ok(mut found) = tokio::net::lookup_host((name.as_str(), 0)).await else { continue };
-        if found.any(|found| found.ip().to_canonical() == address) {
+        let Ok(found) = resolver::lookup(&format!("{name}:0")).await else { continue };
+        if found.iter().any(|found| found.ip().to_canonical() == address) {
             return Ok(());
         }
     }

@@ -12,10 +12,11 @@ use kelson_raft::{Connection, Dial, Dialing};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::resolver;
 use crate::Error;
 
 /// TLS options for connections to other members.
@@ -62,9 +63,10 @@ impl PeerDial {
     }
 
     async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let Some(local) = self.local else { return TcpStream::connect(address).await };
+        let remotes = resolver::lookup(address).await?;
+        let Some(local) = self.local else { return TcpStream::connect(&remotes[..]).await };
         let mut failure = io::Error::other(format!("{address} has no address of the family of {local}"));
-        for remote in lookup_host(address).await?.filter(|remote| remote.is_ipv4() == local.is_ipv4()) {
+        for remote in remotes.into_iter().filter(|remote| remote.is_ipv4() == local.is_ipv4()) {
             let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
             socket.bind(SocketAddr::new(local, 0))?;
             match socket.connect(remote).await {

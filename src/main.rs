@@ -114,7 +114,7 @@ fn start(cli: Cli) -> Result<()> {
         Command::Controllers(_) | Command::Scheduler(_) => runtime::for_clients(),
         _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
     };
-    runtime.context("starting the runtime")?.block_on(async {
+    runtime::run(runtime.context("starting the runtime")?, async {
         match cli.command {
             Command::Dev(options) => dev::run(options).await,
             Command::Server(server) => server::run(*server).await,

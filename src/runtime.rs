@@ -1,10 +1,24 @@
-//! The runtime of the controllers and the scheduler as processes of their own.
+//! The runtimes of the commands.
+
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
 /// Cores for each thread. The API server spends about four times the CPU of its busiest client.
 const CORES_PER_THREAD: usize = 4;
 
+/// Time for which the end of a command waits for remaining tasks. A name lookup can block for a minute.
+const SHUTDOWN: Duration = Duration::from_secs(2);
+
+/// Runs a command, and ends its runtime.
+pub fn run<T>(runtime: Runtime, command: impl Future<Output = T>) -> T {
+    let ended = runtime.block_on(command);
+    runtime.shutdown_timeout(SHUTDOWN);
+    ended
+}
+
+/// The runtime of the controllers and the scheduler as processes of their own.
+///
 /// A single thread serves a request without waking another, and sends the requests of one round with one write.
 /// `TOKIO_WORKER_THREADS` sets another number.
 pub fn for_clients() -> std::io::Result<Runtime> {

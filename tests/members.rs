@@ -189,6 +189,7 @@ fn members_are_added_promoted_moved_and_removed() {
     members.at(&first, &["member", "remove", &id]);
     let program = members.members[3].program.as_mut().expect("it runs");
     program.wait_for("the member has been permanently removed from the cluster", PATIENCE);
+    assert_eq!(program.ended(PATIENCE).code(), Some(0), "a service manager would start it again");
     assert_eq!(members.at(&first, &["member", "list"]).lines().count(), 3);
     members.at(&first, &["put", "key", "without"]);
     assert_eq!(members.get(2, "key"), "without");

@@ -7,6 +7,8 @@ mod listeners;
 mod member;
 mod monitoring;
 mod places;
+mod quota;
 mod remote;
 mod several;
+mod stopping;
 mod tls;

@@ -1,6 +1,7 @@
 //! From settings to a running member, and back down in order.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use kelson_common::duration::GoDuration;
 use kelson_common::tasks::Tasks;
@@ -15,18 +16,28 @@ use crate::signals::{Signals, StopSignal};
 use crate::url::texts;
 use crate::{discovery, first_start, log, member_config, notify, sockets};
 
-/// Runs a member until a signal asks for its end, which is returned when everything is closed.
+/// Time for which a start may ignore a signal. Name lookups and the disk can block it for much longer.
+const BLOCKED_START: Duration = Duration::from_secs(1);
+
+/// Why a member has ended without a failure.
+pub enum Exit {
+    Signal(StopSignal),
+    /// It was removed from its cluster. A service manager must not start it again.
+    Removed,
+}
+
+/// Runs a member until a signal asks for its end or it is removed. Returns when everything is closed.
 ///
 /// # Errors
 /// The text of what could not be started, or failed later.
-pub async fn run(mut settings: MemberSettings) -> Result<StopSignal, String> {
+pub async fn run(mut settings: MemberSettings) -> Result<Exit, String> {
     // Signals are received for as long as the process runs: one that arrives between two runs of the member must not be
     // lost.
     let mut signals = Signals::listen().map_err(|error| error.to_string())?;
     loop {
         // A member that was too far behind has received a snapshot now, and starts from it as after any restart.
-        if let Some(asked) = once(&mut settings, &mut signals).await? {
-            return Ok(asked);
+        if let Some(exit) = once(&mut settings, &mut signals).await? {
+            return Ok(exit);
         }
         log::info("restarting from the state that another member has sent", &[]);
     }
@@ -37,6 +48,7 @@ enum RunEnd {
     Signal(StopSignal),
     /// Another member's state has come, to start from.
     Replaced,
+    Removed,
     Failed(String),
 }
 
@@ -67,16 +79,18 @@ async fn start(settings: &mut MemberSettings) -> Result<StartedMember, String> {
 }
 
 /// One run; `None` when it has to begin again.
-async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Option<StopSignal>, String> {
+async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Option<Exit>, String> {
+    let watchdog = tokio::spawn(end_blocked_start(Signals::listen().map_err(|error| error.to_string())?));
     let started = tokio::select! {
-        started = start(settings) => started?,
+        started = start(settings) => started,
         asked = signals.next() => {
             // The data on disk is consistent at any moment.
             log_signal(asked);
-            return Ok(Some(asked));
+            return Ok(Some(Exit::Signal(asked)));
         }
     };
-    let StartedMember { node, listeners, options } = started;
+    watchdog.abort();
+    let StartedMember { node, listeners, options } = started?;
     let addresses: Vec<_> = listeners.iter().map(BoundListener::address).collect();
     let mut tasks = Tasks::default();
     let listeners = listeners.into_iter().map(|bound| bound.listener).collect();
@@ -84,6 +98,7 @@ async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Op
     let (joining, stopped) = (node.clone(), node.clone());
     let failed = |error: kelson_raft::Error| match error {
         kelson_raft::Error::Replaced => RunEnd::Replaced,
+        kelson_raft::Error::Removed => RunEnd::Removed,
         error => RunEnd::Failed(error.to_string()),
     };
     let running = async {
@@ -119,10 +134,23 @@ async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Op
         }
     };
     match ended {
-        RunEnd::Signal(asked) => closed.map(|()| Some(asked)),
+        RunEnd::Signal(asked) => closed.map(|()| Some(Exit::Signal(asked))),
+        RunEnd::Removed => {
+            log::warn("server error", &[("error", kelson_raft::Error::Removed.to_string().into())]);
+            log::warn("data-dir used by this member must be removed", &[]);
+            closed.map(|()| Some(Exit::Removed))
+        }
         RunEnd::Replaced => Ok(None),
         RunEnd::Failed(why) => Err(why),
     }
+}
+
+/// Ends the process after a signal that the start does not act on.
+async fn end_blocked_start(mut signals: Signals) {
+    let asked = signals.next().await;
+    tokio::time::sleep(BLOCKED_START).await;
+    log_signal(asked);
+    crate::signals::end(asked);
 }
 
 fn log_signal(asked: StopSignal) {
@@ -137,10 +165,12 @@ async fn close(settings: &MemberSettings, node: &Node, tasks: Tasks) -> Result<(
         ("advertise-client-urls", texts(settings.advertise_client_urls.as_deref().unwrap_or_default())),
     ];
     log::info("closing etcd server", &fields);
+    // The successor connects to the listeners, and running requests of this member's clients are forwarded to it.
+    node.hand_over().await;
     let served = tasks.stop().await.map_err(|error| format!("{error:#}"));
     let closed = match node.shutdown().await {
         // What another member has sent is there at the next start.
-        Ok(()) | Err(kelson_raft::Error::Replaced) => Ok(()),
+        Ok(()) | Err(kelson_raft::Error::Replaced | kelson_raft::Error::Removed) => Ok(()),
         Err(error) => Err(error.to_string()),
     };
     log::info("closed etcd server", &fields);

@@ -3,18 +3,23 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use serde_json::Value as Json;
 
 use crate::commandline::{self, CommandLineError};
 use crate::environment::{self, Note};
 use crate::log::{self, Level};
+use crate::run::Exit;
 use crate::settings::MemberSettings;
 use crate::{cluster, file, help, log_outputs, run, signals, validate};
 
 /// Status after a mistake in the flags themselves, and after one in what they say.
 const USAGE: u8 = 2;
 const INVALID: u8 = 1;
+
+/// Time for which the end of the process waits for remaining tasks.
+const RUNTIME_SHUTDOWN: Duration = Duration::from_millis(500);
 
 /// The store did not start. The reason is logged already; the value is the exit status.
 struct ExitStatus(u8);
@@ -23,7 +28,8 @@ struct ExitStatus(u8);
 /// for a store without syncs: only tests have such a store, and they start many that hold little.
 pub fn main(program: &str, arguments: &[String], use_small_pages: fn()) -> ExitCode {
     match start(program, arguments, use_small_pages) {
-        Ok(by) => signals::end(by),
+        Ok(Exit::Signal(by)) => signals::end(by),
+        Ok(Exit::Removed) => ExitCode::SUCCESS,
         Err(ExitStatus(status)) => ExitCode::from(status),
     }
 }
@@ -33,7 +39,7 @@ fn print(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
-fn start(program: &str, arguments: &[String], use_small_pages: fn()) -> Result<signals::StopSignal, ExitStatus> {
+fn start(program: &str, arguments: &[String], use_small_pages: fn()) -> Result<Exit, ExitStatus> {
     let given = match commandline::parse(arguments) {
         Ok(given) => given,
         Err(CommandLineError::Help) => {
@@ -84,7 +90,10 @@ fn start(program: &str, arguments: &[String], use_small_pages: fn()) -> Result<s
         log::log(Level::Fatal, "starting the runtime failed", &[("error", error.to_string().into())]);
         ExitStatus(INVALID)
     })?;
-    runtime.block_on(run::run(settings)).map_err(|why| {
+    let ended = runtime.block_on(run::run(settings));
+    // Blocking tasks that still wait for a name server must not delay the end.
+    runtime.shutdown_timeout(RUNTIME_SHUTDOWN);
+    ended.map_err(|why| {
         log::log(Level::Fatal, "bootstrap failed", &[("error", why.into())]);
         ExitStatus(INVALID)
     })

@@ -45,7 +45,7 @@ pub use error::Error;
 pub use inline_volume::{InlineDriver, InlineVolume, VolumeFiles};
 pub use logs::collector::{LogCollector, LogLine, LogSource};
 pub use surplus::delete_surplus_nodes;
-pub use vm::class::{NodeClass, NodeTaint};
+pub use vm::class::{NodeClass, NodeTaint, VmOptions};
 pub use vm::provider::{Provider, ProviderError, Vm, VmRequest};
 pub use vm::size::{CATALOGUE, DEFAULT_SIZE, DiskKind, VmSize, find as find_size};
 

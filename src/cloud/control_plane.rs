@@ -14,6 +14,7 @@ use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_generic::authentication::TokenWebhookConfig;
 use kelson_generic::authorization::AuthorizationWebhookConfig;
 use kelson_generic::webhook::{Credentials, Endpoint};
+use kelson_host::feature_gates;
 use kelson_host::member_list::Member;
 use kelson_host::node_start::NodeStart;
 use kelson_kube::{AuditConfig, AuditFormat, AuthorizationMode, ConfigFile, Gateway, User};
@@ -203,6 +204,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         service_network,
         service_prefix,
         version: (version.0, version.1, version.2),
+        features: feature_gates::of_cluster(&*store, version.1).await?,
         audit: Some(audit(settings)),
         kubelets_started: Some(NodeStart::ended(&settings.folder)),
         ..components::gateway_config(&certificates, address)?

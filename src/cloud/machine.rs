@@ -18,7 +18,7 @@ use kelson_host::member_list::MemberList;
 use kelson_host::node_start::NodeStart;
 use kelson_host::ports::Ports;
 use kelson_managed::cluster::AuthorizedRanges;
-use kelson_managed::pool::{NodeSpec, RealVmPlan};
+use kelson_managed::pool::{NodeSpec, RealVmPlan, SimulatedVm};
 use kelson_managed::region::{BackupHost, ControlPlane, Host, HostError, SleepHost, async_trait};
 use kelson_vm::{Supervisors, VmImage};
 use kelson_wire::kube::{Kubeconfig, timestamp};
@@ -216,6 +216,10 @@ impl Host for Machine {
         Some(self.known_credentials(uid)?.internal)
     }
 
+    fn stored_credentials(&self, uid: &str) -> Option<Kubeconfig> {
+        Kubeconfig::load(&self.folder(uid).join("kubeconfig")).ok()
+    }
+
     fn asks_for_reviews(&self) -> bool {
         true
     }
@@ -282,6 +286,10 @@ impl Host for Machine {
     }
 
     async fn set_nodes(&self, uid: &str, nodes: Vec<NodeSpec>) -> Result<(), HostError> {
+        self.set_simulated_vms(uid, nodes.into_iter().map(SimulatedVm::from).collect()).await
+    }
+
+    async fn set_simulated_vms(&self, uid: &str, nodes: Vec<SimulatedVm>) -> Result<(), HostError> {
         let running = self.cluster(uid);
         let mut processes = running.processes.lock().await;
         let Some(control_plane) = &processes.control_plane else {

@@ -13,10 +13,10 @@ use kelson_common::tasks::Tasks;
 use kelson_managed::cluster::SECRETS_STORE_DRIVER;
 use kelson_managed::cluster::network::range;
 use kelson_managed::logs::ingest::ContainerLine;
-use kelson_managed::pool::{NodeSpec, SizeSpec};
+use kelson_managed::pool::{NodeSpec, SimulatedVm, SizeSpec};
 use kelson_nodesim::{
     DiskKind, Handle, InlineDriver, InlineVolume, LogCollector, LogLine, NodeClass, NodeTaint, Provider, Simulator,
-    VmSize, VolumeFiles,
+    VmOptions, VmSize, VolumeFiles,
 };
 
 use super::members::NODES_KUBECONFIG;
@@ -30,10 +30,10 @@ const COLLECT: Duration = Duration::from_secs(2);
 const START: Duration = Duration::from_secs(30);
 const START_POLL: Duration = Duration::from_millis(10);
 
-/// VMs by name, with their time of creation, and the sizes that they have.
+/// VMs by name, with their time of creation and their class, and the sizes that they have.
 #[derive(Default)]
 struct Vms {
-    created: HashMap<String, u64>,
+    created: HashMap<String, (u64, Arc<NodeClass>)>,
     sizes: HashMap<String, &'static VmSize>,
 }
 
@@ -60,7 +60,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     let (client, _) = client::connect(&folder.join(NODES_KUBECONFIG), "kelson-cloud-nodes")?;
     let client = client.with_field_manager("kubelet");
     let certificates = Certificates::existing(&folder.join("pki"))?;
-    let specs: Vec<NodeSpec> = serde_json::from_str(&first).context("list of VMs")?;
+    let specs: Vec<SimulatedVm> = serde_json::from_str(&first).context("list of VMs")?;
     let mut config = components::nodesim_config(0, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), &certificates)?;
     config.region = region;
     config.pod_network = Some(range(pods).with_context(|| format!("range of pods {pods:?}"))?);
@@ -148,23 +148,30 @@ fn container_line(line: &LogLine) -> ContainerLine<'_> {
 
 impl Vms {
     /// Makes these the VMs: one with another time of creation is another VM.
-    async fn apply(&mut self, specs: Vec<NodeSpec>, handle: &Handle) -> Result<()> {
-        let wanted: HashMap<&str, u64> = specs.iter().map(|spec| (spec.name.as_str(), spec.created)).collect();
-        let gone = self.created.iter().filter(|(name, created)| wanted.get(name.as_str()) != Some(created));
+    async fn apply(&mut self, vms: Vec<SimulatedVm>, handle: &Handle) -> Result<()> {
+        let wanted: HashMap<&str, u64> = vms.iter().map(|vm| (vm.node.name.as_str(), vm.node.created)).collect();
+        let gone = self.created.iter().filter(|(name, (created, _))| wanted.get(name.as_str()) != Some(created));
         let gone: Vec<String> = gone.map(|(name, _)| name.clone()).collect();
         for name in gone {
             handle.delete(&name).await?;
             self.created.remove(&name);
         }
-        for spec in specs {
-            if !self.created.contains_key(&spec.name) {
-                let size = self.size(&spec.size);
-                self.created.insert(spec.name.clone(), spec.created);
-                let (name, zone) = (spec.name.clone(), spec.zone.clone());
-                handle
-                    .create_node(&name, size, Arc::new(class(spec)), &zone)
-                    .map_err(|error| anyhow!("{name}: {error}"))?;
-            }
+
+        for vm in vms {
+            let mut options = VmOptions::default();
+            options.os_disk_gib = vm.os_disk_gib;
+            options.needs_network_plugin = vm.needs_network_plugin;
+            let size = self.size(&vm.node.size);
+            let (name, zone, created) = (vm.node.name.clone(), vm.node.zone.clone(), vm.node.created);
+            let class = Arc::new(class(vm.node));
+
+            let applied = match self.created.get(&name) {
+                Some((_, known)) if *known == class => continue,
+                Some(_) => handle.set_class(&name, class.clone()),
+                None => handle.create_node_with(&name, size, class.clone(), &zone, options).map(drop),
+            };
+            applied.map_err(|error| anyhow!("{name}: {error}"))?;
+            self.created.insert(name, (created, class));
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod aks;
 mod autoscaling;
 mod az;
 mod budgets;
+mod effects;
 mod forks;
 mod lifecycle;
 mod machine;

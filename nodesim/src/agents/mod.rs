@@ -1,6 +1,7 @@
 //! State machine of all agents. Inputs are API objects, answers and the time; outputs are API calls. It does no I/O and
 //! reads no clock.
 
+mod network;
 mod node_health;
 mod nodes;
 mod pods;
@@ -138,6 +139,7 @@ pub(crate) struct Agents {
     /// Updates for agents that are not reachable. `None` if the pod was deleted.
     pub(crate) deferred_updates: FxHashMap<Arc<str>, Option<Box<view::Pod>>>,
     plans: Plans,
+    pod_networks: network::PodNetworks,
     queue: Queue,
     timers: BinaryHeap<Reverse<(Millis, Timer)>>,
     pub(crate) started: bool,
@@ -171,6 +173,7 @@ impl Agents {
             keys: FxHashMap::default(),
             deferred_updates: FxHashMap::default(),
             plans: Plans::default(),
+            pod_networks: network::PodNetworks::default(),
             queue: Queue::default(),
             timers: BinaryHeap::new(),
             started: false,

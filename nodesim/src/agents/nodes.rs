@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use super::{Agents, RETRY, Timer};
 use crate::Millis;
 use crate::agents::queue::Slot;
-use crate::node::Mode;
 use crate::node::health::{CHAOS, Chaos};
 use crate::node::lease::Lease;
+use crate::node::{Mode, has_readiness, is_ready};
 use crate::view;
 
 /// Failed reports in a row after which a node no longer counts as starting.
@@ -23,10 +23,16 @@ impl Agents {
 
     /// Applies an update of a Node.
     pub fn node_updated(&mut self, now: Millis, node: view::Node) {
+        self.note_pod_network(&node.metadata.name, &node.spec.pod_cidr);
+        if !self.started && is_ready(&node.status) {
+            // The node had its network in an earlier process.
+            self.install_network_plugin(&node.metadata.name, now);
+        }
         let Some(&slot) = self.names.get(&node.metadata.name) else { return };
         let Some(own) = self.nodes.get_mut(slot) else { return };
         // Updates during the registration were caused by the agent itself.
         let is_new = own.uid != node.metadata.uid && !own.in_flight;
+        let is_reported = has_readiness(&node.status, if own.has_network() { "True" } else { "False" });
         let chaos = Chaos::of(node.metadata.annotations.get(CHAOS).map(String::as_str));
         let attached = node.status.volumes_attached.iter().map(|volume| volume.name.as_str().into()).collect();
         self.with_node_counts(slot, |agents| {
@@ -42,8 +48,8 @@ impl Agents {
             own.lease = Lease { queued: own.lease.queued, in_flight: own.lease.in_flight, ..Default::default() };
             own.stale = true;
             self.queue_lease_renewal(slot);
-        } else if !own.ready && self.started && own.mode == Mode::Up {
-            // The API shows the node as not ready, so its status is reported again.
+        } else if !is_reported && self.started && own.mode == Mode::Up {
+            // The API shows another readiness, so its status is reported again.
             own.stale = true;
         }
         if self.nodes.get(slot).is_some_and(|own| own.lease.version.is_empty()) && self.started {
@@ -58,7 +64,7 @@ impl Agents {
 
     /// Handles the deletion of a Node object. The VM still exists, so the agent registers again.
     pub fn node_deleted(&mut self, name: &str, uid: &str) {
-        let Some(&slot) = self.names.get(name) else { return };
+        let Some(&slot) = self.names.get(name) else { return self.pod_networks.release(name) };
         let Some(node) = self.nodes.get_mut(slot).filter(|node| node.uid.is_empty() || *node.uid == *uid) else {
             return;
         };

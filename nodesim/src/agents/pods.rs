@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kelson_wire::kube::{Keyed, ObjectMeta};
 
+use super::network::is_network_plugin;
 use super::{Agents, Timer};
 use crate::Millis;
 use crate::agents::queue::{Job, Slot};
@@ -97,6 +98,7 @@ impl Agents {
         let Some(node) = self.nodes.get_mut(node_slot) else { return };
         // The plan has the durations of other nodes.
         pod.digest = object.digest.filter(|_| !node.health.is_slow());
+        pod.mounted &= plan.host_network || node.has_network();
         let known = pod.adopt(object, node, &mut self.runtime.images, &self.runtime.timings, now);
         if !known {
             if let Some(failure) = admission::check(&object.spec, &plan, node, &self.settings) {
@@ -189,6 +191,8 @@ impl Agents {
             node.unmount(&mut pod.attached);
         }
         let updated_node = (node.stale && !was_stale).then(|| node.name.clone());
+        let networked_node =
+            (!node.has_network() && is_running && is_network_plugin(&pod.plan)).then(|| node.name.clone());
         let mut at = pod.next_change(now);
         if node.mode == Mode::Up && !pod.queued && !pod.in_flight {
             let write = match pod.is_deletable() && !(pod.needs_final_status && pod.dirty.is_some()) {
@@ -213,6 +217,9 @@ impl Agents {
         self.account_memory(slot, now);
         if let Some(node) = updated_node.and_then(|name| self.names.get(&name).copied()) {
             self.queue_node_update(node);
+        }
+        if let Some(name) = networked_node {
+            self.install_network_plugin(&name, now);
         }
     }
 

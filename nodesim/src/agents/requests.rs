@@ -39,6 +39,7 @@ impl Agents {
     }
 
     fn node_request(&mut self, slot: Slot, now: Millis) -> Option<Request> {
+        self.choose_pod_network(slot);
         let node = self.nodes.get_mut(slot)?;
         node.queued = false;
         if node.mode != Mode::Up || (node.exists && !node.stale) {

@@ -44,7 +44,7 @@ impl Agents {
                     // Some API servers drop the status of a new object. It is written again then.
                     node.stale |= written.status.conditions.is_empty();
                 }
-                node.ready |= !written.status.conditions.is_empty();
+                node.ready |= !written.status.conditions.is_empty() && node.has_network();
                 let stale = node.stale;
                 if node.lease.version.is_empty() {
                     self.queue_lease_renewal(slot);

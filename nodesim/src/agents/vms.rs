@@ -8,7 +8,7 @@ use crate::agents::queue::Slot;
 use crate::config::MAX_NODES;
 use crate::node::{Mode, Node};
 use crate::view;
-use crate::vm::class::NodeClass;
+use crate::vm::class::{NodeClass, VmOptions};
 use crate::vm::provider::{ProviderError, Vm, VmRequest};
 use crate::vm::size;
 use crate::vm::size::VmSize;
@@ -96,6 +96,23 @@ impl Agents {
         self.nodes.get(slot).map(vm).ok_or_else(|| ProviderError::NotFound(name.into()))
     }
 
+    /// Sets what a new VM boots with. It must come before the agent's first call.
+    pub fn set_options(&mut self, name: &str, options: VmOptions) {
+        if let Some(node) = self.names.get(name).and_then(|slot| self.nodes.get_mut(*slot)) {
+            node.options = options;
+        }
+    }
+
+    /// Changes how the node of a VM registers the next time.
+    ///
+    /// # Errors
+    /// Returns an error if the VM does not exist.
+    pub fn set_class(&mut self, name: &str, class: Arc<NodeClass>) -> Result<(), ProviderError> {
+        let node = self.names.get(name).and_then(|slot| self.nodes.get_mut(*slot));
+        node.ok_or_else(|| ProviderError::NotFound(name.into()))?.set_class(class, &self.settings);
+        Ok(())
+    }
+
     /// Deletes a VM with all its pods.
     ///
     /// # Errors
@@ -108,6 +125,9 @@ impl Agents {
             self.drop_pod(pod);
         }
         self.deferred_updates.retain(|_, pod| pod.as_ref().is_none_or(|pod| pod.spec.node_name != name));
+        if self.nodes.get(slot).is_some_and(|node| !node.exists) {
+            self.pod_networks.release(name);
+        }
         self.with_node_counts(slot, |agents| {
             agents.nodes.remove(slot);
         });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::metrics;
 use super::shared::SimulatorState;
 use crate::node::Mode;
-use crate::vm::class::NodeClass;
+use crate::vm::class::{NodeClass, VmOptions};
 use crate::vm::provider::{Provider, ProviderError, Vm, VmRequest};
 use crate::vm::size::VmSize;
 
@@ -89,8 +89,38 @@ impl Handle {
         class: Arc<NodeClass>,
         zone: &str,
     ) -> Result<Vm, ProviderError> {
+        self.create_node_with(name, size, class, zone, VmOptions::default())
+    }
+
+    /// Like [`Handle::create_node`], for a VM that boots with other options than the defaults.
+    ///
+    /// # Errors
+    /// If the name is taken or invalid, or the quota used up.
+    pub fn create_node_with(
+        &self,
+        name: &str,
+        size: &'static VmSize,
+        class: Arc<NodeClass>,
+        zone: &str,
+        options: VmOptions,
+    ) -> Result<Vm, ProviderError> {
         let mut result = Err(ProviderError::NotFound(name.into()));
-        self.shared.update_agents(|agents, now| result = agents.create_node(name, size, class, zone, now));
+        self.shared.update_agents(|agents, now| {
+            result = agents.create_node(name, size, class, zone, now);
+            if result.is_ok() {
+                agents.set_options(name, options);
+            }
+        });
+        result
+    }
+
+    /// Changes how a node registers after a deletion of its Node. The present Node stays as it is.
+    ///
+    /// # Errors
+    /// Returns an error if the VM does not exist.
+    pub fn set_class(&self, name: &str, class: Arc<NodeClass>) -> Result<(), ProviderError> {
+        let mut result = Ok(());
+        self.shared.update_agents(|agents, _| result = agents.set_class(name, class));
         result
     }
 

@@ -25,11 +25,15 @@ use crate::plan::resources::ResourceAmounts;
 use crate::plan::{HostPort, Plan};
 use crate::sources::SourceTable;
 use crate::view;
-use crate::vm::class::NodeClass;
-use crate::vm::size::VmSize;
+use crate::vm::class::{NodeClass, VmOptions};
+use crate::vm::size::{VmSize, allocatable_storage_bytes};
 
 /// Maximum number of images in a node's status, which is the kubelet's default.
 const MAX_IMAGES: usize = 50;
+
+/// What a kubelet reports while its container runtime has no network plugin.
+pub(crate) const NO_NETWORK: &str = "container runtime network not ready: NetworkReady=false \
+    reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized";
 
 /// State of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +50,9 @@ pub(crate) struct Node {
     pub name: Arc<str>,
     pub size: &'static VmSize,
     pub class: Arc<NodeClass>,
+    pub options: VmOptions,
+    /// Time at which a pod installed the network plugin that `options` asks for.
+    pub plugin_installed: Option<Millis>,
     pub zone: Arc<str>,
     pub mode: Mode,
     /// Whether the Node object is known to exist. Its uid is empty until it was observed.
@@ -100,6 +107,8 @@ impl Node {
             name: name.into(),
             size,
             class,
+            options: VmOptions::default(),
+            plugin_installed: None,
             zone,
             mode: Mode::Up,
             exists: false,
@@ -129,12 +138,31 @@ impl Node {
         }
     }
 
+    /// Whether pods outside of the host's network can start. Without that the node is not ready.
+    pub fn has_network(&self) -> bool {
+        !self.options.needs_network_plugin || self.plugin_installed.is_some()
+    }
+
+    fn os_disk_gib(&self) -> u32 {
+        self.options.os_disk_gib.unwrap_or_else(|| self.size.os_disk_gib())
+    }
+
+    /// Changes what the node registers with the next time. The labels of its Node stay.
+    pub fn set_class(&mut self, class: Arc<NodeClass>, settings: &ClusterSettings) {
+        if self.exists && self.labels.is_none() {
+            let labels = self.default_labels(settings).into_iter();
+            let labels: StringMap = labels.map(|(key, value)| (key.to_owned(), value.into_owned())).collect();
+            self.labels = Some(Box::new(labels));
+        }
+        self.class = class;
+    }
+
     /// Returns the allocatable resources.
     pub fn allocatable(&self) -> ResourceAmounts {
         ResourceAmounts {
             cpu: self.size.allocatable_cpu_millis(),
             memory: self.size.allocatable_memory_bytes(self.class.max_pods) - self.class.system_memory(),
-            storage: self.size.allocatable_storage_bytes(),
+            storage: allocatable_storage_bytes(self.os_disk_gib()),
             gpus: i64::from(self.size.gpus),
         }
     }
@@ -320,7 +348,7 @@ impl Node {
         };
         let port = if settings.port == 0 { json!({}) } else { json!({"kubeletEndpoint": {"Port": settings.port}}) };
         let mut status = json!({
-            "capacity": amounts(self.size.vcpus.to_string(), self.size.memory_bytes(), i64::from(self.size.os_disk_gib()) << 30),
+            "capacity": amounts(self.size.vcpus.to_string(), self.size.memory_bytes(), i64::from(self.os_disk_gib()) << 30),
             "allocatable": amounts(format!("{}m", allocatable.cpu), allocatable.memory, allocatable.storage),
             "conditions": self.conditions(now),
             "addresses": [
@@ -360,6 +388,7 @@ impl Node {
         let (no_memory, enough_memory) =
             ("kubelet has insufficient memory available", "kubelet has sufficient memory available");
         let pids = "kubelet has sufficient PID available";
+        let ready = "kubelet is posting ready status";
         json!([
             match memory.is_reported() {
                 true => condition("MemoryPressure", "True", "KubeletHasInsufficientMemory", no_memory, memory.since),
@@ -376,7 +405,10 @@ impl Node {
                 }
             },
             condition("PIDPressure", "False", "KubeletHasSufficientPID", pids, None),
-            condition("Ready", "True", "KubeletReady", "kubelet is posting ready status", None),
+            match self.has_network() {
+                true => condition("Ready", "True", "KubeletReady", ready, self.plugin_installed),
+                false => condition("Ready", "False", "KubeletNotReady", NO_NETWORK, None),
+            },
         ])
     }
 
@@ -411,7 +443,12 @@ impl Node {
 
 /// Whether a node status is ready.
 pub(crate) fn is_ready(status: &view::NodeStatus) -> bool {
-    status.conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
+    has_readiness(status, "True")
+}
+
+/// Whether the condition `Ready` has this status.
+pub(crate) fn has_readiness(status: &view::NodeStatus, wanted: &str) -> bool {
+    status.conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == wanted)
 }
 
 /// Formats a time as an API timestamp.

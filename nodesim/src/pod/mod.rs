@@ -19,7 +19,7 @@ use kelson_wire::kube::ObjectKey;
 use crate::Millis;
 use crate::config::Timings;
 use crate::node::health::REBOOT_TIME;
-use crate::node::{Images, Node};
+use crate::node::{Images, NO_NETWORK, Node};
 use crate::plan::probe::ProbeState;
 use crate::plan::usage::Usage;
 use crate::plan::{ContainerPlan, Plan};
@@ -96,14 +96,14 @@ pub(crate) struct Pod {
     pub removed: bool,
     /// Whether annotations set probe results.
     pub annotated: bool,
-    /// Whether the volumes are mounted.
+    /// Whether the volumes are mounted. That waits for the network of the node.
     pub mounted: bool,
     /// Names of mounted volumes that the node reports.
     pub attached: Box<[Arc<str>]>,
     pub resize: Resize,
     /// Memory that the node accounts for, in bytes.
     pub memory_used: i64,
-    /// Message of the latest event `FailedMount`.
+    /// Message of the latest event `FailedMount` or `NetworkNotReady`.
     mount_error: Option<Box<str>>,
     /// Whether another component needs the final status before the pod is deleted.
     pub needs_final_status: bool,
@@ -307,6 +307,9 @@ impl Pod {
 
     /// Mounts the volumes if everything that they need is there.
     fn mount(&mut self, context: &mut StepContext) {
+        if !self.plan.host_network && !context.node.has_network() {
+            return self.warn_once("NetworkNotReady", format!("network is not ready: {NO_NETWORK}"), context);
+        }
         let inline = mounts::check_inline(&self.plan.volumes, &self.key, &self.uid, context.sources);
         match inline.and_then(|()| mounts::check(&self.plan.volumes, &self.key, context.node, context.sources)) {
             Ok(attached) => {
@@ -321,13 +324,16 @@ impl Pod {
                 }
             }
             Err(MountError::Waiting) => {}
-            Err(MountError::Failed(message)) => {
-                if self.mount_error.as_deref() != Some(message.as_str()) {
-                    self.mount_error = Some(message.as_str().into());
-                    let about = EventObject { key: &self.key, uid: &self.uid, container: "", node: &context.node.name };
-                    context.events.warning(context.now, about, "FailedMount", || message);
-                }
-            }
+            Err(MountError::Failed(message)) => self.warn_once("FailedMount", message, context),
+        }
+    }
+
+    /// Reports why the pod cannot start, unless that was the last report.
+    fn warn_once(&mut self, reason: &'static str, message: String, context: &mut StepContext) {
+        if self.mount_error.as_deref() != Some(message.as_str()) {
+            self.mount_error = Some(message.as_str().into());
+            let about = EventObject { key: &self.key, uid: &self.uid, container: "", node: &context.node.name };
+            context.events.warning(context.now, about, reason, || message);
         }
     }
 

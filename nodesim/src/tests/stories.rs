@@ -18,6 +18,7 @@ use crate::node::{Mode, format_time};
 use crate::pod_update::PodUpdate;
 use crate::sources::{Source, SourceKind};
 use crate::view::Written;
+use crate::vm::class::VmOptions;
 
 /// 2026-01-01T00:00:00Z.
 const EPOCH: Millis = 1_767_225_600_000;
@@ -491,4 +492,69 @@ fn stories() {
     }
     assert!(count >= 10, "only {count} stories found");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+impl Simulation {
+    /// Creates a VM as a region does.
+    fn create_vm(&mut self, name: &str, options: VmOptions) {
+        self.agents.create_node(name, &crate::CATALOGUE[0], Default::default(), "", self.now).unwrap();
+        self.agents.set_options(name, options);
+    }
+
+    /// Replaces the process with one that has these VMs.
+    fn restart_with(&mut self, names: &[&str], options: VmOptions) {
+        self.agents = Agents::new(&self.config, &[], 10250, self.now);
+        names.iter().for_each(|name| self.create_vm(name, options));
+        for node in self.nodes.values() {
+            self.agents.node_updated(self.now, serde_json::from_value(node.clone()).unwrap());
+        }
+        self.agents.start(self.now);
+        self.run(self.now + 1000);
+    }
+}
+
+#[test]
+fn a_node_without_a_network_plugin_is_ready_once_a_pod_has_installed_one() {
+    let options = VmOptions { needs_network_plugin: true, ..VmOptions::default() };
+    let mut simulation = Simulation::new(Config { nodes: 0, ..Config::default() });
+    simulation.restart_with(&["a"], options);
+    let host = "spec: {hostNetwork: true, containers: [{name: c, image: nginx}]";
+    simulation.command(&["pod", "proxy", "a"], &format!("{host}}}"));
+    simulation.command(&["pod", "web", "a"], "spec: {containers: [{name: c, image: nginx}]}");
+    simulation.show_nodes = true;
+    simulation.command(&["run", "20s"], "");
+
+    let phase = |simulation: &Simulation, pod: &str| simulation.pods[pod]["status"]["phase"].clone();
+    assert_eq!(condition(&simulation.nodes["a"]["status"], "Ready"), "False");
+    assert_eq!([phase(&simulation, "default/proxy"), phase(&simulation, "default/web")], ["Running", "Pending"]);
+    assert!(simulation.pods["default/web"]["status"]["podIP"].is_null());
+    assert!(simulation.out.matches("status of node").count() <= 2, "{}", simulation.out);
+
+    let plugin = format!("{host}, volumes: [{{name: cni, hostPath: {{path: /etc/cni/net.d}}}}]}}");
+    simulation.command(&["pod", "plugin", "a"], &plugin);
+    simulation.command(&["run", "5s"], "");
+    assert_eq!(condition(&simulation.nodes["a"]["status"], "Ready"), "True");
+    assert_eq!(phase(&simulation, "default/web"), "Running");
+
+    simulation.restart_with(&["a"], options);
+    assert_eq!(condition(&simulation.nodes["a"]["status"], "Ready"), "True", "the plugin outlasts its pod");
+}
+
+#[test]
+fn nodes_that_come_and_go_never_share_a_pod_network() {
+    let pod_network = Some(([10, 244, 0, 0].into(), 22));
+    let mut simulation = Simulation::new(Config { nodes: 0, pod_network, ..Config::default() });
+    simulation.restart_with(&["a", "b", "c"], VmOptions::default());
+    simulation.agents.delete_vm("a").unwrap();
+    simulation.command(&["remove", "node", "a"], "");
+
+    // The Node `b` stays without a VM, as that of a deallocated one does.
+    simulation.restart_with(&["c"], VmOptions::default());
+    simulation.create_vm("d", VmOptions::default());
+    simulation.create_vm("e", VmOptions::default());
+    simulation.command(&["run", "1s"], "");
+
+    let mut ranges: Vec<&str> = simulation.nodes.values().filter_map(|node| node["spec"]["podCIDR"].as_str()).collect();
+    ranges.sort_unstable();
+    assert_eq!(ranges, ["10.244.0.0/24", "10.244.1.0/24", "10.244.2.0/24", "10.244.3.0/24"]);
 }

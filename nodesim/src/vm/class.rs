@@ -39,6 +39,16 @@ pub struct NodeClass {
     pub kernel_version: String,
 }
 
+/// What a VM boots with beside its size and its class.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VmOptions {
+    /// Size of the OS disk in GiB. `None`: the default of the VM's size.
+    pub os_disk_gib: Option<u32>,
+    /// Whether its node is not ready until the pod of a network plugin runs on it.
+    pub needs_network_plugin: bool,
+}
+
 impl Default for NodeClass {
     fn default() -> NodeClass {
         NodeClass {

@@ -122,6 +122,11 @@ pub fn find(name: &str) -> Option<&'static VmSize> {
     CATALOGUE.iter().find(|size| size.name.eq_ignore_ascii_case(name))
 }
 
+/// Returns what pods can use of an OS disk, in bytes.
+pub(crate) fn allocatable_storage_bytes(os_disk_gib: u32) -> i64 {
+    i64::from(os_disk_gib) * GIB / 10 * 9
+}
+
 impl VmSize {
     /// Returns the CPU that is reserved for the system, in thousandths of a core: 60 for the first core, 40 for the
     /// second, 20 each for the third and fourth, and 10 for each further one. This matches the published table (1: 60,
@@ -155,7 +160,7 @@ impl VmSize {
     /// Returns the local storage that pods can use, in bytes: the OS disk without the 10 % at which the kubelet evicts
     /// pods.
     pub fn allocatable_storage_bytes(&self) -> i64 {
-        i64::from(self.os_disk_gib()) * GIB / 10 * 9
+        allocatable_storage_bytes(self.os_disk_gib())
     }
 
     /// Returns the allocatable CPU in thousandths of a core.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kelson_host::clients::Clients;
-use kelson_managed::region::{ControlPlane, HostError, PortUse, SleepHost, async_trait};
+use kelson_managed::region::{ControlPlane, Host, HostError, PortUse, SleepHost, async_trait};
 use kelson_wire::kube::Kubeconfig;
 
 use super::{Machine, failed};
@@ -19,7 +19,7 @@ impl Machine {
     /// The administrator's credentials are on disk, so a request for them neither wakes a cluster nor waits for it.
     pub(super) fn credentials_while_asleep(&self, uid: &str) -> Option<Kubeconfig> {
         self.clusters.lock().get(uid).filter(|running| running.has_slept.load(Ordering::Relaxed))?;
-        Kubeconfig::load(&self.folder(uid).join("kubeconfig")).ok()
+        self.stored_credentials(uid)
     }
 }
 

@@ -49,13 +49,14 @@ pub async fn abort(region: &Arc<Region>, cluster: &Cluster, pool: Option<&PoolRe
 /// If the pool has no such VM, or a system pool would have none left.
 pub fn lose_machines(region: &Region, cluster: &mut Cluster, pool: &str, names: &[&str]) -> ArmResult<()> {
     check_running(Some(cluster))?;
-    let mut vms = region.vms_of(cluster, pool);
+    let running = region.vms_of(cluster, pool);
+    let mut vms = region.machines_of(cluster, pool);
     if let Some(name) = names.iter().find(|name| !vms.iter().any(|vm| vm.name.eq_ignore_ascii_case(name))) {
         return Err(ArmError::parameter("machineNames", format!("Agent pool {pool} has no machine {name:?}.")));
     }
     vms.retain(|vm| names.iter().any(|name| vm.name.eq_ignore_ascii_case(name)));
     let Some(record) = cluster.pool_mut(pool) else { return Ok(()) };
-    let counted = u32::try_from(vms.iter().filter(|vm| !vm.surge).count()).unwrap_or(u32::MAX);
+    let counted = u32::try_from(vms.iter().filter(|vm| !vm.surge && running.contains(vm)).count()).unwrap_or(u32::MAX);
     record.pool.count = record.pool.count.saturating_sub(counted).max(record.pool.min_count.unwrap_or(0));
     if record.pool.is_system() && record.pool.count == 0 {
         return Err(ArmError::parameter("machineNames", "A system pool must keep at least one machine."));

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use http::Method;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::request::{Reply, Request};
 use super::workload_identity;
-use crate::cluster::Cluster;
-use crate::cluster::kubernetes::failed;
+use crate::cluster::kubernetes::{Node, failed};
+use crate::cluster::{Cluster, node_guard};
 use crate::error::{ArmError, ArmResult};
 use crate::login::ClusterKey;
 use crate::rbac::{self, Action};
@@ -38,7 +39,11 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
             kubernetes()?.client.get_path(&format!("/{}", path.join("/")), &[]).await.map_err(failed)?
         }
         (&Method::POST, ["admission", _]) if is_admission(region, &request.path()) => {
-            workload_identity::admit(region, &kubernetes()?, &request.json()?).await?
+            let review = request.json()?;
+            match review["request"]["kind"]["kind"].as_str() {
+                Some("Node") => admit_node(region, &cluster, &review["request"])?,
+                _ => workload_identity::admit(region, &kubernetes()?, &review).await?,
+            }
         }
         (&Method::POST, ["reviews"]) if region.login.is_cluster_key(ClusterKey::Reviews, uid, bearer) => {
             let review = request.json()?;
@@ -51,6 +56,23 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
         _ => return Err(unknown()),
     };
     Ok(Reply::ok(document))
+}
+
+/// The review of a change of a Node. Nodes that are no VMs of the cluster can change in any way.
+fn admit_node(region: &Region, cluster: &Cluster, request: &Value) -> ArmResult<Value> {
+    let decode = |field: &str| {
+        let invalid = |error| ArmError::bad("InvalidRequestContent", format!("request.{field} is no Node: {error}."));
+        Node::deserialize(&request[field]).map_err(invalid)
+    };
+    let (old, new) = (decode("oldObject")?, decode("object")?);
+
+    let spec = region.vm(cluster, &old.metadata.name).and_then(|vm| region.node_spec(cluster, &vm));
+    let refusal = spec.and_then(|spec| node_guard::refusal(&old, &new, cluster.pool(&spec.pool)?, &spec.labels));
+    let response = match refusal {
+        Some(message) => json!({"uid": request["uid"], "allowed": false, "status": {"code": 403, "message": message}}),
+        None => json!({"uid": request["uid"], "allowed": true}),
+    };
+    Ok(json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}))
 }
 
 /// A user of a cluster with Entra ID login.

@@ -206,12 +206,18 @@ async fn power(region: &Arc<Region>, cluster: &Cluster, key: &str, kind: Operati
             "A cluster with a managed system node pool cannot be stopped.",
         ));
     }
+    if kind == OperationKind::Stop && cluster.is_autoprovisioned() && !cluster.stopped {
+        let message = "A cluster with node autoprovisioning cannot be stopped. Set its mode to Manual first.";
+        return Err(ArmError::bad("OperationNotAllowed", message));
+    }
     let changed = region.begin(key, kind, |record| {
         if let Some(cluster) = record {
-            if cluster.stopped && kind == OperationKind::Start {
+            let was_stopped = std::mem::replace(&mut cluster.stopped, kind == OperationKind::Stop);
+            if was_stopped && kind == OperationKind::Start {
                 cluster.started = now();
+                // Other clusters may have taken its cores.
+                region.check_quota(key, cluster)?;
             }
-            cluster.stopped = kind == OperationKind::Stop;
         }
         Ok(())
     });

@@ -19,7 +19,8 @@ fn kubeconfig(region: &Region, cluster: &Cluster, role: &str) -> ArmResult<Strin
         let message = "Getting static credential is not allowed because this cluster is set to disable local accounts.";
         return Err(ArmError::bad("BadRequest", message));
     }
-    let credentials = region.host.credentials(&cluster.uid).ok_or_else(|| {
+    let stored = || region.host.stored_credentials(&cluster.uid).filter(|_| cluster.stopped);
+    let credentials = region.host.credentials(&cluster.uid).or_else(stored).ok_or_else(|| {
         let message = format!("The control plane of {} is not running.", cluster.name);
         ArmError::conflict("OperationNotAllowed", message)
     })?;

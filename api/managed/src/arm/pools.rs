@@ -9,7 +9,7 @@ use super::changes;
 use super::request::{Reply, Request, no_such_path};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
-use crate::pool::{self, PoolRecord};
+use crate::pool::{self, INITIAL_TAINTS, PoolRecord};
 use crate::region::{OperationKind, Region, now};
 
 /// A request for the pools of a cluster, for one of them, or something of it.
@@ -42,12 +42,13 @@ pub async fn one(
         },
         [name, "machines"] => {
             let record = existing(name)?;
-            let vms = region.vms(cluster).into_iter().filter(|vm| vm.pool == record.pool.name);
+            let vms = region.machines_of(cluster, &record.pool.name).into_iter();
             Ok(Reply::list(vms.map(|vm| cluster.machine(&vm, &record.pool)).collect()))
         }
         [name, "machines", machine] => {
             let record = existing(name)?;
-            let found = region.vms(cluster).into_iter().find(|vm| vm.name.eq_ignore_ascii_case(machine));
+            let vms = region.machines_of(cluster, &record.pool.name);
+            let found = vms.into_iter().find(|vm| vm.name.eq_ignore_ascii_case(machine));
             let found = found.ok_or_else(|| ArmError::no_resource("machines", machine, &cluster.group))?;
             Ok(Reply::ok(cluster.machine(&found, &record.pool)))
         }
@@ -158,13 +159,22 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
     let changed = change(region, key, &name, kind, |cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;
         cluster.check_user_pool(&name)?;
+        let earlier = initial_taints(cluster, &name);
         cluster.put_pool(&name, properties, region.catalogue, now())?;
+        if initial_taints(cluster, &name) != earlier {
+            let message = format!("{INITIAL_TAINTS} can only be changed in agentPoolProfiles of the managed cluster.");
+            return Err(ArmError::parameter(INITIAL_TAINTS, message));
+        }
         pool::check_all(cluster.live_pools().map(|record| &record.pool))
     });
     let (cluster, operation) = changed.await?;
     let document = cluster.pool(&name).map(|record| cluster.pool_document(record)).unwrap_or_default();
     let status = if before.is_none() { 201 } else { 200 };
     Ok(Reply::json(status, document).started(region, &cluster.location, &operation))
+}
+
+fn initial_taints(cluster: &Cluster, pool: &str) -> Vec<String> {
+    cluster.pool(pool).into_iter().flat_map(|record| record.pool.initial_taints()).map(String::from).collect()
 }
 
 fn kind_of(before: &PoolRecord, request: &Map<String, Value>) -> OperationKind {

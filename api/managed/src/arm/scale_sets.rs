@@ -19,7 +19,9 @@ pub async fn route(region: &std::sync::Arc<Region>, request: &Request, group: &s
     let mut sets: Vec<Value> = Vec::new();
     for (_, cluster) in own {
         let pools = cluster.user_pools().map(|record| &record.pool);
-        sets.extend(pools.filter(|pool| pool.r#type == "VirtualMachineScaleSets").map(|pool| document(cluster, pool)));
+        sets.extend(
+            pools.filter(|pool| pool.r#type == "VirtualMachineScaleSets").map(|pool| document(region, cluster, pool)),
+        );
     }
     let is_get = request.method == Method::GET;
     let Some(name) = path.first() else {
@@ -37,7 +39,7 @@ pub async fn route(region: &std::sync::Arc<Region>, request: &Request, group: &s
     }
 }
 
-fn document(cluster: &Cluster, pool: &Pool) -> Value {
+fn document(region: &Region, cluster: &Cluster, pool: &Pool) -> Value {
     let name = match pool.is_windows() {
         true => format!("aks{}", pool.name),
         false => format!("aks-{}-{}-vmss", pool.name, cluster.uid),
@@ -48,11 +50,14 @@ fn document(cluster: &Cluster, pool: &Pool) -> Value {
     });
     let mut tags = pool.tags.clone();
     tags.insert("aks-managed-poolName".into(), pool.name.clone());
+    // A stopped cluster keeps only the VMs that it can deallocate.
+    let has_vms = !cluster.stopped || pool.deallocates_surplus();
+    let capacity = if has_vms { region.machines_of(cluster, &pool.name).len() } else { 0 };
     let (subscription, group) = (&cluster.subscription, cluster.node_resource_group());
     json!({
         "id": format!("/subscriptions/{subscription}/resourceGroups/{group}/providers/{KIND}/{name}"),
         "name": name, "type": KIND, "location": cluster.location, "tags": tags, "zones": pool.availability_zones,
-        "sku": {"name": pool.vm_size, "tier": "Standard", "capacity": pool.wanted_nodes()},
+        "sku": {"name": pool.vm_size, "tier": "Standard", "capacity": capacity},
         "identity": {"type": "UserAssigned", "userAssignedIdentities": Map::from_iter(identities)},
         "properties": {
             "provisioningState": pool.provisioning_state, "orchestrationMode": "Uniform",

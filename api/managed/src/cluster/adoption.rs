@@ -43,6 +43,11 @@ struct FoundStatus {
 }
 
 impl FoundNode {
+    /// Whether its VM was deallocated.
+    pub(crate) fn is_shut_down(&self) -> bool {
+        self.spec.is_shut_down()
+    }
+
     fn label(&self, key: &str) -> Option<&str> {
         self.metadata.labels.get(key).map(String::as_str)
     }

@@ -18,6 +18,10 @@ use crate::pool::NodeTaint;
 
 /// Nodes that are worked on at a time.
 const CONCURRENCY: usize = 16;
+/// Label of a node that an upgrade could not drain. Users remove it.
+pub(super) const UPGRADE_STATUS: &str = "kubernetes.azure.com/upgrade-status";
+/// Attempts to change the taints of a Node that other clients change, too.
+const TAINT_ATTEMPTS: usize = 5;
 
 /// One cluster's API, as its administrator.
 #[derive(Clone)]
@@ -67,15 +71,20 @@ pub struct Condition {
 
 impl Node {
     pub fn is_ready(&self) -> bool {
-        self.status.conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == "True")
+        self.has_readiness("True")
+    }
+
+    /// Whether the condition `Ready` has this status. `False` is a kubelet's report, and `Unknown` the lack of one.
+    pub(crate) fn has_readiness(&self, status: &str) -> bool {
+        self.status.conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == status)
     }
 }
 
 /// A pod on a node that is about to go.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-struct Pod {
-    metadata: ObjectMeta,
+pub(super) struct Pod {
+    pub metadata: ObjectMeta,
     status: PodStatus,
 }
 
@@ -87,7 +96,7 @@ struct PodStatus {
 
 impl Pod {
     /// Whether the pod keeps its node busy: pods of daemon sets and mirror pods go with the node.
-    fn must_leave(&self) -> bool {
+    pub fn must_leave(&self) -> bool {
         let is_daemon = self.metadata.controller().is_some_and(|owner| owner.kind == "DaemonSet");
         let is_mirror = self.metadata.annotations.contains_key("kubernetes.io/config.mirror");
         !is_daemon && !is_mirror && !["Succeeded", "Failed"].contains(&self.status.phase.as_str())
@@ -151,6 +160,11 @@ impl Kubernetes {
         self.patch(node, &json!({"spec": {"unschedulable": unschedulable}})).await
     }
 
+    /// Marks a node whose pods an upgrade could not evict.
+    pub(crate) async fn quarantine(&self, node: &str) -> ArmResult<()> {
+        self.patch(node, &json!({"metadata": {"labels": {UPGRADE_STATUS: "Quarantined"}}})).await
+    }
+
     /// Gives a node these labels and taints; those of an earlier setting that are no longer there are removed.
     pub async fn configure(
         &self,
@@ -166,16 +180,42 @@ impl Kubernetes {
             .map(|(key, value)| (key.clone(), value.clone().into()))
             .chain(gone.map(|key| (key.clone(), Value::Null)))
             .collect();
-        let kept =
-            node.spec.taints.iter().filter(|taint| !taints.iter().chain(earlier.1).any(|other| is(taint, other)));
-        let kept = kept.map(|taint| json!({"key": taint.key, "value": taint.value, "effect": taint.effect}));
-        let wanted: Vec<Value> = kept.chain(taints.iter().map(|taint| json!(taint))).collect();
-        let has_all =
-            taints.iter().all(|other| node.spec.taints.iter().any(|t| is(t, other) && t.value == other.value));
-        if patched.is_empty() && has_all && wanted.len() == node.spec.taints.len() {
+        let name = &node.metadata.name;
+        if !patched.is_empty() {
+            self.patch(name, &json!({"metadata": {"labels": patched}})).await?;
+        }
+
+        let present = &node.spec.taints;
+        let is_wanted = |taint: &Taint| taints.iter().any(|other| is(taint, other));
+        let has_all = taints.iter().all(|other| present.iter().any(|one| is(one, other) && one.value == other.value));
+        let has_earlier = present.iter().any(|one| !is_wanted(one) && earlier.1.iter().any(|other| is(one, other)));
+        if has_all && !has_earlier {
             return Ok(());
         }
-        self.patch(&node.metadata.name, &json!({"metadata": {"labels": patched}, "spec": {"taints": wanted}})).await
+        self.change_taints(name, taints, earlier.1).await
+    }
+
+    /// Sets and removes taints by key and effect. Those that other clients set meanwhile stay, with their times.
+    pub(super) async fn change_taints(&self, node: &str, set: &[NodeTaint], removed: &[NodeTaint]) -> ArmResult<()> {
+        let is_named = |taint: &Value| {
+            set.iter().chain(removed).any(|other| taint["key"] == other.key && taint["effect"] == other.effect)
+        };
+        for _ in 0..TAINT_ATTEMPTS {
+            let changed = async {
+                let found: Value = self.client.get(&Gvr::NODES, "", node).await?;
+                let kept = found["spec"]["taints"].as_array().into_iter().flatten().filter(|taint| !is_named(taint));
+                let taints: Vec<Value> = kept.cloned().chain(set.iter().map(|taint| json!(taint))).collect();
+                let version = &found["metadata"]["resourceVersion"];
+                let patch = json!({"metadata": {"resourceVersion": version}, "spec": {"taints": taints}});
+                self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, &patch).await
+            };
+            match changed.await {
+                Err(error) if error.is_conflict() => {}
+                Err(error) if !error.is_not_found() => return Err(failed(error)),
+                _ => return Ok(()),
+            }
+        }
+        Err(ArmError::internal(format!("node {node} keeps changing")))
     }
 
     async fn patch(&self, node: &str, patch: &Value) -> ArmResult<()> {
@@ -187,7 +227,7 @@ impl Kubernetes {
     }
 
     /// Does the same on several nodes, [`CONCURRENCY`] at a time.
-    async fn on_each<T, F>(
+    pub(super) async fn on_each<T, F>(
         &self,
         nodes: &[String],
         act: impl Fn(Kubernetes, String) -> F + Send,
@@ -240,13 +280,18 @@ impl Kubernetes {
         self.on_each(nodes, evict).await
     }
 
-    async fn delete_node(&self, node: &str) -> ArmResult<()> {
+    /// Deletes a pod without waiting for its kubelet.
+    pub(super) async fn delete_pod(&self, pod: &ObjectMeta) -> ArmResult<()> {
         let now = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0});
+        match self.client.delete(&Gvr::PODS, &pod.namespace, &pod.name, &now).await {
+            Err(error) if !error.is_not_found() => Err(failed(error)),
+            _ => Ok(()),
+        }
+    }
+
+    async fn delete_node(&self, node: &str) -> ArmResult<()> {
         for pod in self.pods_on(node).await? {
-            match self.client.delete(&Gvr::PODS, &pod.metadata.namespace, &pod.metadata.name, &now).await {
-                Err(error) if !error.is_not_found() => return Err(failed(error)),
-                _ => {}
-            }
+            self.delete_pod(&pod.metadata).await?;
         }
         match self.client.delete(&Gvr::NODES, "", node, &json!({})).await {
             Err(error) if !error.is_not_found() => Err(failed(error)),
@@ -254,7 +299,7 @@ impl Kubernetes {
         }
     }
 
-    async fn pods_on(&self, node: &str) -> ArmResult<Vec<Pod>> {
+    pub(super) async fn pods_on(&self, node: &str) -> ArmResult<Vec<Pod>> {
         let params = ListParams { field_selector: format!("spec.nodeName={node}"), ..ListParams::default() };
         Ok(self.client.list::<Pod>(&Gvr::PODS, "", &params).await.map_err(failed)?.items)
     }

@@ -65,6 +65,7 @@ impl Cluster {
             overlay(&mut cluster.properties, name, value);
         }
         cluster.normalize();
+        cluster.take_upgrade_channels(before, &properties)?;
         cluster.check_node_resource_group(before)?;
         cluster.check_access(before)?;
         cluster.check_restrictions(before)?;
@@ -72,6 +73,7 @@ impl Cluster {
         cluster.take_network(before)?;
         cluster.check_network_policy(before)?;
         cluster.take_private_access(before)?;
+        cluster.drop_replaced_addresses(&properties);
         cluster.take_outbound(before)?;
         cluster.take_version(before, version.as_ref())?;
         cluster.take_sku(before, request.catalogue, request.now)?;
@@ -91,6 +93,24 @@ impl Cluster {
             let group: String = group.chars().take(MAX_NODE_GROUP).collect();
             self.properties.insert("nodeResourceGroup".into(), group.trim_end_matches('.').into());
         }
+    }
+
+    /// The upgrade channel `node-image` sets the channel of the nodes' OS, and keeps requests from changing it.
+    fn take_upgrade_channels(&mut self, before: Option<&Cluster>, request: &Map<String, Value>) -> ArmResult<()> {
+        const PROFILE: &str = "autoUpgradeProfile";
+        const OS_CHANNEL: &str = "nodeOSUpgradeChannel";
+        if *self.property(&[PROFILE, "upgradeChannel"]) != "node-image" {
+            return Ok(());
+        }
+
+        let stored = before.and_then(|before| before.property(&[PROFILE, OS_CHANNEL]).as_str());
+        let asked = request.get(PROFILE).and_then(|profile| profile[OS_CHANNEL].as_str());
+        if asked.is_some_and(|asked| asked != "NodeImage" && Some(asked) != stored) {
+            let message = format!("{OS_CHANNEL} must be NodeImage while upgradeChannel is node-image.");
+            return Err(ArmError::parameter(&format!("{PROFILE}.{OS_CHANNEL}"), message));
+        }
+        self.properties[PROFILE][OS_CHANNEL] = "NodeImage".into();
+        Ok(())
     }
 
     fn check_node_resource_group(&self, before: Option<&Cluster>) -> ArmResult<()> {

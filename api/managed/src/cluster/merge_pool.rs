@@ -52,6 +52,12 @@ impl Cluster {
             control_plane: self.control_plane(),
         };
         pool::complete(&mut pool, &around)?;
+        pool::check_new_settings(&pool, earlier)?;
+        if self.is_autoprovisioned() && pool.is_stopped() && !earlier.is_some_and(Pool::is_stopped) {
+            let message = "The pools of a cluster with node autoprovisioning cannot be stopped. Scale them instead.";
+            return Err(ArmError::bad("OperationNotAllowed", message));
+        }
+        let has_grown = pool.count > earlier.map_or(0, |earlier| earlier.count);
         let current = before.as_ref().and_then(|record| Version::parse(&record.target_version));
         let target_version = pool::target_version(&pool, current, around.control_plane)?.to_string();
         if pool.orchestrator_version.is_empty() {
@@ -76,7 +82,7 @@ impl Cluster {
                 self.pools.push(PoolRecord { unset_settings, ..PoolRecord::new(pool, target_version, newest) });
             }
         }
-        Ok(())
+        if has_grown { self.check_pod_ranges() } else { Ok(()) }
     }
 
     /// Marks a pool for its end.

@@ -17,7 +17,9 @@ mod merge;
 mod merge_pool;
 pub mod network;
 mod network_policy;
+pub(crate) mod node_guard;
 mod outbound;
+mod power;
 mod private_access;
 pub(crate) mod real_vms;
 mod restrictions;
@@ -153,11 +155,11 @@ impl Cluster {
         self.pools.iter().filter(|record| !record.deleting)
     }
 
-    /// Virtual CPUs that its pools may take.
+    /// Virtual CPUs that its pools take. Those of a stopped cluster or pool are free.
     pub fn cores(&self, catalogue: &Catalogue) -> u64 {
         let cores = |pool: &Pool| catalogue.size(&pool.vm_size).map_or(0, |size| u64::from(size.vcpus));
-        let counted = self.live_pools().filter(|record| record.owner != PoolOwner::Hosted);
-        counted.map(|record| u64::from(record.pool.count) * cores(&record.pool)).sum()
+        let counted = self.live_pools().filter(|record| record.owner != PoolOwner::Hosted && !self.stopped);
+        counted.map(|record| record.pool.wanted_nodes() as u64 * cores(&record.pool)).sum()
     }
 }
 

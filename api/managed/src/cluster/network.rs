@@ -49,6 +49,49 @@ impl Cluster {
         Some(self.network("podCidr")).filter(|range| !range.is_empty()).unwrap_or(PODS)
     }
 
+    /// Whether its nodes come with a network plugin. Otherwise they are not ready until the user installs one.
+    pub(crate) fn has_network_plugin(&self) -> bool {
+        self.network("networkPlugin") != "none"
+    }
+
+    /// Refuses more nodes than `podCidr` has ranges for, in the networks that give each node a /24 of it.
+    pub(super) fn check_pod_ranges(&self) -> ArmResult<()> {
+        let has_ranges = self.network("networkPlugin") == "kubenet" || self.network("networkPluginMode") == "overlay";
+        let Some(pods) = subnet(self.pod_cidr()).filter(|_| has_ranges) else { return Ok(()) };
+
+        let ranges = 1_u32 << 24_u8.saturating_sub(pods.prefix_len());
+        let nodes: u32 = self.live_pools().map(|record| record.pool.count).sum();
+        if nodes <= ranges {
+            return Ok(());
+        }
+        let message = format!(
+            "The podCidr {pods} has room for {ranges} nodes, not {nodes}: each needs a /24. Use fewer nodes, or a \
+             cluster with a larger podCidr."
+        );
+        Err(ArmError { target: format!("{PROFILE}.podCidr"), ..ArmError::bad("InsufficientSubnetSize", message) })
+    }
+
+    /// Checks the plugin and its mode if a request has changed them. A cluster can only move to Azure CNI Overlay.
+    fn check_plugin(&self, before: Option<&Cluster>) -> ArmResult<()> {
+        let [plugin, mode] = ["networkPlugin", "networkPluginMode"].map(|name| self.network(name));
+        if before.is_some_and(|one| one.network("networkPlugin") == plugin && one.network("networkPluginMode") == mode)
+        {
+            return Ok(());
+        }
+
+        if before.is_some_and(|before| !before.has_network_plugin() || (plugin, mode) != ("azure", "overlay")) {
+            let target = format!("{PROFILE}.networkPlugin");
+            let message = format!(
+                "Changing property '{target}' is not allowed, except from azure or kubenet to azure with the mode overlay."
+            );
+            return Err(ArmError { target, ..ArmError::bad("PropertyChangeNotAllowed", message) });
+        }
+        if plugin != "azure" && !mode.is_empty() {
+            return Err(invalid("networkPluginMode", mode, "it needs the networkPlugin azure"));
+        }
+        Ok(())
+    }
+
     /// Address of its DNS Service.
     pub(super) fn dns_address(&self) -> &str {
         self.network("dnsServiceIP")
@@ -64,6 +107,7 @@ impl Cluster {
             self.properties[PROFILE]["networkPlugin"] = "azure".into();
             self.properties[PROFILE]["networkPluginMode"] = "overlay".into();
         }
+        self.check_plugin(before)?;
         let is_flat = self.network("networkPlugin") == "azure" && self.network("networkPluginMode").is_empty();
         for (name, default) in FIXED {
             self.take_range_list(name, before)?;

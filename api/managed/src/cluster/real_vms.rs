@@ -50,8 +50,13 @@ impl Cluster {
         Some(real_pod_range(Ipv4Net::new(pods.0, pods.1).ok()?).to_string())
     }
 
-    /// Refuses ranges that have addresses of real VMs.
+    /// Refuses ranges that have addresses of real VMs, and a network that these cannot have.
     pub(crate) fn check_real_network(&self) -> ArmResult<()> {
+        if !self.has_network_plugin() {
+            let message =
+                "Real VMs always have the region's network plugin. Choose azure or kubenet, or simulated VMs.";
+            return Err(ArmError::parameter("networkProfile.networkPlugin", message));
+        }
         let pods = self.real_pod_cidr().unwrap_or_default();
         for (name, range) in [("serviceCidr", self.service_cidr()), ("podCidr", pods.as_str())] {
             if parse_ipv4(range).is_some_and(|range| range.contains(&NODE_SUBNET) || NODE_SUBNET.contains(&range)) {

@@ -1,9 +1,11 @@
 //! Node pools: groups of equal VMs of a cluster, in the words of the Resource Manager API.
 
+mod limits;
 mod node;
 pub(crate) mod real;
 mod rules;
 mod taint;
+pub(crate) mod zones;
 
 use std::collections::BTreeMap;
 
@@ -12,7 +14,8 @@ use serde_json::{Map, Value};
 
 use crate::error::{ArmError, ArmResult};
 
-pub use node::{NodePhase, NodeSpec, NodeVm, SizeSpec, latest_image, node_name, node_options, node_spec};
+pub(crate) use limits::check_new_settings;
+pub use node::{NodePhase, NodeSpec, NodeVm, SimulatedVm, SizeSpec, latest_image, node_name, node_options, node_spec};
 pub use real::{
     GATEWAY, NODE_SUBNET, NodeRegistration, POLICY_LABEL, PUBLIC_RANGE, PoolMachine, REAL_LABEL, RealVm, RealVmPlan,
 };
@@ -23,6 +26,8 @@ pub use taint::{NodeTaint, parse_taint};
 pub const DEFAULT_SIZE: &str = "Standard_D4ds_v5";
 /// Key of the label and the taint of spot nodes.
 pub const SPOT_KEY: &str = "kubernetes.azure.com/scalesetpriority";
+/// The property with the taints that nodes only register with.
+pub(crate) const INITIAL_TAINTS: &str = "nodeInitializationTaints";
 
 /// A pool, with the names and the meaning of the public API. Unknown properties are kept in `rest`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -230,6 +235,51 @@ impl Pool {
 
     pub fn is_stopped(&self) -> bool {
         self.power_state.code == "Stopped"
+    }
+
+    /// Whether a scale-down deallocates its VMs. Earlier releases stored the mode also with ephemeral disks, which
+    /// cannot be kept.
+    pub(crate) fn deallocates_surplus(&self) -> bool {
+        self.scale_down_mode == "Deallocate" && self.os_disk_type == "Managed"
+    }
+
+    /// Whether an eviction deallocates its spot VMs.
+    pub(crate) fn deallocates_evicted(&self) -> bool {
+        self.scale_set_eviction_policy == "Deallocate" && self.os_disk_type == "Managed"
+    }
+
+    /// Whether one of its settings asks for VMs that keep their disks.
+    fn asks_for_deallocation(&self) -> bool {
+        [&self.scale_down_mode, &self.scale_set_eviction_policy]
+            .iter()
+            .any(|one| one.eq_ignore_ascii_case("Deallocate"))
+    }
+
+    /// Id of the subnet that a request chose for it; empty for none.
+    fn subnet(&self) -> &str {
+        self.rest.get("vnetSubnetID").and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// The taints that its nodes keep.
+    pub(crate) fn taints(&self) -> Vec<NodeTaint> {
+        self.node_taints.iter().filter_map(|taint| parse_taint(taint).ok()).collect()
+    }
+
+    /// The texts of the taints that its nodes only register with.
+    pub(crate) fn initial_taints(&self) -> impl Iterator<Item = &str> {
+        self.rest.get(INITIAL_TAINTS).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+    }
+
+    /// The taints that its nodes register with: those that they keep, and those that users may remove.
+    pub(crate) fn registration_taints(&self) -> Vec<NodeTaint> {
+        let mut taints = self.taints();
+        // Earlier releases stored them unchecked.
+        for taint in self.initial_taints().filter_map(|text| parse_taint(text).ok()).filter(limits::is_valid_taint) {
+            if !taints.iter().any(|other| other.key == taint.key && other.effect == taint.effect) {
+                taints.push(taint);
+            }
+        }
+        taints
     }
 
     /// Nodes that the pool is to have now.

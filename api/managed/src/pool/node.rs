@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::real::{POLICY_LABEL, REAL_LABEL};
 use super::taint::NodeTaint;
-use super::{Pool, PoolRecord, parse_taint};
+use super::{Pool, PoolRecord};
 use crate::catalogue::{NodeOptions, Os, VmSize};
 use crate::cluster::Cluster;
 use crate::cluster::version::{self, Version};
@@ -80,6 +80,33 @@ pub struct NodeSpec {
     pub kernel_version: String,
 }
 
+/// A simulated VM: how its node registers, and what it boots with.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SimulatedVm {
+    pub node: NodeSpec,
+    /// Size of the OS disk in GiB. `None`: the default of the VM's size.
+    pub os_disk_gib: Option<u32>,
+    /// Whether its node is not ready until the user installs a network plugin.
+    pub needs_network_plugin: bool,
+}
+
+impl From<NodeSpec> for SimulatedVm {
+    fn from(node: NodeSpec) -> SimulatedVm {
+        SimulatedVm { node, os_disk_gib: None, needs_network_plugin: false }
+    }
+}
+
+impl SimulatedVm {
+    pub(crate) fn new(node: NodeSpec, pool: &Pool, cluster: &Cluster) -> SimulatedVm {
+        SimulatedVm {
+            node: NodeSpec { taints: pool.registration_taints(), ..node },
+            os_disk_gib: Some(pool.os_disk_size_gb).filter(|gib| *gib > 0),
+            needs_network_plugin: !cluster.has_network_plugin(),
+        }
+    }
+}
+
 /// The name of a node: that of its scale set and its number in base 36, as AKS has them.
 pub fn node_name(pool: &Pool, cluster_uid: &str, number: u32) -> String {
     let number = base36(number);
@@ -142,9 +169,7 @@ pub fn node_options(record: &PoolRecord) -> NodeOptions {
 pub fn node_spec(vm: &NodeVm, record: &PoolRecord, size: &VmSize, cluster: &Cluster) -> NodeSpec {
     let pool = &record.pool;
     let mut labels = pool.node_labels.clone();
-    // Values of labels have at most 63 characters, with a letter or digit at the end.
-    let resource_group: String = cluster.node_resource_group().chars().take(63).collect();
-    let resource_group = resource_group.trim_end_matches(|last: char| !last.is_ascii_alphanumeric()).to_owned();
+    let resource_group = label_value(cluster.node_resource_group());
     let storage = if size.premium_storage { "managed" } else { "standard" };
     let own = [
         ("cluster", resource_group.as_str()),
@@ -154,12 +179,18 @@ pub fn node_spec(vm: &NodeVm, record: &PoolRecord, size: &VmSize, cluster: &Clus
         ("priority", if pool.is_spot() { "spot" } else { "regular" }),
         ("node-image-version", vm.image.as_str()),
         ("os-sku", pool.os_sku.as_str()),
+        ("os-sku-requested", pool.os_sku.as_str()),
+        ("os-sku-effective", effective_sku(pool)),
         ("storageprofile", storage),
         ("nodepool-type", pool.r#type.as_str()),
     ];
     labels.extend(own.map(|(key, value)| (format!("kubernetes.azure.com/{key}"), value.to_owned())));
     labels.insert("kubernetes.azure.com/sku-cpu".into(), size.vcpus.to_string());
     labels.insert("kubernetes.azure.com/sku-memory".into(), size.memory_mib.to_string());
+    if let [.., network, _, subnet] = pool.subnet().split('/').collect::<Vec<_>>()[..] {
+        labels.insert("kubernetes.azure.com/network-name".into(), label_value(network));
+        labels.insert("kubernetes.azure.com/network-subnet".into(), label_value(subnet));
+    }
     if !vm.network_policy.is_empty() {
         labels.insert(POLICY_LABEL.into(), vm.network_policy.clone());
     }
@@ -186,12 +217,28 @@ pub fn node_spec(vm: &NodeVm, record: &PoolRecord, size: &VmSize, cluster: &Clus
         zone: vm.zone.clone(),
         pool: pool.name.clone(),
         labels,
-        taints: pool.node_taints.iter().filter_map(|taint| parse_taint(taint).ok()).collect(),
+        taints: pool.taints(),
         max_pods: pool.max_pods,
         version: vm.version.clone(),
         os: pool.os_type.to_lowercase(),
         os_image: os_image.into(),
         kernel_version: kernel_version.into(),
+    }
+}
+
+/// What a label can hold of the name of a resource: 63 letters, digits and `-_.`, with a letter or digit at both ends.
+fn label_value(name: &str) -> String {
+    let allowed = name.chars().filter(|one| one.is_ascii_alphanumeric() || "-_.".contains(*one));
+    let value: String = allowed.take(63).collect();
+    value.trim_matches(|end: char| !end.is_ascii_alphanumeric()).to_owned()
+}
+
+/// The `osSKU` with its version.
+fn effective_sku(pool: &Pool) -> &str {
+    match pool.os_sku.as_str() {
+        "Ubuntu" => "Ubuntu2404",
+        "AzureLinux" => "AzureLinux3",
+        sku => sku,
     }
 }
 

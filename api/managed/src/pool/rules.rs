@@ -129,7 +129,7 @@ fn complete_size<'a>(pool: &mut Pool, around: &Surroundings<'a>) -> ArmResult<&'
         let message = format!("osDiskSizeGB must be 0 or between 30 and 2048, not {}.", pool.os_disk_size_gb);
         return Err(ArmError::parameter("osDiskSizeGB", message));
     }
-    if !pool.os_disk_type.is_empty() {
+    if !pool.os_disk_type.is_empty() || pool.asks_for_deallocation() {
         choose(&mut pool.os_disk_type, "osDiskType", &["Managed", "Ephemeral"])?;
     }
     let ephemeral = (!pool.os_disk_type.is_empty()).then_some(pool.os_disk_type == "Ephemeral");
@@ -196,13 +196,13 @@ fn check_labels(pool: &Pool) -> ArmResult<()> {
     }
 }
 
-fn is_label_key(key: &str) -> bool {
+pub(super) fn is_label_key(key: &str) -> bool {
     let (domain, name) = key.split_once('/').unwrap_or(("example", key));
     let in_domain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'.';
     is_label_name(name) && !domain.is_empty() && domain.len() <= 253 && domain.bytes().all(in_domain)
 }
 
-fn is_label_name(name: &str) -> bool {
+pub(super) fn is_label_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let ends = [name.bytes().next(), name.bytes().last()];
     name.len() <= 63
@@ -270,6 +270,7 @@ pub fn check_change(before: &Pool, after: &Pool) -> ArmResult<()> {
         zones.sort();
         zones.join(",")
     };
+    let subnet = |pool: &Pool| pool.subnet().to_owned();
     let fixed = [
         ("vmSize", before.vm_size.clone(), after.vm_size.clone()),
         ("maxPods", before.max_pods.to_string(), after.max_pods.to_string()),
@@ -278,8 +279,10 @@ pub fn check_change(before: &Pool, after: &Pool) -> ArmResult<()> {
         ("osDiskType", before.os_disk_type.clone(), after.os_disk_type.clone()),
         ("osDiskSizeGB", before.os_disk_size_gb.to_string(), after.os_disk_size_gb.to_string()),
         ("scaleSetPriority", before.scale_set_priority.clone(), after.scale_set_priority.clone()),
+        ("scaleSetEvictionPolicy", before.scale_set_eviction_policy.clone(), after.scale_set_eviction_policy.clone()),
         ("spotMaxPrice", price(before), price(after)),
         ("availabilityZones", zones(before), zones(after)),
+        ("vnetSubnetID", subnet(before), subnet(after)),
     ];
     match fixed.into_iter().find(|(_, before, after)| !before.eq_ignore_ascii_case(after)) {
         Some((name, before, after)) => {

@@ -48,8 +48,8 @@ fn create_with(property: &Property) -> (String, ArmResult<Cluster>) {
 fn recorded_properties_come_back_and_refused_ones_are_named() {
     for property in SECTIONS.iter().flat_map(|(section, _)| all(*section)) {
         match (property.state, create_with(property)) {
-            // These two need a spot pool.
-            (State::Recorded, _) if ["spotMaxPrice", "scaleSetEvictionPolicy"].contains(&property.path.as_str()) => {}
+            // It needs a spot pool.
+            (State::Recorded, _) if property.path == "spotMaxPrice" => {}
             (State::Recorded, (pointer, created)) => {
                 let document = created.unwrap_or_else(|error| panic!("{}: {error}", property.path)).document();
                 let expected = Some(sample(property)).filter(|_| !property.is("secret"));

@@ -13,7 +13,7 @@ use super::Region;
 use super::host::{ControlPlane, HostError, ReviewService};
 use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS};
 use crate::cluster::kubernetes::{Kubernetes, failed};
-use crate::cluster::{Cluster, app_routing, real_vms, safeguards, secrets_store};
+use crate::cluster::{Cluster, app_routing, node_guard, real_vms, safeguards, secrets_store};
 use crate::error::{ArmError, ArmResult};
 use crate::login::ClusterKey;
 
@@ -145,11 +145,31 @@ impl Region {
         Ok(())
     }
 
-    /// Registers or removes the admission webhook of workload identity. Its URL follows the region's address.
+    fn admission_url(&self, cluster: &Cluster) -> String {
+        let key = self.login.cluster_key(ClusterKey::Admission, &cluster.uid);
+        format!("{}/kubernetes/{}/admission/{key}", self.config.url, cluster.uid)
+    }
+
+    /// Registers the admission webhook for Nodes, if the host connects clusters to the region.
+    async fn install_node_guard(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
+        let Ok(authority) = self.host.region_authority() else { return Ok(()) };
+        let webhook = node_guard::webhook(&self.admission_url(cluster), &STANDARD.encode(authority));
+        match install(&kubernetes.client, &webhook).await {
+            // A user's admission policy must not make the cluster unmanageable.
+            Err(error @ ApiError::Status { code: 403 | 422, .. }) => {
+                tracing::warn!(%error, "clients of cluster {} can change the labels and taints of pools", cluster.name);
+                Ok(())
+            }
+            result => result.map(drop).map_err(failed),
+        }
+    }
+
+    /// Registers the admission webhooks: that for Nodes, and that of workload identity while it is on. Their URL
+    /// follows the region's address.
     pub(crate) async fn install_webhook(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
+        self.install_node_guard(cluster, kubernetes).await?;
         if cluster.has_workload_identity() {
-            let key = self.login.cluster_key(ClusterKey::Admission, &cluster.uid);
-            let url = format!("{}/kubernetes/{}/admission/{key}", self.config.url, cluster.uid);
+            let url = self.admission_url(cluster);
             let authority = STANDARD.encode(self.host.region_authority().map_err(host_failed)?);
             let webhook = addons::workload_identity_webhook(&url, &authority);
             install(&kubernetes.client, &webhook).await.map(drop).map_err(failed)

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::extension_hosts::{BackupHost, SleepHost};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{AuthorizedRanges, Rotations};
-use crate::pool::{NodeSpec, RealVmPlan};
+use crate::pool::{NodeSpec, RealVmPlan, SimulatedVm};
 
 /// A control plane that is to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +94,11 @@ pub trait Host: Send + Sync + 'static {
     /// The same for the region's own clients, which authorized ranges do not apply to.
     fn internal_credentials(&self, uid: &str) -> Option<Kubeconfig> {
         self.credentials(uid)
+    }
+
+    /// [`Host::credentials`] of a stopped cluster, if the host keeps them.
+    fn stored_credentials(&self, _uid: &str) -> Option<Kubeconfig> {
+        None
     }
 
     /// A client of the API server that these credentials are for.
@@ -185,6 +190,14 @@ pub trait Host: Send + Sync + 'static {
     /// # Errors
     /// If the process that simulates them fails.
     async fn set_nodes(&self, uid: &str, nodes: Vec<NodeSpec>) -> Result<(), HostError>;
+
+    /// [`Host::set_nodes`] with what the VMs boot with. The region calls this one, and the default drops that part.
+    ///
+    /// # Errors
+    /// If the process that simulates them fails.
+    async fn set_simulated_vms(&self, uid: &str, vms: Vec<SimulatedVm>) -> Result<(), HostError> {
+        self.set_nodes(uid, vms.into_iter().map(|vm| vm.node).collect()).await
+    }
 
     /// Ends the processes of a cluster. Its data stay.
     async fn stop(&self, uid: &str);

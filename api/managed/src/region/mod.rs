@@ -4,6 +4,7 @@ mod authorization;
 mod begin;
 pub(crate) mod clock;
 mod control_plane;
+mod deallocation;
 mod deleted_vaults;
 mod driver;
 mod extension_hosts;
@@ -21,7 +22,9 @@ pub(crate) mod reservations;
 mod resources;
 mod seed;
 mod sleep;
+mod stop;
 mod table;
+mod tags;
 pub(crate) mod throttle;
 pub(crate) mod unenforced;
 mod usage;
@@ -75,6 +78,12 @@ pub struct Region {
     pub(crate) clusters: RecordTable<Cluster>,
     /// By uid of the cluster and name.
     pub(crate) nodes: RecordTable<NodeVm>,
+    /// VMs that are off and keep their disks, with the keys of `nodes`.
+    deallocated: RecordTable<NodeVm>,
+    /// Uids of stopped clusters that still have their standalone pods.
+    unfinished_stops: RecordTable<()>,
+    /// Names of the tags that each cluster has passed on to its resources, by its uid.
+    inherited_tags: RecordTable<Vec<String>>,
     /// By name in lower case.
     pub(crate) groups: RecordTable<Group>,
     /// All resources other than clusters and groups, by id in lower case.
@@ -128,6 +137,9 @@ impl Region {
         let region = Region {
             clusters: RecordTable::open(store.clone(), "/managed/clusters/").await?.notifying(&changed),
             nodes: RecordTable::open(store.clone(), "/managed/nodes/").await?.notifying(&changed),
+            deallocated: RecordTable::open(store.clone(), "/managed/deallocated/").await?.notifying(&changed),
+            unfinished_stops: RecordTable::open(store.clone(), "/managed/unfinished-stops/").await?,
+            inherited_tags: RecordTable::open(store.clone(), "/managed/inherited-tags/").await?,
             groups: RecordTable::open(store.clone(), "/managed/groups/").await?.notifying(&changed),
             resources: RecordTable::open(store.clone(), "/managed/resources/").await?,
             vault_secrets: RecordTable::open(store.clone(), "/managed/vault-secrets/").await?,

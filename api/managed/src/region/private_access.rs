@@ -182,6 +182,16 @@ fn managed_network(cluster: &Cluster) -> String {
     cluster.network_resource("virtualNetworks", &format!("aks-vnet-{}", cluster.uid))
 }
 
+/// Ids of the resources that get the tags of their cluster, if it has them.
+pub(super) fn tagged_ids(cluster: &Cluster) -> [String; 4] {
+    [
+        managed_network(cluster),
+        cluster.network_resource("loadBalancers", NAME),
+        cluster.network_resource("privateEndpoints", NAME),
+        cluster.network_resource("privateDnsZones", &cluster.private_zone_name()),
+    ]
+}
+
 /// The load balancer or the private endpoint of an API server, and its DNS zone with record and link, by id.
 fn resources(cluster: &Cluster, own: &PrivateAddress) -> Vec<(String, Value)> {
     let managed = format!("{}/subnets/aks-subnet", managed_network(cluster));

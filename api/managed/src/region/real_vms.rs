@@ -46,8 +46,7 @@ fn check_machines(cluster: &Cluster, before: Option<&Cluster>) -> ArmResult<()> 
 fn registration(name: &str, pool: &Pool) -> NodeRegistration {
     let mut labels = pool.node_labels.clone();
     labels.extend(["agentpool", "kubernetes.azure.com/agentpool"].map(|key| (key.to_owned(), pool.name.clone())));
-    let taints = pool.node_taints.iter().filter_map(|taint| pool::parse_taint(taint).ok()).collect();
-    NodeRegistration { name: name.into(), labels, taints, max_pods: pool.max_pods }
+    NodeRegistration { name: name.into(), labels, taints: pool.registration_taints(), max_pods: pool.max_pods }
 }
 
 impl Region {

@@ -7,7 +7,8 @@ use super::control_plane::host_failed;
 use super::{OperationKind, Region, Target, Work};
 use crate::cluster::Cluster;
 use crate::error::ArmResult;
-use crate::pool::{self, NodeVm, PoolRecord};
+use crate::pool::{NodeVm, PoolRecord, zones};
+use crate::upgrade::removed_apis;
 
 /// The pools that stay and that the steps may change.
 fn own_pools<'a>(cluster: &'a Cluster, work: Work<'_>) -> Vec<&'a PoolRecord> {
@@ -28,11 +29,11 @@ impl Region {
             return Ok(());
         }
         if cluster.stopped {
-            self.host.stop(&cluster.uid).await;
-            return self.record_usage(&cluster, false).await;
+            return self.stop_cluster(&cluster).await;
         }
         self.seed_control_plane(key).await?;
         let kubernetes = self.control_plane(key).await?;
+        self.finish_stop(&cluster, &kubernetes).await?;
         self.match_seeded_nodes(key, &kubernetes).await?;
         let work = Work { key, operation, pool, kubernetes: &kubernetes };
         self.send_vms(key).await?;
@@ -51,6 +52,7 @@ impl Region {
             self.complete_node_group(&cluster).await?;
             self.reconcile_outbound(&cluster).await?;
             self.reconcile_private_access(&cluster).await?;
+            self.pass_tags_on(&cluster).await?;
         }
         self.wait_ready(work).await?;
         if pool.is_none() {
@@ -65,9 +67,13 @@ impl Region {
         self.configure_nodes(work).await
     }
 
+    fn is_kind(&self, work: Work<'_>, kind: OperationKind) -> bool {
+        self.operations.get(work.operation).is_some_and(|operation| operation.kind == kind)
+    }
+
     /// Comes after the nodes, so that the system pods find those of the system pools.
     async fn install_objects(&self, cluster: &Cluster, work: Work<'_>) -> ArmResult<()> {
-        let is_new = self.operations.get(work.operation).is_some_and(|one| one.kind == OperationKind::Create);
+        let is_new = self.is_kind(work, OperationKind::Create);
         match self.install_system_objects(cluster, work.kubernetes).await {
             // A user's admission webhook or Service may be in the way, and must not make the cluster unmanageable.
             Err(error) if !is_new => tracing::warn!(%error, "cluster {} lacks a system object", work.key),
@@ -99,6 +105,9 @@ impl Region {
         for vm in self.vms(&cluster) {
             self.nodes.delete(&format!("{}/{}", cluster.uid, vm.name)).await?;
         }
+        self.forget_deallocated(&cluster, &self.deallocated_vms(&cluster)).await?;
+        self.unfinished_stops.delete(&cluster.uid).await?;
+        self.inherited_tags.delete(&cluster.uid).await?;
         self.delete_resources(&format!("{}/", cluster.id().to_lowercase())).await?;
         self.reconcile_private_access(&Cluster { deleting: true, ..Cluster::clone(&cluster) }).await?;
         let group = cluster.node_resource_group().to_lowercase();
@@ -112,10 +121,24 @@ impl Region {
     /// Removes the VMs that go without a drain, and completes the removals of an earlier attempt.
     async fn remove_lost_vms(&self, work: Work<'_>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
-        for record in own_pools(&cluster, work).into_iter().filter(|record| !record.lost_machines.is_empty()) {
+        // An eviction has this kind, and `deleteMachines` another one.
+        let is_eviction = self.is_kind(work, OperationKind::Autoscale);
+        for record in own_pools(&cluster, work) {
+            let is_lost = |vm: &NodeVm| record.lost_machines.contains(&vm.name);
+            let keeps_lost = is_eviction && record.pool.deallocates_evicted();
+            let mut deallocated = self.deallocated_vms_of(&cluster, &record.pool.name);
+            deallocated.retain(|vm| !keeps_lost && (is_lost(vm) || !record.pool.deallocates_surplus()));
+            self.delete_deallocated(work, &deallocated).await?;
+            if record.lost_machines.is_empty() {
+                continue;
+            }
+
             let mut lost = self.vms_of(&cluster, &record.pool.name);
-            lost.retain(|vm| record.lost_machines.contains(&vm.name));
-            self.remove_vms(work, lost).await?;
+            lost.retain(is_lost);
+            match keeps_lost {
+                true => self.deallocate_vms(work, lost).await?,
+                false => self.remove_vms(work, lost).await?,
+            }
             let forget = |cluster: &mut Cluster| {
                 cluster.pool_mut(&record.pool.name).into_iter().for_each(|record| record.lost_machines.clear());
             };
@@ -140,34 +163,43 @@ impl Region {
                 return Err(error);
             }
             self.remove_vms(work, vms).await?;
+            self.delete_deallocated(work, &self.deallocated_vms_of(&cluster, name)).await?;
             self.change_cluster(work.key, |cluster| cluster.pools.retain(|other| other.pool.name != *name)).await?;
         }
         Ok(())
     }
 
-    /// Creates the VMs that pools lack.
+    /// Gives pools the VMs that they lack: first their deallocated ones, then new ones.
     async fn create_missing_vms(&self, work: Work<'_>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
         for record in own_pools(&cluster, work) {
             let existing = self.vms_of(&cluster, &record.pool.name).iter().filter(|vm| !vm.surge).count();
             let missing = record.pool.wanted_nodes().saturating_sub(existing);
-            self.add_vms(work.key, &record.pool.name, missing, false).await?;
+            let started = self.start_vms(&cluster, record, missing).await?;
+            self.add_vms(work.key, &record.pool.name, missing - started, false).await?;
         }
-        self.send_vms(work.key).await
+        self.finish_vm_removals(work).await?;
+        self.send_vms(work.key).await?;
+        self.mark_deallocated_nodes(work).await
     }
 
-    /// Drains and removes the VMs that pools have too many: the newest ones.
+    /// Drains the VMs that pools have too many, and removes or deallocates them.
     async fn remove_surplus_vms(&self, work: Work<'_>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
         for record in own_pools(&cluster, work) {
             let mut vms = self.vms_of(&cluster, &record.pool.name);
             vms.retain(|vm| !vm.surge);
             if vms.len() > record.pool.wanted_nodes() {
-                // Stable: within each half the newest are last.
-                vms.sort_by_key(|vm| vm.unneeded);
-                let surplus = vms.split_off(record.pool.wanted_nodes());
-                self.drain(work, record, &surplus, |_| false).await?.complete("ScaleDownFailed")?;
-                self.remove_vms(work, surplus).await?;
+                let surplus = zones::surplus(vms, record.pool.wanted_nodes());
+                // A forced upgrade also passes the budgets on the nodes that an earlier one has quarantined.
+                let are_quarantined =
+                    !self.is_kind(work, OperationKind::Autoscale) && surplus.iter().all(|vm| vm.unneeded);
+                let is_forced = |cluster: &Cluster| are_quarantined && removed_apis::is_forced_now(cluster);
+                self.drain(work, record, &surplus, is_forced).await?.complete("ScaleDownFailed")?;
+                match record.pool.deallocates_surplus() {
+                    true => self.deallocate_vms(work, surplus).await?,
+                    false => self.remove_vms(work, surplus).await?,
+                }
             }
         }
         Ok(())
@@ -177,7 +209,9 @@ impl Region {
     async fn configure_nodes(&self, work: Work<'_>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
         let nodes = work.kubernetes.nodes().await?;
-        for spec in self.node_specs(&cluster).into_iter().filter(|spec| work.covers(&spec.pool)) {
+        let mut specs = self.node_specs(&cluster);
+        specs.extend(self.deallocated_vms(&cluster).iter().filter_map(|vm| self.node_spec(&cluster, vm)));
+        for spec in specs.into_iter().filter(|spec| work.covers(&spec.pool)) {
             if let (Some(record), Some(node)) = (cluster.pool(&spec.pool), nodes.get(&spec.name)) {
                 let earlier = (&record.applied_labels[..], &record.applied_taints[..]);
                 work.kubernetes.configure(node, &spec.labels, &spec.taints, earlier).await?;
@@ -192,8 +226,7 @@ impl Region {
         self.change_cluster(work.key, |cluster| {
             for record in cluster.pools.iter_mut().filter(|record| work.covers(&record.pool.name)) {
                 record.applied_labels = record.pool.node_labels.keys().cloned().collect();
-                record.applied_taints =
-                    record.pool.node_taints.iter().filter_map(|taint| pool::parse_taint(taint).ok()).collect();
+                record.applied_taints = record.pool.taints();
                 if current.contains(&record.pool.name) {
                     record.pool.current_orchestrator_version = record.target_version.clone();
                     record.pool.node_image_version = record.target_image.clone();

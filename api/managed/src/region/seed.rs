@@ -80,6 +80,10 @@ impl Region {
                 Vec::new()
             }
         };
+        // A fork has no copies of deallocated VMs.
+        let (off, nodes): (Vec<FoundNode>, Vec<FoundNode>) = nodes.into_iter().partition(FoundNode::is_shut_down);
+        let off: Vec<String> = off.iter().map(|node| node.metadata.name.to_string()).collect();
+        kubernetes.delete_nodes(&off).await?;
         if nodes.iter().any(|node| node.metadata.labels.contains_key(REAL_LABEL)) && !cluster.extensions.is_imported {
             let_dns_leave_real_nodes(kubernetes).await;
         }
@@ -95,7 +99,7 @@ impl Region {
     fn without_vm(&self, cluster: &Cluster, nodes: &[FoundNode]) -> Vec<String> {
         let of_pools = nodes.iter().filter(|node| node.metadata.labels.contains_key(MANAGED_BY));
         let names = of_pools.map(|node| node.metadata.name.to_string());
-        names.filter(|name| self.nodes.get(&format!("{}/{name}", cluster.uid)).is_none()).collect()
+        names.filter(|name| self.vm(cluster, name).is_none()).collect()
     }
 }
 

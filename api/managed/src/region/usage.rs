@@ -22,12 +22,12 @@ impl Region {
     /// Brings the recorded lifetimes in line with what a cluster uses now. Called after every change of its VMs; a
     /// repeated call changes nothing.
     pub(crate) async fn record_usage(&self, cluster: &Cluster, is_gone: bool) -> ArmResult<()> {
-        let uses = if is_gone || cluster.stopped { BTreeMap::new() } else { self.uses(cluster) };
+        let uses = if is_gone { BTreeMap::new() } else { self.uses(cluster) };
         let prefix = format!("{}/", cluster.uid);
         for (id, lifetime) in self.usage.list(&prefix) {
             if lifetime.end.is_none() && !uses.contains_key(&id) {
                 // A tier ends where the next one begins.
-                let is_tier = matches!(lifetime.resource, Resource::Service { .. }) && !uses.is_empty();
+                let is_tier = matches!(lifetime.resource, Resource::Service { .. }) && !is_gone && !cluster.stopped;
                 let end = if is_tier && cluster.tier_since > cluster.started { cluster.tier_since } else { now() };
                 let end = Some(seconds(end).max(lifetime.begin));
                 self.usage.put(&id, Lifetime { end, ..Lifetime::clone(&lifetime) }).await?;
@@ -41,7 +41,7 @@ impl Region {
         Ok(())
     }
 
-    /// What a running cluster uses, by id. A VM that is started again has another id.
+    /// What a cluster uses, by id. A VM that is started again has another id.
     fn uses(&self, cluster: &Cluster) -> BTreeMap<String, Lifetime> {
         let mut uses = BTreeMap::new();
         let mut add = |name: &str, pool: &str, begin: u64, tags: &Value, resource: Resource| {
@@ -60,14 +60,13 @@ impl Region {
         };
         let cluster_tags = cluster.envelope.get("tags").cloned().unwrap_or_default();
         let tier = format!("control-plane-{}", cluster.tier().to_lowercase());
-        add(
-            &tier,
-            "",
-            cluster.created.max(cluster.tier_since),
-            &cluster_tags,
-            Resource::Service { name: tier.clone() },
-        );
-        for vm in self.vms(cluster).into_iter().filter(|vm| vm.phase != NodePhase::Removing) {
+        if !cluster.stopped {
+            let begin = cluster.created.max(cluster.tier_since);
+            add(&tier, "", begin, &cluster_tags, Resource::Service { name: tier.clone() });
+        }
+        let allocated = self.vms(cluster).into_iter().filter(|vm| vm.phase != NodePhase::Removing);
+        let deallocated = self.deallocated_vms(cluster).into_iter().map(|vm| (vm, false));
+        for (vm, is_running) in allocated.map(|vm| (vm, !cluster.stopped)).chain(deallocated) {
             // The system pool of an Automatic cluster is free of charge.
             let Some(record) = cluster.pool(&vm.pool).filter(|record| record.owner != PoolOwner::Hosted) else {
                 continue;
@@ -75,7 +74,12 @@ impl Region {
             let (pool, tags) = (&record.pool, json!(record.pool.tags));
             let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
             let machine = Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() };
-            add(&vm.name, &pool.name, vm.created, &tags, machine);
+            if is_running {
+                add(&vm.name, &pool.name, vm.created, &tags, machine);
+            } else if cluster.stopped && !pool.deallocates_surplus() {
+                // The stop has deleted its disk.
+                continue;
+            }
             let disk = self.catalogue.size(&pool.vm_size).and_then(|size| {
                 let ephemeral = Some(pool.os_disk_type == "Ephemeral");
                 size.os_disk(self.catalogue, &cluster.location, pool.os_disk_size_gb, ephemeral)

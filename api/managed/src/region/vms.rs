@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use super::control_plane::host_failed;
 use super::{Region, now};
 use crate::cluster::Cluster;
-use crate::cluster::kubernetes::Kubernetes;
+use crate::cluster::kubernetes::{Kubernetes, Node};
 use crate::error::{ArmError, ArmResult};
-use crate::pool::{self, NodePhase, NodeSpec, NodeVm, PoolRecord};
+use crate::pool::{self, NodePhase, NodeSpec, NodeVm, PoolRecord, SimulatedVm, zones};
 
 /// Time between two lists of the nodes, and the time that each node adds: a list reads all of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,19 +53,26 @@ impl Region {
         let cluster = self.cluster(key)?;
         let is_real = |spec: &NodeSpec| cluster.pool(&spec.pool).is_some_and(|record| record.is_real);
         let (real, specs): (Vec<_>, Vec<_>) = self.node_specs(&cluster).into_iter().partition(is_real);
-        self.host.set_nodes(&uid, specs).await.map_err(host_failed)?;
+        let simulated = specs.into_iter().filter_map(|spec| {
+            let record = cluster.pool(&spec.pool)?;
+            Some(SimulatedVm::new(spec, &record.pool, &cluster))
+        });
+        let simulated: Vec<SimulatedVm> = simulated.collect();
+        self.host.set_simulated_vms(&uid, simulated).await.map_err(host_failed)?;
         self.host.set_real_vms(&uid, self.real_vm_plan(&cluster, real)).await.map_err(host_failed)?;
         self.record_usage(&self.cluster(key)?, false).await
     }
 
     pub(super) fn node_specs(&self, cluster: &Cluster) -> Vec<NodeSpec> {
         let running = self.vms(cluster).into_iter().filter(|vm| vm.phase == NodePhase::Running);
-        let specs = running.filter_map(|vm| {
-            let record = cluster.pool(&vm.pool)?;
-            let size = self.catalogue.size(&record.pool.vm_size)?;
-            Some(pool::node_spec(&vm, record, size, cluster))
-        });
-        specs.collect()
+        running.filter_map(|vm| self.node_spec(cluster, &vm)).collect()
+    }
+
+    /// The labels and taints that the Node of a VM is to have.
+    pub(crate) fn node_spec(&self, cluster: &Cluster, vm: &NodeVm) -> Option<NodeSpec> {
+        let record = cluster.pool(&vm.pool)?;
+        let size = self.catalogue.size(&record.pool.vm_size)?;
+        Some(pool::node_spec(vm, record, size, cluster))
     }
 
     pub(crate) async fn put_vm(&self, cluster: &Cluster, vm: NodeVm) -> ArmResult<()> {
@@ -83,6 +90,7 @@ impl Region {
         self.send_vms(work.key).await?;
         let names: Vec<String> = going.iter().map(|vm| vm.name.clone()).collect();
         work.kubernetes.delete_nodes(&names).await?;
+        self.forget_deallocated(&cluster, &going).await?;
         for vm in going {
             match vm.phase {
                 NodePhase::Replacing => self.put_vm(&cluster, NodeVm { phase: NodePhase::Running, ..vm }).await?,
@@ -106,6 +114,8 @@ impl Region {
         if count == 0 {
             return Ok(());
         }
+        let mut existing = self.vms_of(&self.cluster(key)?, pool);
+        existing.retain(|vm| surge || !vm.surge);
         let taken = self.clusters.change(key, |cluster| {
             let cluster = cluster.as_mut().ok_or_else(|| ArmError::internal("the cluster is gone"))?;
             let uid = cluster.uid.clone();
@@ -113,8 +123,8 @@ impl Region {
             let record = record.ok_or_else(|| ArmError::internal(format!("agent pool {pool} is gone")))?;
             let first = record.next_node;
             record.next_node += u32::try_from(count).unwrap_or(u32::MAX);
-            let vms: Vec<NodeVm> =
-                (first..record.next_node).map(|number| new_vm(record, &uid, number, surge)).collect();
+            let places = (first..record.next_node).zip(zones::next_zones(&record.pool, &existing, count));
+            let vms: Vec<NodeVm> = places.map(|(number, zone)| new_vm(record, &uid, number, zone, surge)).collect();
             Ok(vms)
         });
         let vms = taken.await?;
@@ -125,15 +135,17 @@ impl Region {
         Ok(())
     }
 
-    /// Waits until every VM is a Ready node.
+    /// Waits until every VM is a Ready node. Without a network plugin, the first report of its kubelet is enough.
     pub(crate) async fn wait_ready(&self, work: Work<'_>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
+        let has_booted =
+            |node: &Node| node.is_ready() || (!cluster.has_network_plugin() && node.has_readiness("False"));
         let deadline = Instant::now() + BOOT_TIMEOUT;
         loop {
             self.check_canceled(work.operation)?;
             let nodes = work.kubernetes.nodes().await?;
             let vms = self.vms(&cluster);
-            let is_late = |vm: &&NodeVm| !nodes.get(&vm.name).is_some_and(|node| node.is_ready());
+            let is_late = |vm: &&NodeVm| !nodes.get(&vm.name).is_some_and(has_booted);
             let Some(late) = vms.iter().filter(|vm| work.covers(&vm.pool)).find(is_late) else { return Ok(()) };
             if Instant::now() > deadline {
                 let message = format!("Node {} was not Ready within {} s.", late.name, BOOT_TIMEOUT.as_secs());
@@ -144,10 +156,8 @@ impl Region {
     }
 }
 
-/// The VM with this number. Zones are taken in turn.
-fn new_vm(record: &PoolRecord, cluster_uid: &str, number: u32, surge: bool) -> NodeVm {
-    let zones = &record.pool.availability_zones;
-    let zone = if zones.is_empty() { String::new() } else { zones[number as usize % zones.len()].clone() };
+/// The VM with this number.
+fn new_vm(record: &PoolRecord, cluster_uid: &str, number: u32, zone: String, surge: bool) -> NodeVm {
     NodeVm {
         name: pool::node_name(&record.pool, cluster_uid, number),
         pool: record.pool.name.clone(),

@@ -4,6 +4,7 @@ mod addons;
 mod automatic;
 mod billing;
 mod deployments;
+mod effects;
 mod forks_and_sleep;
 mod host;
 mod identities;

@@ -25,14 +25,20 @@ struct Batch {
     size: usize,
 }
 
-/// The batch that a pool's settings give: at least one node at a time, and never the whole pool without an extra one.
+/// The batch that a pool's settings give: at least one node at a time. `maxUnavailable` counts only without a
+/// `maxSurge`. Spot pools get no extra nodes.
 fn batch_of(record: &PoolRecord) -> Batch {
     let count = record.pool.count as usize;
     let share = |text: &str| pool::share_of(text, count).unwrap_or(0);
     let settings = &record.pool.upgrade_settings;
-    let unavailable = share(&settings.max_unavailable);
-    let surge = share(&settings.max_surge).max(usize::from(unavailable == 0));
-    Batch { surge, size: surge + unavailable }
+    let (surge, unavailable) = (share(&settings.max_surge), share(&settings.max_unavailable));
+
+    let asks_for_surge = surge > 0 && !record.unset_settings.iter().any(|name| name == "maxSurge");
+    if unavailable > 0 && !asks_for_surge {
+        return Batch { surge: 0, size: unavailable };
+    }
+    let size = surge.max(1);
+    Batch { surge: if record.pool.is_spot() { 0 } else { size }, size }
 }
 
 fn is_outdated(vm: &NodeVm, record: &PoolRecord, policy: &str) -> bool {
@@ -80,7 +86,7 @@ impl Region {
                 }
             })
             .await?;
-            self.add_vms(key, name, batch.surge.saturating_sub(extra.len()), true).await?;
+            self.add_vms(key, name, batch.surge.min(next.len()).saturating_sub(extra.len()), true).await?;
             self.send_vms(key).await?;
             self.wait_ready(work).await?;
             report(work, &next, "Drain", "Draining node").await;
@@ -96,6 +102,7 @@ impl Region {
                 }
             };
             let (kept, done): (Vec<NodeVm>, Vec<NodeVm>) = next.into_iter().partition(|vm| kept.contains(&vm.name));
+            self.quarantine(work, name, &kept).await?;
             undrainable.extend(kept.into_iter().map(|vm| vm.name));
             for vm in done.iter().cloned() {
                 let (version, image) = (record.target_version.clone(), record.target_image.clone());
@@ -105,6 +112,7 @@ impl Region {
                     network_policy: policy.into(),
                     phase: NodePhase::Replacing,
                     created: now(),
+                    unneeded: false,
                     ..vm
                 };
                 self.put_vm(&cluster, vm).await?;
@@ -123,12 +131,33 @@ impl Region {
 
     /// Drains nodes and gives the workloads their time. Returns the nodes that stay because pods do not leave them.
     async fn empty_batch(&self, work: Work<'_>, record: &PoolRecord, vms: &[NodeVm]) -> ArmResult<BTreeSet<String>> {
+        if record.pool.is_spot() {
+            // Spot nodes are evicted without a drain.
+            let names: Vec<String> = vms.iter().map(|vm| vm.name.clone()).collect();
+            work.kubernetes.cordon_all(&names).await?;
+            return self.soak(record, work.operation).await.map(|()| BTreeSet::new());
+        }
         let drained = self.drain(work, record, vms, removed_apis::is_forced_now).await?;
         if record.pool.upgrade_settings.undrainable_node_behavior != "Cordon" {
             drained.complete("UpgradeFailed")?;
         }
         self.soak(record, work.operation).await?;
         Ok(drained.blocked_nodes())
+    }
+
+    /// Labels nodes that could not be drained. An extra node takes the place of each, and the pool's next operation
+    /// removes them first.
+    async fn quarantine(&self, work: Work<'_>, pool: &str, vms: &[NodeVm]) -> ArmResult<()> {
+        let cluster = self.cluster(work.key)?;
+        let mut extra = self.vms_of(&cluster, pool).into_iter().filter(|vm| vm.surge);
+        for vm in vms {
+            work.kubernetes.quarantine(&vm.name).await?;
+            self.put_vm(&cluster, NodeVm { unneeded: true, ..vm.clone() }).await?;
+            if let Some(replacement) = extra.next() {
+                self.put_vm(&cluster, NodeVm { surge: false, ..replacement }).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn remove_extra(&self, work: Work<'_>, record: &PoolRecord, extra: Vec<NodeVm>) -> ArmResult<()> {
@@ -170,6 +199,6 @@ mod tests {
         assert_eq!(batch(300, "33%", "0"), (99, 99));
         assert_eq!(batch(10, "0", "2"), (0, 2));
         assert_eq!(batch(10, "0", "0"), (1, 1));
-        assert_eq!(batch(10, "1", "10%"), (1, 2));
+        assert_eq!(batch(10, "1", "30%"), (1, 1), "maxUnavailable is only the fallback for a surge");
     }
 }

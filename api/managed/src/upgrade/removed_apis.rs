@@ -53,7 +53,7 @@ pub(crate) async fn check(region: &Region, cluster: &Cluster, next: Version) -> 
 }
 
 /// Whether an upgrade passes over removed APIs and disruption budgets.
-pub(super) fn is_forced_now(cluster: &Cluster) -> bool {
+pub(crate) fn is_forced_now(cluster: &Cluster) -> bool {
     is_forced(cluster.property(&["upgradeSettings", "overrideSettings"]), OffsetDateTime::now_utc())
 }
 

@@ -1,0 +1,102 @@
+//! The feature gates of a managed cluster: the defaults of its version.
+//!
+//! Earlier releases ran all versions with the newest gates, and a fork can hold objects of a newer version. If a gate
+//! went off under a template that uses its fields, the objects made from it would lose them, and a Deployment would
+//! make ReplicaSets without end. So such a gate stays on until a start at which no template uses it.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use kelson_schema::features::{Feature, FeatureGates, drop_disabled_fields};
+use kelson_wire::store::{ListOptions, Store};
+use serde_json::{Value, json};
+
+/// The kinds with templates, and their folders in the store.
+const TEMPLATES: [(&str, &str); 8] = [
+    ("CronJob", "cronjobs"),
+    ("DaemonSet", "daemonsets"),
+    ("Deployment", "deployments"),
+    ("Job", "jobs"),
+    ("ReplicaSet", "replicasets"),
+    ("ReplicationController", "controllers"),
+    ("ResourceClaimTemplate", "resourceclaimtemplates"),
+    ("StatefulSet", "statefulsets"),
+];
+/// Objects that are read at a time.
+const PAGE: usize = 500;
+
+/// The gates of a cluster of Kubernetes 1.`minor` with the objects in `store`.
+///
+/// # Errors
+/// If the version cannot be emulated, or the store fails.
+pub async fn of_cluster(store: &dyn Store, minor: u32) -> Result<FeatureGates> {
+    let mut gates = FeatureGates::new(minor, &BTreeMap::new())?;
+    if gates == FeatureGates::DEFAULT {
+        return Ok(gates);
+    }
+
+    for (kind, folder) in TEMPLATES {
+        let prefix = Bytes::from(format!("/registry/{folder}/"));
+        let mut start_key = None;
+        loop {
+            let options = ListOptions { limit: PAGE, revision: 0, start_key };
+            let listed = store.list(prefix.clone(), options).await.with_context(|| format!("list of {folder}"))?;
+            for stored in &listed.objects {
+                // The API server reports what cannot be decoded.
+                let object: Value = serde_json::from_slice(&stored.value).unwrap_or_default();
+                gates = with_used_features(gates, kind, &json!({"spec": object["spec"]}));
+            }
+
+            let Some(last) = listed.objects.last().filter(|_| listed.more) else { break };
+            start_key = Some([&last.key[..], b"\0"].concat().into());
+        }
+    }
+
+    for feature in gates.changed() {
+        tracing::warn!("the feature gate {} is on, unlike in 1.{minor}: a stored template uses it", feature.name());
+    }
+    Ok(gates)
+}
+
+/// These gates, with those turned on that an object has fields of.
+fn with_used_features(gates: FeatureGates, kind: &str, object: &Value) -> FeatureGates {
+    let loses_fields = |gates: FeatureGates| {
+        let mut kept = object.clone();
+        gates.sync_scope(|| drop_disabled_fields(kind, &mut kept, None));
+        kept != *object
+    };
+    if !loses_fields(gates) {
+        return gates;
+    }
+
+    let off = Feature::ALL.iter().copied().filter(|feature| !gates.enabled(*feature));
+    let used = off.filter(|feature| loses_fields(FeatureGates::DEFAULT.with(*feature, false)));
+    used.fold(gates, |gates, feature| gates.with(feature, true))
+}
+
+#[cfg(test)]
+mod tests {
+    use kelson_wire::model::ModelStore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cluster_has_the_gates_of_its_version_and_those_that_its_templates_use() {
+        let store = ModelStore::new();
+        let put = async |name: &str, pod: Value| {
+            let object = json!({"spec": {"template": {"spec": pod}}, "status": {"terminatingReplicas": 0}});
+            let key = format!("/registry/deployments/default/{name}");
+            store.put(key.into(), object.to_string().into(), 0, 0).await.unwrap();
+        };
+        for number in 0..PAGE {
+            put(&format!("plain-{number}"), json!({})).await;
+        }
+        let plain = of_cluster(&store, 34).await.unwrap();
+        assert_eq!((plain.emulated_minor(), plain.changed().count()), (34, 0));
+
+        put("special", json!({"hostnameOverride": "other"})).await;
+        assert_eq!(of_cluster(&store, 34).await.unwrap(), plain.with(Feature::HostnameOverride, true));
+        assert_eq!(of_cluster(&store, 35).await.unwrap().changed().count(), 0);
+    }
+}

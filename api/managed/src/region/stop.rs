@@ -1,0 +1,44 @@
+//! Stops a cluster. It keeps all objects except the pods without a controller.
+
+use std::time::Duration;
+
+use super::Region;
+use crate::cluster::Cluster;
+use crate::cluster::kubernetes::Kubernetes;
+use crate::error::{ArmError, ArmResult};
+
+/// Longest time that a stop or a start spends on the deletion of pods.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
+
+async fn delete_standalone_pods(kubernetes: &Kubernetes) -> ArmResult<()> {
+    let deleted = tokio::time::timeout(DELETION_TIMEOUT, kubernetes.delete_standalone_pods()).await;
+    deleted.unwrap_or_else(|_| Err(ArmError::internal("the cluster's API server is too slow")))
+}
+
+impl Region {
+    /// Ends the processes of a cluster. One that sleeps or does not respond loses its pods at its next start.
+    pub(super) async fn stop_cluster(&self, cluster: &Cluster) -> ArmResult<()> {
+        let is_finished = match self.kubernetes(cluster) {
+            Ok(Some(kubernetes)) => delete_standalone_pods(&kubernetes).await.is_ok(),
+            _ => false,
+        };
+        if !is_finished {
+            self.unfinished_stops.put(&cluster.uid, ()).await?;
+        }
+
+        self.host.stop(&cluster.uid).await;
+        self.record_usage(cluster, false).await
+    }
+
+    /// Deletes the pods that the last stop has left. It comes before the start of the VMs.
+    pub(super) async fn finish_stop(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
+        if self.unfinished_stops.get(&cluster.uid).is_none() {
+            return Ok(());
+        }
+        // A user's admission webhook may be in the way, and must not keep the cluster from starting.
+        if let Err(error) = delete_standalone_pods(kubernetes).await {
+            tracing::warn!(%error, "cluster {} keeps standalone pods from before its stop", cluster.name);
+        }
+        self.unfinished_stops.delete(&cluster.uid).await
+    }
+}

@@ -86,6 +86,9 @@ impl Cluster {
         let pool = &record.pool;
         let mut value = json!(pool);
         value["eTag"] = self.pool_etag(record).into();
+        if self.stopped {
+            value["powerState"]["code"] = "Stopped".into();
+        }
         if pool.r#type == "VirtualMachines" {
             let machines = json!([{"size": pool.vm_size, "count": pool.count}]);
             value["virtualMachinesProfile"] = json!({"scale": {"manual": machines}});

@@ -193,7 +193,8 @@ async fn the_tags_of_a_cluster_reach_its_node_resource_group_and_leave_it_again(
 async fn a_stopped_cluster_has_no_vms_and_frees_its_quota() {
     let api = Api::start().await;
     api.create(json!({})).await;
-    api.change("POST", "/stop", Value::Null).await;
+    let stopped = api.change("POST", "/stop", Value::Null).await;
+    assert_eq!(stopped["properties"]["agentPoolProfiles"][1]["powerState"]["code"], "Stopped");
     let sets = api.get(&format!("{NODE_GROUP}/providers/Microsoft.Compute/virtualMachineScaleSets")).await;
     assert_eq!(sets["value"][0]["sku"]["capacity"], 0);
 

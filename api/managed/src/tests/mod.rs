@@ -5,6 +5,7 @@ mod automatic;
 mod billing;
 mod clocks;
 mod deployments;
+mod effects;
 mod forks_and_sleep;
 mod host;
 mod identities;

@@ -7,7 +7,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use kelson_managed::cluster::Rotations;
+use kelson_wire::store::{ListOptions, Store, Written};
 
 use super::environment::secret_file;
 
@@ -15,6 +17,10 @@ use super::environment::secret_file;
 const DONE: &str = "rotations.json";
 /// The signing key before the last rotation. Its tokens stay valid until the next one.
 const PREVIOUS_KEY: &str = "pki/sa-previous.key";
+/// Key in the store with the count of certificate rotations whose bootstrap tokens are deleted. A restored backup has
+/// the count of its time, so its tokens are deleted again.
+const TOKENS_DELETED: &str = "/kelson/rotations/bootstrap-tokens";
+const BOOTSTRAP_TOKENS: &str = "/registry/secrets/kube-system/bootstrap-token-";
 
 fn unless_absent<T>(result: std::io::Result<T>) -> std::io::Result<Option<T>> {
     match result {
@@ -44,6 +50,29 @@ pub fn catch_up(folder: &Path, wanted: Rotations) -> Result<()> {
     };
     unless_absent(removed).with_context(|| format!("cannot replace the keys in {}", folder.display()))?;
     secret_file(&folder.join(DONE), &serde_json::to_string(&wanted)?)
+}
+
+/// Deletes the bootstrap tokens from before the last rotation of the certificates, because they would get new ones.
+/// Each member calls it before it serves.
+pub async fn delete_earlier_tokens(store: &dyn Store, rotations: Rotations) -> Result<()> {
+    let wanted = rotations.certificates.to_string();
+    let key = Bytes::from_static(TOKENS_DELETED.as_bytes());
+    loop {
+        // The list comes first. While the count is outdated after it, no member has served and made a new token.
+        let tokens = store.list(Bytes::from_static(BOOTSTRAP_TOKENS.as_bytes()), ListOptions::default()).await?;
+        let count = store.get(key.clone()).await?.object;
+        if count.as_ref().map_or(&b"0"[..], |count| &count.value[..]) == wanted.as_bytes() {
+            return Ok(());
+        }
+
+        let mut is_complete = !tokens.more;
+        for token in tokens.objects {
+            is_complete &= matches!(store.delete(token.key, token.mod_revision).await?, Written::Done { .. });
+        }
+        if is_complete {
+            store.put(key.clone(), wanted.clone().into(), count.map_or(0, |count| count.mod_revision), 0).await?;
+        }
+    }
 }
 
 /// The signing key before the last rotation, PEM.

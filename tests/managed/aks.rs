@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::{Method, Request};
+use kelson_node::credentials::create_token;
 use kelson_wire::kube::{ApiError, Client, Gvr, Https, Kubeconfig, ListParams};
 use serde_json::{Value, json};
 
@@ -106,7 +107,12 @@ fn a_cluster_serves_the_objects_of_aks_and_rotates_its_secrets() {
 
     change(&api, Method::POST, "/rotateServiceAccountSigningKeys", Value::Null);
     is_taken(&good);
+    let life = std::time::Duration::from_secs(3600);
+    let token = poll::until("a bootstrap token", CHANGE, || api.runtime.block_on(create_token(&client, life)));
     change(&api, Method::POST, "/rotateClusterCertificates", Value::Null);
+    let secret = format!("bootstrap-token-{}", &token[..6]);
+    let kept = api.runtime.block_on(region.client("c1").get::<Value>(&Gvr::SECRETS, "kube-system", &secret));
+    assert!(kept.is_err_and(|error| error.is_not_found()), "a bootstrap token would get new certificates");
     assert_eq!(exchange(&good), 401);
     let nodes = |client: &Client| api.runtime.block_on(client.list::<Value>(&Gvr::NODES, "", &ListParams::default()));
     assert!(nodes(&client).is_err(), "the old kubeconfig is of no use");

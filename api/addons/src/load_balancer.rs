@@ -3,7 +3,7 @@
 //! kube-proxy passes packets for the addresses in a Service's status on to its endpoints. Those of nodes arrive there
 //! without further help, so this controller only chooses them. A port belongs to one Service on all of its addresses.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,8 @@ struct Service {
 #[serde(default, rename_all = "camelCase")]
 struct ServiceSpec {
     r#type: String,
+    #[serde(rename = "clusterIPs", deserialize_with = "null_default")]
+    cluster_ips: Vec<String>,
     load_balancer_class: Option<String>,
     #[serde(rename = "loadBalancerIP")]
     load_balancer_ip: String,
@@ -100,16 +102,37 @@ struct Holder {
     address: Option<IpAddr>,
 }
 
+/// For each node, by its name: the addresses that Services can have on it, the public one first.
+///
+/// Admission refuses an address that is in use, but not one that comes into use later or that an earlier release has
+/// stored. So those of pods and Services are left out, and an `--external-ip` that is the own address of another node.
+fn usable_addresses(nodes: &[Arc<NodeView>], cluster_ips: &HashSet<IpAddr>) -> HashMap<Arc<str>, Vec<IpAddr>> {
+    let ranges: Vec<_> = nodes.iter().filter_map(|node| node.pod_range()).collect();
+    let internal: HashSet<IpAddr> = nodes.iter().filter_map(|node| node.address()).collect();
+    let is_free = |address: &IpAddr| {
+        let is_of_pod = matches!(address, IpAddr::V4(ip) if ranges.iter().any(|range| range.contains(ip)));
+        !is_of_pod && !cluster_ips.contains(address)
+    };
+
+    let of_node = |node: &NodeView| -> Vec<IpAddr> {
+        let external = node.annotation(EXTERNAL_ADDRESS).filter(|address: &IpAddr| !internal.contains(address));
+        [external, node.address()].into_iter().flatten().filter(is_free).collect()
+    };
+    nodes.iter().filter(|node| node.is_real()).map(|node| (node.metadata.name.clone(), of_node(node))).collect()
+}
+
 /// Hands out ports and addresses, in the order of the requests.
 struct Allocator {
     /// Those with a public address first, and those behind a NAT last.
     nodes: Vec<Arc<NodeView>>,
+    addresses: HashMap<Arc<str>, Vec<IpAddr>>,
     /// By `PORT/PROTOCOL`.
     holders: HashMap<String, Vec<Holder>>,
 }
 
 impl Allocator {
-    fn new(mut nodes: Vec<Arc<NodeView>>, info: &ClusterInfo) -> Allocator {
+    fn new(mut nodes: Vec<Arc<NodeView>>, info: &ClusterInfo, cluster_ips: &HashSet<IpAddr>) -> Allocator {
+        let addresses = usable_addresses(&nodes, cluster_ips);
         let api = info.servers.iter().filter_map(|url| Some(url.parse::<http::Uri>().ok()?.port_u16().unwrap_or(443)));
         let tcp = api.chain(NODE_PORTS).chain(info.reserved_ports.iter().copied()).map(|port| format!("{port}/TCP"));
         let udp = nodes.iter().filter_map(|node| node.annotation::<u16>(VXLAN_PORT)).map(|port| format!("{port}/UDP"));
@@ -122,7 +145,7 @@ impl Allocator {
             let has = |name| node.metadata.annotations.contains_key(name);
             (!has(EXTERNAL_ADDRESS), has(NAT_ADDRESS), node.metadata.name.clone())
         });
-        Allocator { nodes, holders }
+        Allocator { nodes, addresses, holders }
     }
 
     /// The addresses of a Service, or why it gets none.
@@ -134,7 +157,7 @@ impl Allocator {
         let requested: Option<IpAddr> = requested.transpose()?;
         let ports: Vec<String> = spec.ports.iter().map(|port| format!("{}/{}", port.port, port.protocol)).collect();
         // Both addresses of a node lead to the same ports.
-        let of_node = |node: &NodeView| [node.annotation(EXTERNAL_ADDRESS), node.address()].into_iter().flatten();
+        let of_node = |node: &NodeView| self.addresses.get(&node.metadata.name).into_iter().flatten().copied();
         let is_requested = |node: &NodeView| requested.is_none_or(|wanted| of_node(node).any(|own| own == wanted));
         let nodes: Vec<&NodeView> = self.nodes.iter().map(|node| &**node).filter(|node| is_requested(node)).collect();
         let address = match (requested, nodes.first()) {
@@ -193,7 +216,11 @@ pub async fn run(client: &Client, nodes: &Informer<NodeView>, info: &ClusterInfo
             };
             let ordered: BTreeMap<_, _> =
                 served.get(&()).into_iter().map(|service| (rank(&service), service)).collect();
-            let (mut allocator, mut has_failed) = (Allocator::new(nodes.all(), info), false);
+            let all = services.all();
+            let cluster_ips =
+                all.iter().flat_map(|one| &one.spec.cluster_ips).filter_map(|ip| ip.parse().ok()).collect();
+            let mut allocator = Allocator::new(nodes.all(), info, &cluster_ips);
+            let mut has_failed = false;
             for service in ordered.into_values() {
                 let allocated = allocator.allocate(&service, &slices_of.get(&service.metadata.key()));
                 let addresses = allocated.unwrap_or_else(|reason| {
@@ -225,7 +252,8 @@ async fn write(client: &Client, service: &Service, addresses: &[IpAddr]) -> bool
 mod tests {
     use super::*;
 
-    fn allocator() -> Allocator {
+    /// `external` is the `--external-ip` of node 3.
+    fn allocator(external: &str) -> Allocator {
         let node = |number: u8, ready: &str, annotations: Value| {
             let status = json!({
                 "addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}],
@@ -233,15 +261,17 @@ mod tests {
             });
             let labels = json!({"kelson.dev/containers": "real"});
             let metadata = json!({"name": number.to_string(), "labels": labels, "annotations": annotations});
-            Arc::new(serde_json::from_value(json!({"metadata": metadata, "status": status})).unwrap())
+            let spec = json!({"podCIDRs": [format!("10.112.{number}.0/24")]});
+            Arc::new(serde_json::from_value(json!({"metadata": metadata, "spec": spec, "status": status})).unwrap())
         };
         let nodes = vec![
             node(1, "True", json!({NAT_ADDRESS: "203.0.113.1", VXLAN_PORT: "8472"})),
             node(2, "True", json!({})),
-            node(3, "True", json!({EXTERNAL_ADDRESS: "198.51.100.3"})),
+            node(3, "True", json!({EXTERNAL_ADDRESS: external})),
             node(4, "Unknown", json!({})),
         ];
-        Allocator::new(nodes, &ClusterInfo { servers: vec!["https://192.0.2.2:6443".into()], ..Default::default() })
+        let info = ClusterInfo { servers: vec!["https://192.0.2.2:6443".into()], ..Default::default() };
+        Allocator::new(nodes, &info, &HashSet::from(["10.96.0.1".parse().unwrap()]))
     }
 
     /// The addresses for a Service with a ready endpoint on node 2 and another one on node 1, or the refusal.
@@ -256,8 +286,17 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_annotation_gives_no_address_of_another_node_a_pod_or_a_service() {
+        for taken in ["192.0.2.2", "192.0.2.4", "10.112.1.7", "10.96.0.1"] {
+            assert_eq!(outcome(&mut allocator(taken), "80/TCP", json!({})), "[192.0.2.3, 192.0.2.2, 192.0.2.1]");
+        }
+        let pinned = json!({"loadBalancerIP": "192.0.2.2"});
+        assert_eq!(outcome(&mut allocator("192.0.2.2"), "80/TCP", pinned), "[192.0.2.2]");
+    }
+
+    #[test]
     fn a_port_belongs_to_one_service_on_the_ready_nodes() {
-        let (mut allocator, all) = (allocator(), "[198.51.100.3, 192.0.2.3, 192.0.2.2, 192.0.2.1]");
+        let (mut allocator, all) = (allocator("198.51.100.3"), "[198.51.100.3, 192.0.2.3, 192.0.2.2, 192.0.2.1]");
         let at = |address: &str| json!({"loadBalancerIP": address});
         for (port, spec, expected) in [
             ("80/TCP", json!({}), all),

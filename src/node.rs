@@ -281,7 +281,7 @@ impl LocalNode {
     /// # Errors
     /// What the API server refuses.
     pub async fn node(self, admin: &Client, server: &str, authority: &str, folder: &Path) -> Result<RealNode> {
-        let token = credentials::create_token(admin, Duration::from_secs(3600)).await?;
+        let token = credentials::create_node_token(admin, Duration::from_secs(3600), &self.machine.name).await?;
         dns::create(admin).await.context("CoreDNS")?;
         let bootstrap = Kubeconfig {
             server: server.into(),

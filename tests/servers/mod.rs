@@ -1,6 +1,7 @@
 //! `kelson server` without nodes: joins, refusals, rotations, and the loss of servers. `make high-availability` has
 //! real nodes and continuous load.
 
+mod credentials;
 mod machine;
 mod nodes;
 

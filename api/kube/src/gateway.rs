@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Request, Response};
+use http::{Extensions, Request, Response};
 use kelson_generic::config_file::{self, ConfigFile, Reload};
 use kelson_generic::flow::FlowControl;
-use kelson_wire::kube::{Body, Transport};
+use kelson_wire::kube::{Body, BoxError, Transport};
 use kelson_wire::store::Store;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::admission::{self, AdmissionState, PluginSet};
 use crate::aggregator::{self, Aggregator};
 use crate::audit::AuditRecorder;
+use crate::auth::enrollment::Reader;
 use crate::auth::rbac::{self, Rbac};
 use crate::auth::{AccessControl, Authenticator, AuthorizerChain};
 use crate::cache::PodModels;
@@ -27,7 +28,7 @@ use crate::server::inflight::InflightLimits;
 use crate::server::metrics::Metrics;
 use crate::server::offload::Offload;
 use crate::server::openapi::OpenApiCache;
-use crate::server::{ServerState, local, recovery};
+use crate::server::{ServerState, local, recovery, revocation};
 use crate::{Config, Error, User};
 
 /// Seats of Priority and Fairness at most, which keeps its sums small.
@@ -127,6 +128,8 @@ impl Gateway {
         recovery::spawn(move || elections::run(state.clone()));
         let state = Arc::downgrade(&self.0);
         recovery::spawn(move || leases::keep_identity(state.clone()));
+        let state = Arc::downgrade(&self.0);
+        recovery::spawn(move || revocation::end_shared_tokens(state.clone()));
     }
 
     /// Waits until the APIServices of this server's own versions are written. A webhook can delay that, so the wait
@@ -138,6 +141,20 @@ impl Gateway {
     /// A way to call the gateway in process as `user`: the same handlers, without TLS and HTTP framing.
     pub fn transport(&self, user: User) -> Arc<dyn Transport> {
         local::transport(self.0.clone(), user)
+    }
+
+    /// Completes within seconds after the certificate of a node has expired, or has lost its CA or its enrollment.
+    /// `request` has the extensions of an upgrade request that an [`Extension`](crate::Extension) has got.
+    pub fn credential_ended(&self, user: &User, request: &Extensions) -> BoxFuture<'static, ()> {
+        revocation::until_ended(&self.0, user, request)
+    }
+
+    /// Whether a machine has a valid [`Enrollment`](crate::Enrollment) under the name of this node.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn is_enrolled(&self, node: &str) -> Result<bool, BoxError> {
+        Reader::stored(&self.0.cluster).is_enrolled(node).await.map_err(|error| error.message().into())
     }
 
     /// Answers one request. Never fails: refusals are `Status` objects.

@@ -41,6 +41,7 @@ mod text_edit;
 mod version;
 
 pub use audit::{AuditConfig, AuditFormat};
+pub use auth::enrollment::Enrollment;
 pub use auth::{AuthenticationConfig, AuthorizationMode, RequestHeaderConfig, User};
 pub use config::Config;
 pub use error::Error;

@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::certificates::KubeletCertificates;
 use crate::changes::Changes;
 use crate::credentials;
-use crate::objects::NodeView;
+use crate::objects::{EXTERNAL_ADDRESS, NAT_ADDRESS, NodeView};
 
 /// Time until a failed write is repeated, and longest time of one.
 const RETRY: Duration = Duration::from_secs(2);
@@ -62,9 +62,16 @@ impl Annotations {
     async fn write(&self, node: &NodeView, server: &Kubeconfig, own: &KubeletCertificates) -> Result<()> {
         let mut differing = self.wanted.lock().clone();
         differing.retain(|name, value| node.metadata.annotations.get(*name) != value.as_ref());
-        if !differing.is_empty() {
-            let client = credentials::client(&own.identify(server)?)?;
-            let patch = json!({"metadata": {"annotations": differing}});
+        if differing.is_empty() {
+            return Ok(());
+        }
+
+        let client = credentials::client(&own.identify(server)?)?;
+        // Admission refuses an address of another node, which must not hold up the other annotations.
+        let (addresses, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            differing.into_iter().partition(|(name, _)| [EXTERNAL_ADDRESS, NAT_ADDRESS].contains(name));
+        for annotations in [others, addresses].into_iter().filter(|annotations| !annotations.is_empty()) {
+            let patch = json!({"metadata": {"annotations": annotations}});
             let call = client.patch::<IgnoredAny>(&Gvr::NODES, "", &node.metadata.name, "", PatchKind::Merge, &patch);
             tokio::time::timeout(TIMEOUT, call).await??;
         }

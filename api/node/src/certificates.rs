@@ -55,9 +55,24 @@ impl KubeletCertificates {
     /// The kubelet has no certificate.
     pub fn identify(&self, config: &Kubeconfig) -> Result<Kubeconfig> {
         let pem = std::fs::read(self.client()).context("the kubelet has no certificate yet")?;
-        let (server, certificate_authority) = (config.server.clone(), config.certificate_authority.clone());
-        let (client_certificate, client_key) = (pem.clone(), pem);
-        Ok(Kubeconfig { server, certificate_authority, client_certificate, client_key, ..Kubeconfig::default() })
+        Ok(with_certificate(config, pem))
+    }
+
+    /// Like [`Self::identify`], with [`Self::previous`] until the kubelet has its own certificate.
+    pub fn identify_early(&self, config: &Kubeconfig) -> Option<Kubeconfig> {
+        let pem = std::fs::read(self.client()).or_else(|_| std::fs::read(self.previous())).ok()?;
+        Some(with_certificate(config, pem))
+    }
+
+    /// Removes the kubelet's client certificate, which servers no longer accept. The kubelet must not run.
+    ///
+    /// # Errors
+    /// The file cannot be removed.
+    pub fn discard_client(&self) -> std::io::Result<()> {
+        match std::fs::remove_file(self.client()) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
     }
 
     /// Whether a certificate is of this node, signed by one of `authorities`, and unexpired. `None` without the file.
@@ -128,6 +143,19 @@ impl KubeletCertificates {
             }
         }
     }
+}
+
+/// `pem` has a certificate and its key.
+fn with_certificate(config: &Kubeconfig, pem: Vec<u8>) -> Kubeconfig {
+    let mut identity = Kubeconfig {
+        server: config.server.clone(),
+        certificate_authority: config.certificate_authority.clone(),
+        client_certificate: pem.clone(),
+        client_key: pem,
+        ..Kubeconfig::default()
+    };
+    identity.options.tls_server_name.clone_from(&config.options.tls_server_name);
+    identity
 }
 
 #[cfg(test)]

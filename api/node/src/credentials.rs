@@ -1,23 +1,28 @@
-//! Credentials with which a machine joins: a bootstrap token, and a token for kube-proxy.
+//! The bootstrap tokens with which machines join, and the clients of a node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
-use kelson_wire::kube::{ApiError, Client, Gvr, Https, Kubeconfig, timestamp};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, ObjectMeta, timestamp};
 use ring::rand::{SecureRandom, SystemRandom};
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-const NAMESPACE: &str = "kube-system";
+pub(crate) const NAMESPACE: &str = "kube-system";
 /// Group of joining machines. The API server's default bindings let it request certificates of nodes.
 pub const JOINING_GROUP: &str = "system:bootstrappers:kelson:nodes";
 /// Further group of the token that a server makes for its own node.
 pub const SERVERS_GROUP: &str = "system:bootstrappers:kelson:servers";
 /// ServiceAccount of kube-proxy.
-const PROXY: &str = "kube-proxy";
-/// Requested life of kube-proxy's token. It is renewed each day, and at each start.
-const PROXY_TOKEN_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(crate) const PROXY_ACCOUNT: &str = "kube-proxy";
+/// Annotation of a token's Secret: the only node that it is for.
+const TOKEN_NODE: &str = "kelson.dev/node";
+const TOKEN_TYPE: &str = "bootstrap.kubernetes.io/token";
 /// Number of characters of a bootstrap token before and after its dot.
 const ID: usize = 6;
 const SECRET: usize = 16;
@@ -27,7 +32,7 @@ const SECRET: usize = 16;
 /// # Errors
 /// What the API server refuses.
 pub async fn create_token(client: &Client, life: Duration) -> Result<String> {
-    create_token_in(client, life, JOINING_GROUP).await
+    create_token_in(client, life, JOINING_GROUP, None).await
 }
 
 /// Like [`create_token`], for the node of a server.
@@ -35,21 +40,68 @@ pub async fn create_token(client: &Client, life: Duration) -> Result<String> {
 /// # Errors
 /// What the API server refuses.
 pub async fn create_server_token(client: &Client, life: Duration) -> Result<String> {
-    create_token_in(client, life, &format!("{JOINING_GROUP},{SERVERS_GROUP}")).await
+    create_token_in(client, life, &format!("{JOINING_GROUP},{SERVERS_GROUP}"), None).await
 }
 
-async fn create_token_in(client: &Client, life: Duration, groups: &str) -> Result<String> {
+/// Like [`create_token`], for one node of a cluster other than `kelson server`. The machine that joins with it replaces
+/// an earlier one of that name.
+///
+/// # Errors
+/// What the API server refuses.
+pub async fn create_node_token(client: &Client, life: Duration, node: &str) -> Result<String> {
+    create_token_in(client, life, JOINING_GROUP, Some(node)).await
+}
+
+/// Deletes the tokens of [`create_node_token`] for this node.
+///
+/// # Errors
+/// What the API server refuses.
+pub async fn delete_node_tokens(client: &Client, node: &str) -> Result<()> {
+    delete_tokens(client, |token| token.metadata.annotations.get(TOKEN_NODE).is_some_and(|own| own == node)).await
+}
+
+/// Deletes the tokens of [`create_token`]. Those of servers, and other bootstrap tokens, stay.
+///
+/// # Errors
+/// What the API server refuses.
+pub async fn delete_worker_tokens(client: &Client) -> Result<()> {
+    let groups = STANDARD.encode(JOINING_GROUP);
+    delete_tokens(client, |token| token.data.get("auth-extra-groups") == Some(&groups)).await
+}
+
+#[derive(Deserialize)]
+struct TokenSecret {
+    metadata: ObjectMeta,
+    #[serde(default)]
+    data: BTreeMap<String, String>,
+}
+
+async fn delete_tokens(client: &Client, is_selected: impl Fn(&TokenSecret) -> bool) -> Result<()> {
+    let of_type = ListParams { field_selector: format!("type={TOKEN_TYPE}"), ..ListParams::default() };
+    let mut tokens = client.list::<TokenSecret>(&Gvr::SECRETS, NAMESPACE, &of_type).await.context("join tokens")?.items;
+    tokens.retain(is_selected);
+    for TokenSecret { metadata, .. } in tokens {
+        match client.delete(&Gvr::SECRETS, NAMESPACE, &metadata.name, &json!({})).await {
+            Err(error) if !error.is_not_found() => return Err(error).context("a join token"),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+async fn create_token_in(client: &Client, life: Duration, groups: &str, node: Option<&str>) -> Result<String> {
     let (id, secret) = (random(ID)?, random(SECRET)?);
-    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": PROXY}});
+    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": PROXY_ACCOUNT}});
     match client.create::<IgnoredAny>(&Gvr::SERVICE_ACCOUNTS, NAMESPACE, &account).await {
         Err(error) if !error.is_already_exists() => return Err(error).context("ServiceAccount kube-proxy"),
         _ => {}
     }
+    let annotations = node.map(|node| json!({TOKEN_NODE: node}));
     let token = json!({
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": {"name": format!("bootstrap-token-{id}")},
-        "type": "bootstrap.kubernetes.io/token",
+        "metadata": {"name": format!("bootstrap-token-{id}"), "annotations": annotations},
+        "type": TOKEN_TYPE,
         "stringData": {
             "token-id": id,
             "token-secret": secret,
@@ -60,41 +112,6 @@ async fn create_token_in(client: &Client, life: Duration, groups: &str) -> Resul
     });
     client.create::<IgnoredAny>(&Gvr::SECRETS, NAMESPACE, &token).await.context("bootstrap token")?;
     Ok(format!("{id}.{secret}"))
-}
-
-/// Requests a token for kube-proxy, as a joining machine or as kube-proxy itself.
-///
-/// # Errors
-/// What the API server refuses.
-async fn proxy_token(client: &Client) -> Result<String, ApiError> {
-    let request = json!({
-        "apiVersion": "authentication.k8s.io/v1",
-        "kind": "TokenRequest",
-        "spec": {"expirationSeconds": PROXY_TOKEN_LIFE.as_secs()},
-    });
-    let answer: Value = client.create_sub(&Gvr::SERVICE_ACCOUNTS, NAMESPACE, PROXY, "token", &request).await?;
-    Ok(answer["status"]["token"].as_str().unwrap_or_default().to_string())
-}
-
-/// A token for kube-proxy: through the one of an earlier start, or else through the bootstrap token.
-///
-/// # Errors
-/// The server is out of reach, or refuses both.
-pub(crate) async fn renewed_proxy_token(bootstrap: &Kubeconfig, earlier: Option<String>) -> Result<String> {
-    if let Some(earlier) = earlier
-        && let Ok(token) = proxy_token(&client(&Kubeconfig { token: earlier, ..bootstrap.clone() })?).await
-    {
-        return Ok(token);
-    }
-    proxy_token(&client(bootstrap)?).await.map_err(|error| {
-        let context = match &error {
-            ApiError::Status { code: ..500, .. } => {
-                "the API server does not accept the bootstrap token; make another with `kelson node token`".into()
-            }
-            _ => format!("the API server at {} does not answer", bootstrap.server),
-        };
-        anyhow::Error::new(error).context::<String>(context)
-    })
 }
 
 /// A client of the node's own agents.
@@ -109,8 +126,7 @@ pub(crate) fn client(config: &Kubeconfig) -> Result<Client> {
 
 /// A kubeconfig (JSON) for a user with a token or a file that contains it.
 pub fn kubeconfig(server: &str, authority: &[u8], user: &Value) -> Value {
-    use base64::Engine as _;
-    let authority = base64::engine::general_purpose::STANDARD.encode(authority);
+    let authority = STANDARD.encode(authority);
     json!({
         "apiVersion": "v1",
         "kind": "Config",

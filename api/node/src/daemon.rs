@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::environment;
 use crate::files::NodeLayout;
 use crate::programs::NodePrograms;
 
@@ -93,7 +94,7 @@ impl Daemon {
         let output = OpenOptions::new().create(true).append(true).open(log);
         let output = output.with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = Command::new(&self.program);
-        command.args(&self.arguments).env("PATH", &self.search_path);
+        command.args(&self.arguments).env_clear().envs(environment::inherited()).env("PATH", &self.search_path);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         // An interrupt at the terminal is for this process, which ends its programs in order.
         command.process_group(0).kill_on_drop(true);
@@ -202,6 +203,27 @@ mod tests {
         assert_eq!(last_error(&log), " (E1 broken)");
         stop.cancel();
         running.await.unwrap().unwrap();
+    }
+
+    /// The test runs itself again, because a process with threads must not change its own environment.
+    #[tokio::test]
+    async fn a_program_inherits_neither_the_token_nor_the_keys_of_s3() {
+        const SECRET: &str = "of-server-env";
+        if !std::env::var("KELSON_TOKEN").is_ok_and(|token| token == SECRET) {
+            let mut again = Command::new(std::env::current_exe().unwrap());
+            again.arg("a_program_inherits_neither").env("NO_PROXY", "kept.test");
+            again.envs(["KELSON_TOKEN", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].map(|name| (name, SECRET)));
+            let output = again.output().await.unwrap();
+            let printed = String::from_utf8_lossy(&output.stdout);
+            assert!(printed.contains("ok. 1 passed"), "{printed}");
+            return;
+        }
+
+        let folder = tempfile::tempdir().unwrap();
+        let daemon = shell("env", folder.path());
+        daemon.start().await.unwrap().wait().await.unwrap();
+        let variables = std::fs::read_to_string(&daemon.log).unwrap();
+        assert!(variables.contains("NO_PROXY=kept.test") && !variables.contains(SECRET));
     }
 
     #[tokio::test]

@@ -1,6 +1,5 @@
-//! Follows the cluster while a node runs: its servers, its CA and its switches. Also renews kube-proxy's token.
+//! Follows the cluster while a node runs: its servers, its CA and its switches.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -12,17 +11,14 @@ use tokio::time::{sleep, timeout};
 use crate::annotations::Annotations;
 use crate::balancer::ServerList;
 use crate::certificates::KubeletCertificates;
-use crate::credentials;
 use crate::discovery::{CA_GENERATION, CLUSTER_PATH, ClusterInfo, SERVER_NAME};
 use crate::files::NodeLayout;
 use crate::membership::Membership;
+use crate::proxy_token;
 
 /// Time between two looks at the cluster and the certificates, and the longest time of a call.
 const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two renewals of kube-proxy's token, and after a failed one.
-const RENEWAL: Duration = Duration::from_secs(24 * 3600);
-const RENEWAL_RETRY: Duration = Duration::from_secs(300);
 
 /// The state of a node of `kelson server` that outlives its programs.
 pub struct Follower {
@@ -70,7 +66,7 @@ impl Follower {
         let started = self.membership.info.clone();
         let mut reported = String::new();
         loop {
-            let failure = self.refresh(client, bootstrap).await.err().map(|error| format!("{error:#}"));
+            let failure = self.refresh(client, bootstrap, certificates).await.err().map(|error| format!("{error:#}"));
             if let Some(failure) = failure.as_ref().filter(|failure| **failure != reported) {
                 tracing::warn!("the node cannot follow its cluster: {failure}");
             }
@@ -92,10 +88,12 @@ impl Follower {
         }
     }
 
-    async fn refresh(&mut self, client: &Client, bootstrap: &Kubeconfig) -> Result<()> {
+    async fn refresh(&mut self, client: &Client, bootstrap: &Kubeconfig, own: &KubeletCertificates) -> Result<()> {
         let info = match timeout(TIMEOUT, client.get_path::<ClusterInfo>(CLUSTER_PATH, &[])).await? {
-            // The token has expired, or its account was created anew.
-            Err(ApiError::Status { code: 401, .. }) => return renew_token(&self.layout, bootstrap).await,
+            // The token has expired or ended, or its account was created anew.
+            Err(ApiError::Status { code: 401, .. }) => {
+                return proxy_token::renew(&self.layout, bootstrap, own).await.map(drop);
+            }
             info => info?,
         };
         if info != self.membership.info {
@@ -107,21 +105,5 @@ impl Follower {
             self.publish();
         }
         Ok(())
-    }
-}
-
-async fn renew_token(layout: &NodeLayout, bootstrap: &Kubeconfig) -> Result<()> {
-    let earlier = std::fs::read_to_string(layout.proxy_token()).ok();
-    layout.write_proxy_token(&timeout(TIMEOUT, credentials::renewed_proxy_token(bootstrap, earlier)).await??)
-}
-
-/// Renews kube-proxy's token now and each day. kube-proxy reads the file again each minute.
-pub async fn keep_token(layout: &NodeLayout, bootstrap: &Kubeconfig) -> Infallible {
-    loop {
-        let renewed = renew_token(layout, bootstrap).await;
-        if let Err(error) = &renewed {
-            tracing::warn!("kube-proxy's token cannot be renewed: {error:#}");
-        }
-        sleep(if renewed.is_ok() { RENEWAL } else { RENEWAL_RETRY }).await;
     }
 }

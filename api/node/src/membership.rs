@@ -6,9 +6,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use kelson_wire::kube::{ApiError, Kubeconfig};
 use serde::{Deserialize, Serialize};
 
-use crate::credentials;
+use crate::certificates::KubeletCertificates;
 use crate::discovery::{CLUSTER_PATH, ClusterInfo};
 use crate::files::NodeLayout;
+use crate::{credentials, proxy_token};
 
 const FILE: &str = "cluster.json";
 /// Longest time until a cluster has admitted a node.
@@ -54,7 +55,7 @@ pub fn is_known(layout: &NodeLayout, bootstrap: &Kubeconfig) -> bool {
 ///
 /// # Errors
 /// The server is out of reach or refuses the token, or the folder has a node of another cluster.
-pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig) -> Result<Enrolment> {
+pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig, own: &KubeletCertificates) -> Result<Enrolment> {
     let joined_with = String::from_utf8_lossy(&bootstrap.certificate_authority).into_owned();
     let recorded = Membership::load(layout);
     let earlier = std::fs::read_to_string(layout.proxy_token()).ok();
@@ -65,8 +66,9 @@ pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig) -> Result<Enrolm
     }
     let calls = async {
         // Another cluster must not see the earlier token.
-        let earlier = earlier.filter(|_| is_known(layout, bootstrap));
-        let proxy_token = credentials::renewed_proxy_token(bootstrap, earlier).await?;
+        let is_known = is_known(layout, bootstrap);
+        let earlier = earlier.filter(|_| is_known);
+        let proxy_token = proxy_token::request(bootstrap, is_known.then_some(own), earlier).await?.text;
         let client = credentials::client(&Kubeconfig { token: proxy_token.clone(), ..bootstrap.clone() })?;
         let info = match client.get_path::<ClusterInfo>(CLUSTER_PATH, &[]).await {
             Err(ApiError::Status { code: 403 | 404, .. }) => None,

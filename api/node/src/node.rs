@@ -1,5 +1,6 @@
 //! Runs a node with real containers: its configuration, its programs, and their end.
 
+use std::convert::Infallible;
 use std::mem::take;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -11,18 +12,20 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::certificates::KubeletCertificates;
 use crate::daemon::Daemon;
 use crate::discovery::{ClusterInfo, SERVER_NAME};
 use crate::features::{NodeFeatures, PodNetwork};
 use crate::files::{self, NodeLayout, NodeSettings};
-use crate::follower::{self, Follower};
+use crate::follower::Follower;
 use crate::machine::NodeMachine;
 use crate::membership::{self, Enrolment, Membership};
 use crate::password::{Claimant, Refused};
 use crate::programs::NodePrograms;
+use crate::rejoin::{self, Admission};
 use crate::runtime::ContainerRuntime;
 use crate::session::{Session, start_loop};
-use crate::{balancer, checks, dns, image, leave, network, tunnel};
+use crate::{balancer, checks, dns, image, leave, network, proxy_token, tunnel};
 
 /// A node with real containers on this machine.
 pub struct RealNode {
@@ -77,8 +80,9 @@ impl RealNode {
     /// All that can refuse the node comes before the first change of the machine.
     pub(crate) async fn join(self, stop: CancellationToken, ready: oneshot::Sender<()>) -> Result<()> {
         let layout = &self.layout;
-        let enrolled = stop.run_until_cancelled(membership::enrol(layout, &self.bootstrap)).await;
-        let Some(Enrolment { proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
+        let certificates = KubeletCertificates::new(layout, &self.machine.name);
+        let enrolled = stop.run_until_cancelled(membership::enrol(layout, &self.bootstrap, &certificates)).await;
+        let Some(Enrolment { mut proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
         let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
         let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
         if settings.features != NodeFeatures::default() {
@@ -98,6 +102,11 @@ impl RealNode {
         if follower.is_some() && Membership::load(layout).is_none() {
             let Some(claimed) = stop.run_until_cancelled(self.claim_name(is_new_folder)).await else { return Ok(()) };
             claimed?;
+            // kube-proxy must not begin with a token that ends with the join token.
+            let own = stop.run_until_cancelled(proxy_token::request(&self.bootstrap, Some(&certificates), None));
+            if let Ok(Some(Ok(token))) = tokio::time::timeout(proxy_token::TIMEOUT, own).await {
+                proxy_token = token.text;
+            }
         }
         layout.write_proxy_token(&proxy_token)?;
         let follower = follower.map(|(follower, listener)| {
@@ -161,10 +170,15 @@ impl RealNode {
             follower.membership.save(&self.layout)?;
         }
         let (mut ready, mut network) = (Some(ready), None);
+        let mut admission = None;
         loop {
             take(&mut tasks.session).stop().await?;
             let info = follower.as_ref().map(|follower| follower.membership.info.clone());
             let session = self.session(info.as_ref());
+            if admission.take_if(|admission| *admission == Admission::JoinsAgain).is_some() {
+                tracing::warn!("the node's certificate has ended; it joins again with its token");
+                session.discard_credentials()?;
+            }
             session.write_files(info.as_ref())?;
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
@@ -180,7 +194,19 @@ impl RealNode {
                 session.until_ready(&agents).await;
                 // The receiver may not wait for it.
                 let _ = ready.take().map(|ready| ready.send(()));
-                follower::keep_token(&self.layout, &session.bootstrap).await
+                std::future::pending::<Infallible>().await
+            };
+            let renewing = proxy_token::keep(&self.layout, &session.bootstrap, &certificates, &agents.annotations);
+            let refused = async {
+                if admission.is_none() {
+                    let claimant = session.claimant();
+                    let name = &self.machine.name;
+                    admission =
+                        Some(rejoin::until_admitted(name, &session.bootstrap, &certificates, claimant.as_ref()).await);
+                }
+                if admission == Some(Admission::Registered) {
+                    std::future::pending::<()>().await;
+                }
             };
             let outdated = async {
                 let Some(follower) = &mut follower else { return std::future::pending().await };
@@ -188,7 +214,9 @@ impl RealNode {
             };
             tokio::select! {
                 () = outdated => {}
+                () = refused => {}
                 never = announce => match never {},
+                never = renewing => match never {},
                 failure = tasks.session.failed() => return Err(failure.into()),
                 failure = tasks.runtime.failed() => return Err(failure.into()),
                 failure = tasks.balancer.failed() => return Err(failure.into()),

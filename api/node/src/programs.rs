@@ -104,7 +104,8 @@ impl NodePrograms {
     /// It cannot be started, or fails.
     pub(crate) async fn run(&self, name: &str, arguments: &[&str], input: &str) -> Result<String> {
         let mut command = tokio::process::Command::new(self.path(name));
-        command.args(arguments).env("PATH", self.search_path()).kill_on_drop(true);
+        command.args(arguments).kill_on_drop(true);
+        command.env_clear().envs(crate::environment::inherited()).env("PATH", self.search_path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("cannot start {name}"))?;
         let stdin = child.stdin.take();

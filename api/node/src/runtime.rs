@@ -36,7 +36,7 @@ impl ContainerRuntime {
     async fn call(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.ctr);
         command.args(["--address", &self.socket, "--namespace", "k8s.io"]).args(arguments);
-        command.stdin(Stdio::null()).kill_on_drop(true);
+        command.env_clear().envs(crate::environment::inherited()).stdin(Stdio::null()).kill_on_drop(true);
         let output = command.output().await.with_context(|| format!("cannot start {}", self.ctr.display()))?;
         if !output.status.success() {
             bail!("ctr {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());

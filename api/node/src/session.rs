@@ -62,6 +62,25 @@ impl Session<'_> {
         KubeletCertificates::new(self.layout, &self.machine.name)
     }
 
+    /// `None` in other clusters than those of `kelson server`.
+    pub fn claimant(&self) -> Option<Claimant> {
+        self.has_password.then(|| Claimant {
+            layout: self.layout.clone(),
+            machine: self.machine.clone(),
+            bootstrap: self.bootstrap.clone(),
+        })
+    }
+
+    /// Makes the kubelet, which must not run, request a certificate as at its first start.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn discard_credentials(&self) -> Result<()> {
+        // It may not exist.
+        let _ = std::fs::remove_file(self.layout.kubelet_credentials());
+        Ok(self.certificates().discard_client()?)
+    }
+
     fn write_kubeconfig(&self, program: &str, user: &Value) -> Result<()> {
         let config = credentials::kubeconfig(&self.bootstrap.server, &self.bootstrap.certificate_authority, user);
         self.layout.write(&format!("{program}.kubeconfig"), &config.to_string())
@@ -142,8 +161,7 @@ impl Session<'_> {
             tracing::info!("rules of an earlier start may remain: {error:#}");
         }
 
-        let (layout, machine, bootstrap) = (self.layout.clone(), self.machine.clone(), self.bootstrap.clone());
-        let claimant = self.has_password.then_some(Claimant { layout, machine, bootstrap });
+        let claimant = self.claimant();
         if let Some(claimant) = claimant.clone() {
             start_loop(tasks, "name", claimant.keep(nodes.clone()));
         }

@@ -69,6 +69,7 @@ pub async fn follow(context: Arc<ServerContext>, tls: ServerTls) -> Result<()> {
             generation: credentials.keys.generation,
             version: VERSION.into(),
             certificates_expire: timestamp::format(credentials.expires),
+            keeps_enrollments: true,
         };
         let reported = async {
             let id = context.node.status().member_id;

@@ -71,7 +71,7 @@ impl Credentials {
             signers.cluster.sign(LeafSpec { name: "kube-apiserver", hosts, ..LeafSpec::default() }, now, life)?;
         serving.certificate.push_str(&keys.cross_signed.concat());
         let hosts = vec![options.advertise.to_string()];
-        let member = LeafSpec { name: "kelson-store-member", group: None, hosts, is_client: true };
+        let member = LeafSpec { name: "kelson-store-member", hosts, is_client: true, ..LeafSpec::default() };
         Ok(Credentials {
             serving,
             kubelet_client: client(&signers.cluster, "kube-apiserver-kubelet-client", Some(MASTERS))?,

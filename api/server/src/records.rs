@@ -29,6 +29,8 @@ pub struct ServerReport {
     pub version: String,
     /// RFC 3339.
     pub certificates_expire: String,
+    /// Whether its signer keeps the enrollment in the renewed certificate of a node.
+    pub keeps_enrollments: bool,
 }
 
 /// The keys as they were read from the store.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use kelson_common::file::replace_private;
 use kelson_managed::pool::{NodeRegistration, PoolMachine};
-use kelson_node::credentials::create_token;
+use kelson_node::credentials::{create_node_token, delete_node_tokens};
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::de::IgnoredAny;
@@ -119,7 +119,7 @@ impl Machines {
             self.router.disconnect(tunnel.slot).await?;
             self.router.connect_tunnel(tunnel.slot, tunnel.peer, tunnel.id).await?;
         }
-        let token = create_token(client, TOKEN_LIFE).await?;
+        let token = create_node_token(client, TOKEN_LIFE, name).await?;
         let ticket = Ticket {
             node: machine.node.clone(),
             bootstrap: Bootstrap { token, address: node_address(tunnel.slot), ..bootstrap.clone() },
@@ -164,12 +164,13 @@ impl Machines {
         Ok(Tunnel { peer: SocketAddrV4::new(address, port), id: (random >> 40) as u32, slot })
     }
 
-    /// Cuts a machine off, and deletes its ticket, its pods and its Node.
+    /// Cuts a machine off, and deletes its ticket and tokens, its pods and its Node.
     async fn remove(&mut self, name: &str, tunnel: Tunnel, client: &Client) -> Result<()> {
         self.issued.remove(name);
         self.router.disconnect(tunnel.slot).await?;
         let now = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0});
         unless_absent(client.delete(&Gvr::SECRETS, NAMESPACE, &format!("machine-{name}"), &now).await)?;
+        delete_node_tokens(client, name).await?;
         unless_absent(client.delete(&Gvr::NODES, "", name, &now).await)?;
         let on_node = ListParams { field_selector: format!("spec.nodeName={name}"), ..ListParams::default() };
         for pod in client.list::<Value>(&Gvr::PODS, "", &on_node).await?.items {

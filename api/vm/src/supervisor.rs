@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use kelson_common::cidr::parse_ipv4;
 use kelson_managed::pool::RealVm;
-use kelson_node::credentials::create_token;
+use kelson_node::credentials::{create_node_token, delete_node_tokens};
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, PatchKind, timestamp};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -177,6 +177,10 @@ impl Supervisor {
         }
         for name in gone {
             self.remove(&name).await.with_context(|| format!("the VM {name} does not end"))?;
+            // The token has a short life, and the Node's deletion ends the certificate.
+            if let Err(error) = delete_node_tokens(&client, &name).await {
+                tracing::warn!("the join token of the VM {name} stays until it expires: {error:#}");
+            }
         }
         let bootstrap =
             Bootstrap { authority, token: String::new(), address: node_address(0), dns_address: plan.dns_address };
@@ -220,7 +224,7 @@ impl Supervisor {
             bail!("the subnet is full");
         };
         self.next_slot = slot + 1;
-        let token = create_token(client, TOKEN_LIFE).await?;
+        let token = create_node_token(client, TOKEN_LIFE, name).await?;
         mark_booting(client, name).await?;
         // From here on the next plan removes whatever a failure leaves.
         let record = Vm { created: vm.created, authority: bootstrap.authority.clone(), slot, sandbox: None };

@@ -1,5 +1,6 @@
 //! CertificateSigningRequests: approval of node certificates, the signers of Kubernetes, and removal of old requests.
 
+mod enrollment;
 mod issuer;
 mod plan;
 mod pod_requests;
@@ -185,7 +186,8 @@ impl Certificates {
     async fn issue(&self, object: &CertificateRequest, request: &Request) -> Result<(), Error> {
         let Some(issuer) = self.issuer(object) else { return Ok(()) };
         let (spec, meta) = (&object.spec, &object.metadata);
-        let certificate = issuer.issue(request, &spec.usages, spec.expiration_seconds, SystemTime::now())?;
+        let request = enrollment::with_enrollment(object, request);
+        let certificate = issuer.issue(&request, &spec.usages, spec.expiration_seconds, SystemTime::now())?;
         let patch = json!({
             "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
             "status": {"certificate": BASE64_STANDARD.encode(certificate)},

@@ -13,6 +13,7 @@ mod images;
 mod limited_resources;
 mod limits;
 mod namespace;
+mod node_enrollment;
 mod node_identity;
 mod node_restriction;
 mod node_selector;

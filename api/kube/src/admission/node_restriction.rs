@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::attributes::plain_error;
 use super::{Attributes, Operation, token_audiences};
+use crate::auth::enrollment;
 use crate::auth::node::{node_of, refers_to_anything};
 use crate::auth::{self, Authorizer, Decision};
 use crate::cache::Entry;
@@ -301,9 +302,15 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
     find(&core.service_accounts, account, text("serviceAccountUID")).map(|_| Ok(()))
 }
 
-/// A kubelet gets tokens for the pods of its node only.
+/// A kubelet gets tokens for the pods of its node only. Kelson's nodes also get one for kube-proxy, which the handler
+/// binds to the node.
 fn token(attributes: &Attributes<'_>, node: &str, request: &Value) -> ApiResult<Answer> {
     let reference = &request["spec"]["boundObjectRef"];
+    let is_for_proxy = enrollment::is_proxy_account(&attributes.namespace, &attributes.request.target.name);
+    if is_for_proxy && reference.is_null() && enrollment::is_enabled(attributes.request.cluster) {
+        return Ok(Ok(()));
+    }
+
     let text = |field: &str| reference[field].as_str().unwrap_or("");
     if text("apiVersion") != "v1" || text("kind") != "Pod" || text("name").is_empty() {
         return Ok(Err("node requested token not bound to a pod".into()));

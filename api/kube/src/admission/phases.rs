@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::{
-    Attributes, Operation, Plugin, configured, connect_options, dynamic, limits, namespace, node_identity,
-    node_restriction, nodes, owners, pod_security, pods, priority, privileged, quota, signing, storage,
+    Attributes, Operation, Plugin, configured, connect_options, dynamic, limits, namespace, node_enrollment,
+    node_identity, node_restriction, nodes, owners, pod_security, pods, priority, privileged, quota, signing, storage,
 };
 use crate::auth::node::node_of;
 use crate::object::metadata_text;
@@ -75,7 +75,10 @@ pub fn admits_event(request: &ApiRequest<'_>) -> bool {
 /// Whether the built-in plugins accept each deletion that a request can make of another object than a namespace.
 pub fn admits_deletion(request: &ApiRequest<'_>) -> bool {
     let plugins = request.admission.plugins;
-    !plugins.has(Plugin::AlwaysDeny) && !plugins.has(Plugin::NamespaceExists) && node_of(request.user).is_none()
+    !plugins.has(Plugin::AlwaysDeny)
+        && !plugins.has(Plugin::NamespaceExists)
+        && node_of(request.user).is_none()
+        && !node_enrollment::applies(request)
 }
 
 /// Whether a binding may be written without admission, because no plugin can refuse it and none but
@@ -231,6 +234,9 @@ pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<
     }
     if is_write && attributes.exchanged.is_none() && plugins.has(Plugin::ResourceQuota) {
         quota::charge(attributes, object).await?;
+    }
+    if node_enrollment::applies(attributes.request) {
+        Box::pin(node_enrollment::admit(attributes, object)).await?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ mod authentication;
 mod authorizer;
 mod chain;
 mod config;
+pub mod enrollment;
 mod field_permissions;
 pub mod impersonation;
 pub mod node;
@@ -15,7 +16,7 @@ pub mod user;
 
 pub use access_control::AccessControl;
 pub use authentication::{
-    Authenticator, BoundObject, ClientCertificate, ConnectionIdentity, KubernetesClaims, TokenClaims,
+    Authenticator, BoundObject, CertificateCheck, ClientCertificate, ConnectionIdentity, KubernetesClaims, TokenClaims,
 };
 pub use authorizer::{Attributes, Authorizer, Decision, ResourceAttributes};
 pub use chain::AuthorizerChain;

@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::auth::{Authenticator, ClientCertificate, ConnectionIdentity};
+use crate::auth::enrollment::UID_PREFIX;
+use crate::auth::node::node_of;
+use crate::auth::{Authenticator, CertificateCheck, ClientCertificate, ConnectionIdentity};
 use crate::pki::ServerTls;
 
 /// Longest time for which a verification holds. It bounds the use of a certificate after its authority has expired.
@@ -64,7 +66,9 @@ impl Client {
         let generation = self.tls.generation();
         if now >= verified.1 || generation != verified.2 {
             let (mut certificate, is_proxy) = (self.tls.client(&self.chain), authenticator.is_proxy(&self.chain));
-            if let (ClientCertificate::User(user), false) = (&mut certificate, self.reads_uid) {
+            if let (ClientCertificate::User(user), false) = (&mut certificate, self.reads_uid)
+                && !user.uid.starts_with(UID_PREFIX)
+            {
                 Arc::make_mut(user).uid.clear();
             }
             // The second change is the end of the first certificate.
@@ -72,9 +76,18 @@ impl Client {
                 registry.observe(&EXPIRATION, &[], end.duration_since(now).unwrap_or_default().as_secs_f64());
             }
             let until = self.validity_changes().filter(|change| *change > now).fold(now + MAX_AGE, SystemTime::min);
-            *verified = (Arc::new(ConnectionIdentity { certificate, is_proxy, peer: self.peer }), until, generation);
+            let is_node = matches!(&certificate, ClientCertificate::User(user) if node_of(user).is_some());
+            let check = is_node.then(|| self.check());
+            *verified =
+                (Arc::new(ConnectionIdentity { certificate, is_proxy, peer: self.peer, check }), until, generation);
         }
         verified.0.clone()
+    }
+
+    fn check(&self) -> CertificateCheck {
+        let tls = self.tls.clone();
+        let chain = self.chain.clone();
+        CertificateCheck::new(move || matches!(tls.client(&chain), ClientCertificate::User(_)))
     }
 
     /// The times at which a certificate of the chain becomes valid or invalid.

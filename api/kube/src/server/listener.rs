@@ -192,7 +192,8 @@ impl Gateway {
             }
         };
         parts.extensions.insert(closing.clone());
-        exchange::answer(&self.0, &user, parts, body, false).await
+        let response = exchange::answer(&self.0, &user, parts, body, false).await;
+        super::revocation::limit_stream(&self.0, &user, response)
     }
 }
 

@@ -18,6 +18,7 @@ mod presentation;
 pub mod recovery;
 mod replacement;
 pub mod reserve;
+pub mod revocation;
 mod state;
 
 pub(crate) use state::ServerState;

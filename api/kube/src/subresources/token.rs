@@ -7,6 +7,7 @@ use kelson_wire::kube::{Body, GroupVersion, timestamp};
 use serde_json::{Value, json};
 
 use crate::admission;
+use crate::auth::enrollment::{self, MAX_DERIVED_SECONDS};
 use crate::auth::{BoundObject, KubernetesClaims, TokenClaims};
 use crate::handlers;
 use crate::object::metadata_text;
@@ -54,6 +55,16 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
         bind(request, &reference, &mut claims).await?;
     }
 
+    let own = audiences.iter().all(|audience| request.access.authenticator.audiences.contains(audience));
+    let names = (target.namespace.as_str(), target.name.as_str());
+    let binding = enrollment::bind_token(cluster, request.user, names, reference["kind"].as_str(), own).await?;
+    if let Some((name, uid)) = binding.node {
+        claims.node = Some(BoundObject { name, uid });
+    }
+    if binding.is_derived {
+        expiration = expiration.min(MAX_DERIVED_SECONDS);
+    }
+
     let config = &cluster.config.authentication;
     let longest = tokens.max_life.as_secs() as i64;
     if longest > 0 && expiration > longest {
@@ -62,7 +73,6 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     }
     let now = SystemTime::now();
     let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
-    let own = audiences.iter().all(|audience| request.access.authenticator.audiences.contains(audience));
     let mut life = expiration;
     if config.extend_token_expiration && claims.pod.is_some() && expiration == POD_TOKEN_EXPIRATION && own {
         claims.warnafter = Some(seconds + expiration);
@@ -77,6 +87,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
         jti: id.clone(),
         sub: format!("system:serviceaccount:{}:{}", target.namespace, target.name),
         kubernetes: Some(claims),
+        source: binding.source,
         ..TokenClaims::default()
     });
     let token = token.await.map_err(|why| StatusError::internal(format!("failed to generate token: {why}")))?;

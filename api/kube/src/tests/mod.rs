@@ -11,6 +11,7 @@ mod crud;
 mod custom;
 mod definitions;
 mod deletion;
+mod enrollments;
 mod fast_paths;
 mod features;
 mod guards;

@@ -15,7 +15,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Body, Client, Gvr, full};
 use parking_lot::Mutex;
@@ -48,6 +48,16 @@ struct Shared {
     next_id: AtomicU64,
 }
 
+/// Runs the tasks of a tunnel until it is closed. They would otherwise serve its open connections to their end.
+#[derive(Clone)]
+struct TunnelExecutor(CancellationToken);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for TunnelExecutor {
+    fn execute(&self, task: F) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
 /// Accepts the tunnels of nodes, and opens connections through them.
 #[derive(Clone)]
 pub struct TunnelServer(Arc<Shared>);
@@ -61,6 +71,17 @@ impl TunnelServer {
 
     /// Answers the request for a tunnel. The caller has authenticated `node`; `peer` is the connection's source.
     pub fn accept<B>(&self, node: &str, request: Request<B>, peer: Option<IpAddr>) -> Response<Body> {
+        self.accept_until(node, request, peer, std::future::pending())
+    }
+
+    /// Like [`TunnelServer::accept`]. The tunnel and all connections in it are closed when `revoked` completes.
+    pub fn accept_until<B>(
+        &self,
+        node: &str,
+        request: Request<B>,
+        peer: Option<IpAddr>,
+        revoked: impl Future<Output = ()> + Send + 'static,
+    ) -> Response<Body> {
         let is_upgrade = request.headers().get(header::UPGRADE).is_some_and(|value| value == PROTOCOL);
         let mut response = Response::new(full(Bytes::new()));
         *response.status_mut() =
@@ -74,7 +95,7 @@ impl TunnelServer {
         if is_upgrade {
             let (server, node, upgrade) = (self.clone(), node.to_string(), hyper::upgrade::on(request));
             tokio::spawn(async move {
-                if let Err(error) = server.hold(&node, upgrade).await {
+                if let Err(error) = server.hold(&node, upgrade, revoked).await {
                     tracing::info!(node, %error, "a tunnel ended");
                 }
             });
@@ -83,20 +104,27 @@ impl TunnelServer {
     }
 
     /// Lists a tunnel for as long as it is open.
-    async fn hold(&self, node: &str, upgrade: OnUpgrade) -> hyper::Result<()> {
-        let mut builder = Builder::new(TokioExecutor::new());
+    async fn hold(&self, node: &str, upgrade: OnUpgrade, revoked: impl Future<Output = ()>) -> hyper::Result<()> {
+        let closed = CancellationToken::new();
+        let mut builder = Builder::new(TunnelExecutor(closed.clone()));
         builder.timer(TokioTimer::new()).keep_alive_while_idle(true);
         builder.keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT);
         builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
         let (sender, connection) = builder.handshake(upgrade.await?).await?;
-        let (id, closed) = (self.0.next_id.fetch_add(1, Ordering::Relaxed), CancellationToken::new());
+        let id = self.0.next_id.fetch_add(1, Ordering::Relaxed);
         self.change(node, |tunnels| {
             tunnels.push(Tunnel { id, sender, _closer: closed.clone().drop_guard() });
             if tunnels.len() > MAX_TUNNELS {
                 tunnels.remove(0);
             }
         });
-        let ended = closed.run_until_cancelled(connection).await;
+        let ended = tokio::select! {
+            ended = closed.run_until_cancelled(connection) => ended,
+            () = revoked => {
+                tracing::info!(node, "a tunnel is closed, because its certificate has ended");
+                None
+            }
+        };
         self.change(node, |tunnels| tunnels.retain(|tunnel| tunnel.id != id));
         ended.unwrap_or(Ok(()))
     }

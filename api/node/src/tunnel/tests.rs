@@ -100,6 +100,38 @@ async fn connections_to_a_node_take_its_tunnel_while_it_is_open() {
     until_refused_with(&socket, &closed, "the node a has no tunnel").await;
 }
 
+#[tokio::test]
+async fn a_revoked_tunnel_takes_its_open_connections_along() {
+    let listed = json!({"metadata": {"resourceVersion": "1"}, "items": [node("a", "127.0.0.1", "10.112.0.0/24", "")]});
+    let server = TunnelServer::new(Client::new(Arc::new(OneList(listed)), "test"));
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("egress.sock");
+    tokio::spawn(server.clone().serve(socket.clone(), CancellationToken::new()));
+    let revoked = CancellationToken::new();
+    let revocation = revoked.clone();
+    let service = service_fn(move |request| {
+        let response = server.accept_until("a", request, None, revocation.clone().cancelled_owned());
+        std::future::ready(Ok::<_, Infallible>(response))
+    });
+    let (near, far) = tokio::io::duplex(1 << 16);
+    tokio::spawn(
+        hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(far), service).with_upgrades(),
+    );
+    tokio::spawn(agent::serve(agent::upgrade(Box::new(near), "server").await.unwrap().0));
+    let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+    reserved.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let closed = reserved.local_addr().unwrap().to_string();
+    until_refused_with(&socket, &closed, "through the tunnel of a").await;
+
+    let kubelet = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (_, mut stream) = connect(&socket, &kubelet.local_addr().unwrap().to_string()).await.unwrap();
+    let _open = kubelet.accept().await.unwrap();
+    revoked.cancel();
+    let ended = tokio::time::timeout(Duration::from_secs(30), stream.read_to_end(&mut Vec::new())).await.is_ok();
+    assert!(ended, "the connection is still open");
+    until_refused_with(&socket, &closed, "the node a has no tunnel").await;
+}
+
 /// An API server with one list that never changes. It does not stream lists.
 struct OneList(Value);
 

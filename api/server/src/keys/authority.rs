@@ -31,6 +31,8 @@ pub struct Authority {
 pub struct LeafSpec<'a> {
     pub name: &'a str,
     pub group: Option<&'a str>,
+    /// The UID of the user, in the attribute that Kubernetes reads.
+    pub uid: Option<&'a str>,
     /// Names and addresses of a server; empty for a client.
     pub hosts: Vec<String>,
     pub is_client: bool,
@@ -57,6 +59,9 @@ impl Authority {
         let is_server = !spec.hosts.is_empty();
         let mut params = CertificateParams::new(spec.hosts)?;
         params.distinguished_name = subject(spec.name, spec.group);
+        if let Some(uid) = spec.uid {
+            params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), uid);
+        }
         (params.not_before, params.not_after) = (validity_time(now - BACKDATE), validity_time(now + life));
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.extend(is_server.then_some(ExtendedKeyUsagePurpose::ServerAuth));

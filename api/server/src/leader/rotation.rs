@@ -74,6 +74,7 @@ async fn step(context: &ServerContext) -> Result<bool> {
     if status.step == 3 {
         if status.kind == RotationKind::Ca {
             retire_published_cas(context, &keys).await?;
+            kelson_node::credentials::delete_worker_tokens(&context.admin()).await?;
         }
         // The history has the old keys, and values that need them. It may be compacted already.
         let _ = records.store.compact(revision).await;

@@ -67,10 +67,12 @@ impl Routes {
             }
             (Method::GET, CLUSTER_PATH, None) => require(user, AUTHENTICATED).and_then(|_| json(&context.info())),
             (Method::GET, TUNNEL_PATH, None) if context.keys().settings.is_enabled("tunnel") => {
-                let node = require(user, "system:nodes")?.name.strip_prefix("system:node:");
+                let user = require(user, "system:nodes")?;
+                let node = user.name.strip_prefix("system:node:");
                 let node = node.ok_or_else(|| Refusal::new(StatusCode::FORBIDDEN, "only nodes open tunnels"))?;
                 let peer = request.extensions().get::<SocketAddr>().map(|peer| peer.ip().to_canonical());
-                Ok(self.tunnels.accept(node, request, peer))
+                let revoked = context.gateway.credential_ended(user, request.extensions());
+                Ok(self.tunnels.accept_until(node, request, peer, revoked))
             }
             (Method::POST, NODES_PATH, Some(name)) => {
                 let user = require(user, AUTHENTICATED)?;

@@ -1,11 +1,13 @@
 //! Binds the name of a node to the machine that has first joined with it.
 //!
-//! A Secret has the hash of the machine's password. The Node becomes its owner, so its deletion releases the name.
+//! A Secret has the hash of the machine's password, and its [`Enrollment`]. The name is released when that ends: with
+//! the join token until the Node is registered, and with the Node from then on.
 
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use http::StatusCode;
-use kelson_kube::User;
+use kelson_kube::{Enrollment, User};
 use kelson_node::credentials::{JOINING_GROUP, SERVERS_GROUP};
 use kelson_node::objects::NodeView;
 use kelson_node::password::{NameClaim, NameGrant};
@@ -17,13 +19,11 @@ use serde_json::json;
 
 use super::refusal::Refusal;
 use crate::context::{CONTROL_PLANE, ServerContext};
-use crate::keys::LeafSpec;
+use crate::keys::{LeafSpec, random_id};
 use crate::options::is_server_name;
 
 const NAMESPACE: &str = "kube-system";
-/// Beginning of the names of the Secrets.
-const PREFIX: &str = "node-password-";
-/// Annotation of such a Secret: the SHA-256 of the password, which is random and long.
+/// Annotation of the Secret: the SHA-256 of the password, which is random and long.
 const HASH: &str = "kelson.dev/password-hash";
 const NODES_GROUP: &str = "system:nodes";
 /// Longest life of the certificate with which a kubelet requests its own.
@@ -84,7 +84,8 @@ fn decide(credential: Credential, hash: &str, node: Option<&ObjectMeta>, secret:
 pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &NameClaim) -> Result<NameGrant, Refusal> {
     let forbidden = || Refusal::new(StatusCode::FORBIDDEN, "a node joins with a token of `kelson node token`");
     let credential = Credential::of(user, name).ok_or_else(forbidden)?;
-    let (client, secret_name) = (context.admin(), format!("{PREFIX}{name}"));
+    let client = context.admin();
+    let secret_name = Enrollment::secret_name(name);
     if !is_server_name(name) || !is_server_name(&secret_name) {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, "the name is invalid or too long: choose another --name"));
     }
@@ -92,7 +93,14 @@ pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &Nam
     let secret = metadata(&client, &Gvr::SECRETS, NAMESPACE, &secret_name).await?;
     let node = metadata(&client, &Gvr::NODES, "", name).await?;
     let hash = hex::encode(digest(&SHA256, claim.password.as_bytes()));
-    let verdict = decide(credential, &hash, node.as_ref(), secret.as_ref());
+    let is_enrolled = context.gateway.is_enrolled(name).await.map_err(anyhow::Error::from_boxed)?;
+    let bound = secret.as_ref().filter(|_| is_enrolled);
+    // The deletion may have come after the authentication, and the certificate must not begin another enrollment.
+    if credential == Credential::Certificate && bound.is_none() && (node.is_none() || secret.is_some()) {
+        return Err(Refusal::new(StatusCode::UNAUTHORIZED, "the Node is deleted"));
+    }
+
+    let verdict = decide(credential, &hash, node.as_ref(), bound);
     if verdict == Verdict::Refuse {
         tracing::warn!(user = user.name, "a claim of the node {name} is refused: another machine has the name");
         let object =
@@ -105,30 +113,70 @@ pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &Nam
     if credential != Credential::Certificate {
         check_address(&client, name, claim).await?;
     }
+
+    let stored = bound.map(Enrollment::of);
+    let mut enrollment = stored.clone().unwrap_or_default();
     if verdict == Verdict::Write {
-        let owners = node.iter().map(|node| json!({"apiVersion": "v1", "kind": "Node", "name": name, "uid": node.uid}));
+        enrollment.node_uid = node.as_ref().map(|node| node.uid.to_string());
+        if credential != Credential::Certificate {
+            enrollment.id = new_id(context).await?;
+        }
+    }
+    if credential != Credential::Certificate && enrollment.node_uid.is_none() {
+        enrollment.set_join_token(&join_token(&client, user).await?);
+    }
+
+    if verdict == Verdict::Write || stored.as_ref() != Some(&enrollment) {
         let version = secret.as_ref().map(|secret| &secret.resource_version);
-        let object = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {
-            "name": secret_name,
-            "resourceVersion": version,
-            "annotations": {HASH: hash},
-            "ownerReferences": owners.collect::<Vec<_>>(),
-        }});
+        let mut object = enrollment.to_secret(name);
+        object["metadata"]["resourceVersion"] = json!(version);
+        object["metadata"]["annotations"][HASH] = hash.into();
         // Of two claims at a time, one fails here.
         match version {
             Some(_) => client.update::<IgnoredAny>(&Gvr::SECRETS, NAMESPACE, &secret_name, "", &object).await?,
             None => client.create::<IgnoredAny>(&Gvr::SECRETS, NAMESPACE, &object).await?,
         };
     }
+
     if credential == Credential::Certificate {
         return Ok(NameGrant::default());
     }
     tracing::info!(user = user.name, "the node {name} gets a certificate");
+    first_certificate(context, name, &enrollment)
+}
+
+fn first_certificate(context: &ServerContext, name: &str, enrollment: &Enrollment) -> Result<NameGrant, Refusal> {
     let subject = format!("system:node:{name}");
-    let spec = LeafSpec { name: &subject, group: Some(NODES_GROUP), is_client: true, ..LeafSpec::default() };
+    let uid = enrollment.subject_uid();
+    let spec = LeafSpec {
+        name: &subject,
+        group: Some(NODES_GROUP),
+        uid: uid.as_deref(),
+        is_client: true,
+        ..LeafSpec::default()
+    };
+
     let life = CERTIFICATE_LIFE.min(context.options.certificate_lifetime);
     let signed = context.keys().signers.cluster.sign(spec, SystemTime::now(), life)?;
     Ok(NameGrant { identity: format!("{}{}", signed.certificate, signed.key) })
+}
+
+/// The ID of a new enrollment. It is empty while a server of an earlier release can lead, whose signer would drop it.
+async fn new_id(context: &ServerContext) -> anyhow::Result<String> {
+    let reports = context.records.reports().await?;
+    let own = context.node.status().member_id;
+    let is_earlier = |id: u64| id != own && reports.get(&id).is_some_and(|report| !report.keeps_enrollments);
+    if context.node.members().iter().any(|member| is_earlier(member.id)) {
+        return Ok(String::new());
+    }
+    Ok(format!("{:016x}", random_id()?))
+}
+
+/// The Secret of the token that `user` has presented.
+async fn join_token(client: &Client, user: &User) -> Result<ObjectMeta, Refusal> {
+    let id = user.name.strip_prefix("system:bootstrap:").unwrap_or_default();
+    let secret = metadata(client, &Gvr::SECRETS, NAMESPACE, &format!("bootstrap-token-{id}")).await?;
+    secret.ok_or_else(|| Refusal::new(StatusCode::UNAUTHORIZED, "the token is deleted"))
 }
 
 async fn metadata(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Result<Option<ObjectMeta>, ApiError> {
@@ -142,7 +190,10 @@ async fn metadata(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Re
 async fn check_address(client: &Client, name: &str, claim: &NameClaim) -> Result<(), Refusal> {
     let (nodes, address) =
         (client.list::<NodeView>(&Gvr::NODES, "", &ListParams::default()).await?.items, claim.address);
-    let mut names = nodes.iter().filter(|node| node.address() == Some(address)).map(|node| &*node.metadata.name);
+    let has_pod =
+        |node: &NodeView| matches!((node.pod_range(), address), (Some(range), IpAddr::V4(ip)) if range.contains(&ip));
+    let holders = nodes.iter().filter(|node| node.address() == Some(address) || has_pod(node));
+    let mut names = holders.map(|node| &*node.metadata.name);
     match names.find(|other| *other != name) {
         None => Ok(()),
         Some(other) => Err(Refusal::conflict(format!(

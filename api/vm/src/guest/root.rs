@@ -1,5 +1,6 @@
 //! The root file system of a VM: an empty folder with the machine's programs, read-only. Nothing else of the machine is
-//! in it, so that a `hostPath` volume shows neither the region's keys nor other clusters.
+//! in it, so that a `hostPath` volume shows neither the region's keys nor other clusters. That prevents accidents, not
+//! attacks: such a volume reaches containerd's socket and `/proc/sys`, and so gives root on the machine.
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;

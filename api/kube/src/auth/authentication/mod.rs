@@ -19,6 +19,7 @@ use kelson_generic::authentication::{
     AnonymousAccess, JwtAuthenticator, JwtContext, JwtSource, TokenWebhook, UserInfo,
 };
 
+use super::enrollment::Source;
 use super::{AuthorizationMode, User};
 use crate::Error;
 use crate::cluster::ClusterState;
@@ -37,6 +38,28 @@ pub struct ConnectionIdentity {
     pub is_proxy: bool,
     /// Address of the client.
     pub peer: Option<SocketAddr>,
+    /// For the certificate of a node, whose tunnel outlasts its request.
+    pub check: Option<CertificateCheck>,
+}
+
+/// Verifies the certificate of a connection again, with the present time and CAs.
+#[derive(Clone)]
+pub struct CertificateCheck(Arc<dyn Fn() -> bool + Send + Sync>);
+
+impl CertificateCheck {
+    pub fn new(verify: impl Fn() -> bool + Send + Sync + 'static) -> CertificateCheck {
+        CertificateCheck(Arc::new(verify))
+    }
+
+    pub fn holds(&self) -> bool {
+        (self.0)()
+    }
+}
+
+impl std::fmt::Debug for CertificateCheck {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("CertificateCheck")
+    }
 }
 
 /// The client certificate of a connection.
@@ -128,6 +151,11 @@ impl Authenticator {
         parts: &mut Parts,
     ) -> ApiResult<Arc<User>> {
         let user = self.user(cluster, connection, parts).await?;
+        if let Some(check) = &connection.check
+            && parts.headers.contains_key(http::header::UPGRADE)
+        {
+            parts.extensions.insert(check.clone());
+        }
         bearer::remove(&mut parts.headers);
         request_header::remove(self.request_header.as_ref(), &mut parts.headers);
         Ok(user)
@@ -146,9 +174,14 @@ impl Authenticator {
             return Ok(Arc::new(user));
         }
         if let ClientCertificate::User(user) = &connection.certificate {
-            return Ok(user.clone());
+            let source = Source::of(user).filter(|source| source.can_end(cluster));
+            let Some(source) = source else { return Ok(user.clone()) };
+            if !Box::pin(source.has_ended(cluster)).await? {
+                return Ok(user.clone());
+            }
+            tracing::debug!(user = user.name, "a certificate is refused: its Node or its join token is gone");
         }
-        let mut refused = matches!(connection.certificate, ClientCertificate::Refused);
+        let mut refused = !matches!(connection.certificate, ClientCertificate::None);
         for token in bearer::tokens(headers).into_iter().flatten() {
             let reason = match token {
                 Ok(token) => match self.token(cluster, &token, &self.audiences).await {

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::auth::enrollment::Source;
+
 /// The claims of a token. Times are seconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,6 +23,8 @@ pub struct TokenClaims {
     pub legacy: LegacyClaims,
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "date")]
     pub nbf: Option<i64>,
+    #[serde(rename = "kelson.dev/source", skip_serializing_if = "Option::is_none")]
+    pub source: Option<Source>,
     pub sub: String,
 }
 

@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use kelson_wire::kube::timestamp;
 
 use super::claims::{BoundObject, TokenClaims};
+use crate::auth::enrollment::{SOURCE_EXTRA, Source, is_proxy_account};
 use crate::cluster::ClusterState;
 use crate::registry::Served;
 use crate::{User, json_scan};
@@ -58,6 +59,13 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) ->
             }
         }
     }
+
+    let is_shared = bound.pod.is_none() && is_proxy_account(namespace, &account.name);
+    if let Some(source) = claims.source.as_ref().or(is_shared.then_some(&Source::Shared))
+        && Box::pin(source.has_ended(cluster)).await.unwrap_or(true)
+    {
+        return refuse(INVALIDATED);
+    }
     Ok(())
 }
 
@@ -79,6 +87,12 @@ pub fn user(claims: &TokenClaims) -> User {
             add(&format!("{kind}-name"), &object.name);
             add(&format!("{kind}-uid"), &object.uid);
         }
+    }
+    if let Some(source) = &claims.source
+        && bound.pod.is_none()
+        && let Ok(text) = serde_json::to_string(source)
+    {
+        user.extra.insert(SOURCE_EXTRA.into(), vec![text]);
     }
     user
 }

@@ -12,6 +12,8 @@ pub mod prefix;
 #[cfg(any(test, feature = "testing"))]
 pub mod real_etcd;
 pub mod remote;
+mod send_limit;
+pub mod serve;
 pub mod spdy;
 pub mod store;
 #[cfg(any(test, feature = "testing"))]

@@ -11,7 +11,7 @@ use super::error::ConnectionError;
 use super::receive::{Accepted, Receiver};
 use super::settings::{Role, Settings};
 use super::socket::Socket;
-use super::state::{Shared, defer};
+use super::state::{Shared, State, defer};
 use crate::http2::Reason;
 use crate::http2::frame::{self, kind};
 
@@ -45,6 +45,8 @@ pub(super) struct Driver {
     /// Time of the next check of the peer, or the end of [`CLOSE_TIMEOUT`].
     timer: Pin<Box<Sleep>>,
     ping_interval: Duration,
+    /// Whether the first check ends a connection whose peer has sent no settings.
+    needs_preface: bool,
     last_read: Instant,
     /// Whether nothing has arrived since a ping.
     is_pinging: bool,
@@ -68,6 +70,7 @@ impl Driver {
             receiver: Receiver::new(role),
             timer: Box::pin(tokio::time::sleep_until(now + settings.ping_interval)),
             ping_interval: settings.ping_interval,
+            needs_preface: false,
             last_read: now,
             is_pinging: false,
             last_use: (now, 0),
@@ -76,6 +79,12 @@ impl Driver {
             outcome: None,
             is_shut_down: false,
         }
+    }
+
+    /// Ends the connection unless the peer's settings arrive within `timeout`.
+    pub fn expect_preface(&mut self, timeout: Duration) {
+        self.needs_preface = true;
+        self.timer.as_mut().reset(Instant::now() + timeout);
     }
 
     /// Ready when the connection has ended. `accept` gets the requests of a server.
@@ -185,8 +194,16 @@ impl Driver {
         if self.is_pinging {
             return Err(ConnectionError::PingTimeout);
         }
+        if self.needs_preface && !self.receiver.has_settings {
+            return Err(ConnectionError::Closed);
+        }
+
         let now = Instant::now();
-        Ok(self.shared.with(|state| {
+        let idle_check = match self.role {
+            Role::Server => self.shared.with(|state| close_if_idle(state, now))?,
+            Role::Client => None,
+        };
+        let ping_check = self.shared.with(|state| {
             let Settings { ping_interval, ping_timeout, idle_timeout, .. } = state.settings;
             // A request that was given up since the last check counts, since the peer's silence may be the reason.
             if !state.is_idle() || state.newest != self.last_use.1 {
@@ -205,7 +222,10 @@ impl Driver {
             self.is_pinging = true;
             frame::short(kind::PING, 0, 0, [0; 8], &mut state.output);
             now + ping_timeout
-        }))
+        });
+
+        // The check after a ping must not come early, since it ends the connection.
+        Ok(idle_check.filter(|_| !self.is_pinging).map_or(ping_check, |idle_check| idle_check.min(ping_check)))
     }
 
     /// Sends the last frames, and discards input until the peer closes.
@@ -222,6 +242,23 @@ impl Driver {
         defer(context.waker());
         Poll::Pending
     }
+}
+
+/// Closes a server's connection that has had no stream for its time limit. Returns the time of the next such check.
+fn close_if_idle(state: &mut State, now: Instant) -> Result<Option<Instant>, ConnectionError> {
+    let Some(timeout) = state.settings.idle_timeout else { return Ok(None) };
+    let end = if state.is_idle() { state.idle_since + timeout } else { now + timeout };
+    if now < end {
+        return Ok(Some(end));
+    }
+    if state.is_closing {
+        // The client has not taken the last frames.
+        return Err(ConnectionError::Closed);
+    }
+
+    state.is_closing = true;
+    state.write_goaway(state.newest, Reason::NoError);
+    Ok(Some(now + CLOSE_TIMEOUT))
 }
 
 impl Drop for Driver {

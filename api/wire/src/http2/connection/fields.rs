@@ -27,6 +27,8 @@ pub(super) struct Fields {
     pub length: Option<u64>,
     is_malformed: bool,
     pub is_too_large: bool,
+    /// Bytes as RFC 9113 counts them.
+    pub size: usize,
 }
 
 impl Fields {
@@ -41,6 +43,7 @@ impl Fields {
             }
         })?;
         fields.is_too_large = size > limit;
+        fields.size = size;
         Ok(fields)
     }
 

@@ -14,6 +14,12 @@ use crate::http2::{DEFAULT_FRAME, Decoder, Head, MAX_WINDOW, PREFACE, Reason};
 pub(super) const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 /// A header block that is so many times larger than the limit ends the connection, and not only its stream.
 const MAX_BLOCK_FACTOR: usize = 8;
+/// The same in bytes, for a large limit.
+const MAX_BLOCK: usize = 2 << 20;
+/// Size from which a header list is large. Compression lets a few bytes stand for a list of any allowed size.
+const LARGE_HEADERS: usize = 16 << 10;
+/// Bytes of the large header lists of a connection's unanswered requests. Further ones are refused.
+const MAX_LARGE_HEADERS: usize = 8 << 20;
 /// Most [`State::strikes`] of a client. Each frame that causes a walk over all streams counts several times.
 pub(super) const MAX_STRIKES: u32 = 2_048;
 const STRIKES_OF_SETTINGS: u32 = 16;
@@ -44,7 +50,7 @@ struct PartialBlock {
 pub(super) struct Receiver {
     /// The part of the client's preface that has not arrived.
     preface: &'static [u8],
-    has_settings: bool,
+    pub has_settings: bool,
     /// The beginning of the next frame.
     partial: Vec<u8>,
     block: Option<PartialBlock>,
@@ -148,7 +154,8 @@ impl Receiver {
             return Err(Reason::Protocol);
         }
         block.size += HEAD + head.length;
-        if block.size > MAX_BLOCK_FACTOR * state.settings.max_header_list as usize {
+        let limit = state.settings.max_header_list as usize;
+        if block.size > (MAX_BLOCK_FACTOR * limit).min(MAX_BLOCK.max(limit)) {
             return Err(Reason::EnhanceYourCalm);
         }
         block.bytes.extend_from_slice(payload);
@@ -214,12 +221,18 @@ fn accept(state: &mut State, id: u32, fields: Fields, ends: bool) -> Option<Acce
         }
         return None;
     }
+    let large_headers = if fields.size > LARGE_HEADERS { fields.size } else { 0 };
+    let held = || state.streams.values().map(|stream| stream.large_headers).sum::<usize>();
+    if large_headers > 0 && held() >= MAX_LARGE_HEADERS {
+        state.write_reset(id, Reason::Refused);
+        return None;
+    }
     let Some(request) = fields.into_request().filter(|_| !ends || length.unwrap_or(0) == 0) else {
         state.write_reset(id, Reason::Protocol);
         return None;
     };
     let receive = Receiving { has_begun: true, missing: length, has_ended: ends, has_reader: !ends, ..<_>::default() };
-    let mut stream = Stream { receive, ..Stream::default() };
+    let mut stream = Stream { receive, large_headers, ..Stream::default() };
     stream.send.has_writer = true;
     state.streams.insert(id, stream);
     state.activate(id);

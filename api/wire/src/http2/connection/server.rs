@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use http::{Request, Response, header};
 use http_body::Body as _;
@@ -24,6 +25,7 @@ use super::stream::register;
 use crate::http2::frame::{self, kind};
 use crate::http2::{MAX_WINDOW, Reason};
 use crate::kube::Body;
+use crate::send_limit::{SendLimit, SendTimer};
 
 /// The work on a request. It is dropped when the client cancels the request or the connection ends.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
@@ -32,6 +34,8 @@ pub type ResponseFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 pub struct ServerConnection {
     driver: Driver,
     service: Box<dyn FnMut(Request<Body>) -> ResponseFuture + Send>,
+    /// For responses that have none of their own.
+    send_limit: SendLimit,
 }
 
 impl ServerConnection {
@@ -41,7 +45,15 @@ impl ServerConnection {
         settings: Settings,
         service: impl FnMut(Request<Body>) -> ResponseFuture + Send + 'static,
     ) -> ServerConnection {
-        ServerConnection { driver: Driver::new(Role::Server, socket, settings), service: Box::new(service) }
+        let driver = Driver::new(Role::Server, socket, settings);
+        ServerConnection { driver, service: Box::new(service), send_limit: SendLimit::Unlimited }
+    }
+
+    /// Limits the wait for the client's preface, and the responses that have no limit of their own.
+    pub(crate) fn with_limits(mut self, preface_timeout: Duration, send_limit: SendLimit) -> ServerConnection {
+        self.driver.expect_preface(preface_timeout);
+        self.send_limit = send_limit;
+        self
     }
 
     /// Asks the client to open no more streams. Requests that are on their way are served, then the connection ends.
@@ -59,11 +71,11 @@ impl Future for ServerConnection {
     type Output = Result<(), ConnectionError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let ServerConnection { driver, service } = self.get_mut();
+        let ServerConnection { driver, service, send_limit } = self.get_mut();
         driver.poll(context, &mut |shared, Accepted { id, request, has_body, length }| {
             let body =
                 if has_body { Incoming::new(shared.clone(), id, length).boxed_unsync() } else { Body::default() };
-            let responder = Responder { shared: shared.clone(), id };
+            let responder = Responder::new(shared.clone(), id, *send_limit);
             tokio::spawn(responder.run(service(request.map(|()| body))));
         })
     }
@@ -73,13 +85,23 @@ impl Future for ServerConnection {
 struct Responder {
     shared: Arc<Shared>,
     id: u32,
+    limit: SendLimit,
+    timer: SendTimer,
+    /// Bytes that were waiting when the timer was started.
+    waiting: Option<usize>,
+    /// Whether the last data waits in the stream.
+    has_ended: bool,
 }
 
 impl Responder {
-    async fn run(self, mut answer: ResponseFuture) {
-        let body = poll_fn(|context| match self.poll_writable(context.waker()) {
-            Poll::Ready(false) => Poll::Ready(None),
-            _ => answer.as_mut().poll(context).map(|response| self.send_head(response)),
+    fn new(shared: Arc<Shared>, id: u32, limit: SendLimit) -> Responder {
+        Responder { shared, id, limit, timer: SendTimer::default(), waiting: None, has_ended: false }
+    }
+
+    async fn run(mut self, mut answer: ResponseFuture) {
+        let body = poll_fn(|context| match self.unsent(context.waker()) {
+            None => Poll::Ready(None),
+            Some(_) => answer.as_mut().poll(context).map(|response| self.send_head(response)),
         })
         .await;
         // A handler is large, and a watch stays for hours.
@@ -89,19 +111,43 @@ impl Responder {
         }
     }
 
-    /// Ready when earlier data is in the output: with whether the stream is open. Its failure wakes the task.
-    fn poll_writable(&self, waker: &Waker) -> Poll<bool> {
+    /// Bytes that wait in the stream; `None` if it is closed. Their end and the stream's failure wake the task.
+    fn unsent(&self, waker: &Waker) -> Option<usize> {
         self.shared.with(|state| {
-            let Some(stream) = state.open_stream(self.id) else { return Poll::Ready(false) };
+            let stream = state.open_stream(self.id)?;
             register(&mut stream.send.writer, waker);
             stream.send.is_writer_blocked = !stream.send.data.is_empty();
-            if stream.send.is_writer_blocked { Poll::Pending } else { Poll::Ready(true) }
+            Some(stream.send.data.len())
         })
     }
 
+    /// Ready when earlier data is in the output: with whether the stream is open. Resets it at its [`SendLimit`].
+    fn poll_writable(&mut self, context: &mut Context<'_>) -> Poll<bool> {
+        loop {
+            let Some(unsent) = self.unsent(context.waker()) else { return Poll::Ready(false) };
+            if unsent == 0 {
+                self.waiting = None;
+                self.timer.clear();
+                return Poll::Ready(true);
+            }
+
+            let waiting = *self.waiting.get_or_insert(unsent);
+            ready!(self.timer.poll_expired(context, self.limit));
+
+            if unsent == waiting || !matches!(self.limit, SendLimit::Stall(_)) {
+                tracing::debug!("the client does not read the response");
+                self.shared.with(|state| state.reset(self.id, Reason::Internal));
+                return Poll::Ready(false);
+            }
+            self.waiting = None;
+            self.timer.clear();
+        }
+    }
+
     /// Returns the body unless it is empty.
-    fn send_head(&self, response: Response<Body>) -> Option<Body> {
+    fn send_head(&mut self, response: Response<Body>) -> Option<Body> {
         let (head, body) = response.into_parts();
+        self.limit = head.extensions.get().copied().unwrap_or(self.limit);
         let body = Some(body).filter(|body| !body.is_end_stream());
         let mut block = Block::new();
         block.add(":status", head.status.as_str());
@@ -113,8 +159,8 @@ impl Responder {
         body
     }
 
-    fn poll_body(&self, context: &mut Context<'_>, body: &mut Body) -> Poll<()> {
-        while ready!(self.poll_writable(context.waker())) {
+    fn poll_body(&mut self, context: &mut Context<'_>, body: &mut Body) -> Poll<()> {
+        while ready!(self.poll_writable(context)) && !self.has_ended {
             let budget = ready!(tokio::task::coop::poll_proceed(context));
             let next = ready!(Pin::new(&mut *body).poll_frame(context));
             budget.made_progress();
@@ -132,10 +178,15 @@ impl Responder {
                     break;
                 }
             };
-            self.shared.with(|state| state.send_data(self.id, data, ends));
-            if ends {
+            let is_complete = self.shared.with(|state| {
+                state.send_data(self.id, data, ends);
+                state.write_data();
+                ends && state.open_stream(self.id).is_none_or(|stream| stream.send.data.is_empty())
+            });
+            if is_complete {
                 break;
             }
+            self.has_ended = ends;
         }
         Poll::Ready(())
     }

@@ -17,7 +17,7 @@ pub struct Settings {
     pub ping_interval: Duration,
     /// Further silence after which the connection ends.
     pub ping_timeout: Duration,
-    /// Time without streams after which a client closes the connection.
+    /// Time without streams after which the connection is closed.
     pub idle_timeout: Option<Duration>,
 }
 

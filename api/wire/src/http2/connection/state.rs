@@ -90,6 +90,8 @@ pub(super) struct State {
     pub streams: FxHashMap<u32, Stream>,
     /// Number of streams in [`Phase::Open`].
     pub open: u32,
+    /// The end of a server's last open stream, or the start of the connection.
+    pub idle_since: tokio::time::Instant,
     /// Highest stream that the client has opened.
     pub newest: u32,
     /// Highest stream whose HEADERS frame the driver has taken.
@@ -151,6 +153,7 @@ impl State {
             settings,
             streams: FxHashMap::default(),
             open: 0,
+            idle_since: tokio::time::Instant::now(),
             newest: 0,
             newest_sent: 0,
             next_stream: 1,
@@ -230,7 +233,8 @@ impl State {
 
     /// Sends a header block on an open stream that has no waiting data before it.
     pub fn send_headers(&mut self, id: u32, block: &[u8], ends: bool) {
-        if self.open_stream(id).is_some() {
+        if let Some(stream) = self.open_stream(id) {
+            stream.large_headers = 0;
             self.write_headers(id, block, ends);
             if ends {
                 self.end_sending(id);
@@ -276,7 +280,8 @@ impl State {
         }
     }
 
-    fn write_data(&mut self) {
+    /// Moves waiting data into the output, as far as the windows allow.
+    pub fn write_data(&mut self) {
         while self.output.len() < MAX_DATA_OUTPUT
             && self.send_window > 0
             && let Some(id) = self.senders.pop_front()
@@ -343,7 +348,12 @@ impl State {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match std::mem::replace(&mut stream.phase, Phase::Closed) {
             Phase::Waiting => drop(self.waiting.remove(&id)),
-            Phase::Open => self.open -= 1,
+            Phase::Open => {
+                self.open -= 1;
+                if self.open == 0 && self.role == Role::Server {
+                    self.idle_since = tokio::time::Instant::now();
+                }
+            }
             Phase::Closed => {}
         }
         stream.send.data = Bytes::new();

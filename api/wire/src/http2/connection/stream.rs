@@ -21,6 +21,8 @@ pub(super) enum Phase {
 pub(super) struct Stream {
     pub phase: Phase,
     pub failure: Option<ConnectionError>,
+    /// Size of a request's large header list, until the response begins.
+    pub large_headers: usize,
     pub send: Sending,
     pub receive: Receiving,
 }

@@ -231,3 +231,20 @@ proptest! {
         fuzz::connection(&[vec![choice], first, frames.concat()].concat());
     }
 }
+
+#[test]
+fn large_header_lists_from_few_bytes_are_bounded_for_each_connection() {
+    let mut server = End::new(Role::Server);
+    server.shared.with(|state| state.settings.max_streams = 1_000);
+
+    // The first field enters the table with 32 + 1 + 100 bytes, and each further byte repeats it.
+    let mut block = Block::new();
+    GET.iter().for_each(|(name, value)| block.add(name, value));
+    let block = [&block.0[..], &[0x40, 1, b'a', 100], &[b'v'; 100], &[0xbe; 450]].concat();
+    for stream in (1..400).step_by(2) {
+        server.receive(&frame(kind::HEADERS, flag::END_HEADERS | flag::END_STREAM, stream, &block)).unwrap();
+    }
+
+    assert_eq!(server.receiver.accepted.len(), 140);
+    assert_eq!(server.resets(), [Reason::Refused as u8; 60]);
+}

@@ -93,6 +93,7 @@ impl Gateway {
             flow_changes: Arc::default(),
             limits: InflightLimits::new(config),
             bodies: BodyBudget::new(config.max_body),
+            responses: Default::default(),
             offload: Offload::default(),
             has_left: AtomicBool::new(false),
             cluster,

@@ -19,6 +19,16 @@ pub struct RequestInfo<'a> {
     pub query: Query,
 }
 
+/// How long a response goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    /// It ends within the request timeout.
+    Document,
+    Watch,
+    /// A log, or a connection to another server.
+    Stream,
+}
+
 impl<'a> RequestInfo<'a> {
     pub fn new(catalog: &Catalog, method: &Method, path: &'a DecodedPath<'_>, query: Option<&str>) -> RequestInfo<'a> {
         let query = Query::parse(query.unwrap_or(""));
@@ -32,6 +42,18 @@ impl<'a> RequestInfo<'a> {
             None => (path_verb(method), route::of_path(path)),
         };
         RequestInfo { path: &path.text, verb, resource, route, query }
+    }
+
+    /// Also for the resources of aggregated APIs, as in kube-apiserver.
+    pub fn span(&self) -> Span {
+        let subresource = self.resource.map_or("", |path| path.subresource);
+        if self.verb == "proxy" || matches!(subresource, "attach" | "exec" | "log" | "portforward" | "proxy") {
+            Span::Stream
+        } else if self.verb == "watch" {
+            Span::Watch
+        } else {
+            Span::Document
+        }
     }
 
     /// The path up to the subresource. The rest is meant for another server and may hold its credentials.

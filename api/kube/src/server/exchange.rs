@@ -7,12 +7,14 @@ use bytes::Bytes;
 use futures_util::future::Either;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
-use kelson_generic::flow::{FlowClass, Seat};
+use kelson_generic::flow::FlowClass;
 use kelson_wire::kube::{Body, full};
 use kelson_wire::panics;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::body::RequestBody;
+use super::delivery::Delivery;
 use super::metrics::{Outcome, RequestLabels};
 use super::presentation::{self, Presentation};
 use super::{ServerState, diagnosis, discovery, fairness, health, offload, recovery};
@@ -22,7 +24,7 @@ use crate::auth::impersonation::{self, Impersonated};
 use crate::auth::request::attributes;
 use crate::handlers::dispatch;
 use crate::registry::{Catalog, ObjectType, Subresource};
-use crate::request::info::RequestInfo;
+use crate::request::info::{RequestInfo, Span};
 use crate::request::negotiation::{Encoding, Offer};
 use crate::request::notes::Notes;
 use crate::request::path::DecodedPath;
@@ -52,7 +54,9 @@ pub async fn answer(
     let trail = gateway.audit.as_ref().and_then(|audit| AuditTrail::begin(audit, sender, &parts, &info));
     let wishes = Presentation::of(&parts.headers, &info, &gateway.cluster.config.features);
     let deadline = started + gateway.cluster.config.request_timeout;
-    let (notes, is_authorized, class, seat) = (Notes::default(), false, None, None);
+    let budgets = (!internal).then_some(&gateway.responses);
+    let delivery = Delivery::new(budgets, gateway.cluster.config.request_timeout, info.span());
+    let (notes, is_authorized, class) = (Notes::default(), false, None);
     let mut exchange = Exchange {
         gateway,
         catalog: &catalog,
@@ -64,27 +68,35 @@ pub async fn answer(
         trail,
         is_authorized,
         class,
-        seat,
+        impersonated_name: None,
+        permit: None,
+        delivery,
     };
     let features = gateway.cluster.config.features;
     let (answered, waited) = {
         let run = pin!(features.scope(exchange.run(info, body)));
         waits::measure(pin!(panics::catch_future(recovery::COMPONENT, run))).await
     };
-    // A watch needs its seats only to begin.
-    exchange.seat = None;
     let answered = answered.unwrap_or_else(|_| {
         tracing::error!(user = sender.name, path = own_path, "a request met a fault in Kelson; please report it");
         exchange.trail.iter_mut().for_each(AuditTrail::set_panicked);
         Err(recovery::failure())
     });
-    let (mut response, failure) = match answered {
+    let (mut response, mut failure) = match answered {
         Ok(response) => (response.map(recovery::guard), None),
         Err(failure) => {
             exchange.log_failure(own_path, has_secrets, &failure);
+            exchange.delivery.span = Span::Document;
             (failure.response(), Some(failure))
         }
     };
+    exchange.delivery.permit = exchange.permit.take();
+    let user = exchange.impersonated_name.as_deref().unwrap_or(&sender.name);
+    let is_repeatable = exchange.parts.method == Method::GET || failure.as_ref().is_some_and(is_refusal);
+    if let Err(refusal) = exchange.delivery.charge(user, response.body(), is_repeatable) {
+        response = refusal.response();
+        failure = Some(refusal);
+    }
     let headers = response.headers_mut();
     exchange.notes.write_headers(headers);
     exchange.class.iter().for_each(|class| class.write_headers(headers));
@@ -105,7 +117,7 @@ pub async fn answer(
     } else if is_failure {
         response = Box::pin(presentation::encoded(&exchange.parts.headers, response)).await;
     }
-    wishes.apply(response, is_failure)
+    wishes.apply(exchange.delivery.attach(user, response, exchange.deadline), is_failure)
 }
 
 /// The state of a request that outlives its handler.
@@ -116,14 +128,17 @@ struct Exchange<'a> {
     sender: &'a User,
     parts: Parts,
     internal: bool,
-    /// For the body and, unless the request is long-running, for the handler.
+    /// For the body and, unless the request is long-running, for the handler and for sending the response.
     deadline: Instant,
     notes: Notes,
     trail: Option<AuditTrail>,
     is_authorized: bool,
     /// `None` unless Priority and Fairness applies.
     class: Option<Arc<FlowClass>>,
-    seat: Option<Seat>,
+    impersonated_name: Option<String>,
+    /// Passed on to the delivery after the handler.
+    permit: Option<OwnedSemaphorePermit>,
+    delivery: Delivery<'a>,
 }
 
 impl Exchange<'_> {
@@ -131,6 +146,11 @@ impl Exchange<'_> {
         let (gateway, sender) = (self.gateway, self.sender);
         if let Some(trail) = &mut self.trail {
             Box::pin(trail.confirm_start()).await?;
+        }
+        if self.delivery.span == Span::Document
+            && let Some(timeout) = info.query.timeout()?
+        {
+            self.deadline -= gateway.cluster.config.request_timeout.saturating_sub(timeout);
         }
         let impersonated = self.impersonate(&info).await?;
         let user = impersonated.as_ref().map_or(sender, |impersonated| &impersonated.user);
@@ -160,7 +180,11 @@ impl Exchange<'_> {
                 subresource: Some(Subresource::Binding),
                 proxy_path: String::new(),
             },
-            _ => return Box::pin(self.answer_path(user, info, &body)).await,
+            _ if self.delivery.span != Span::Document => return Box::pin(self.answer_path(user, info, &body)).await,
+            _ => {
+                let answered = tokio::time::timeout_at(self.deadline, Box::pin(self.answer_path(user, info, &body)));
+                return answered.await.unwrap_or_else(|_| Err(StatusError::timeout()));
+            }
         };
         let has_protobuf = matches!(target.served.resource.object, ObjectType::BuiltIn(_));
         let (parts, notes, internal) = (&self.parts, &self.notes, self.internal);
@@ -187,7 +211,7 @@ impl Exchange<'_> {
             ));
         }
         let (verb, query) = (info.verb, info.query);
-        let mut request = ApiRequest {
+        let request = ApiRequest {
             cluster: &gateway.cluster,
             access: &gateway.access,
             admission: &gateway.admission,
@@ -205,19 +229,20 @@ impl Exchange<'_> {
             notes,
             deadline: self.deadline,
         };
-        if !dispatch::is_long_running(&request)
-            && let Some(timeout) = request.query.timeout()?
-        {
-            request.deadline -= gateway.cluster.config.request_timeout.saturating_sub(timeout);
-        }
+        let is_long = offload::is_long(&request);
+        let has_seat = self.delivery.seat.is_some();
         let trail = &mut self.trail;
+        let permit = &mut self.permit;
+        let delivery = &mut self.delivery;
         let work = pin!(async {
             if let Some(trail) = trail {
                 trail.add_request(&request);
             }
+            if is_long || matches!(request.target.subresource, Some(Subresource::Log | Subresource::Proxy)) {
+                Box::pin(delivery.wait_for_room(&user.name)).await?;
+            }
             dispatch::run(&request).await
         });
-        let is_long = offload::is_long(&request);
         let work = if request.target.served.needs_webhook() {
             Either::Left(Box::pin(offload::run_with_webhook(is_long, work)))
         } else if is_long && !internal {
@@ -228,9 +253,8 @@ impl Exchange<'_> {
         if dispatch::is_long_running(&request) {
             return work.await;
         }
-        let has_seat = self.seat.is_some();
         let limited = async {
-            let _permit = if has_seat { None } else { Some(gateway.limits.acquire(&parts.method).await?) };
+            *permit = if has_seat { None } else { Some(gateway.limits.acquire(&parts.method).await?) };
             work.await
         };
         tokio::time::timeout_at(request.deadline, limited).await.unwrap_or_else(|_| Err(StatusError::timeout()))
@@ -243,6 +267,7 @@ impl Exchange<'_> {
         let asked = attributes(self.sender, info);
         let impersonated = Box::pin(impersonation::impersonate(authorizer, &asked, &wanted)).await?;
         self.trail.iter_mut().for_each(|trail| trail.set_impersonated(&impersonated));
+        self.impersonated_name = Some(impersonated.user.name.to_string());
         Ok(Some(impersonated))
     }
 
@@ -261,9 +286,11 @@ impl Exchange<'_> {
 
     /// Waits for the seats of the request, unless it has them or needs none.
     async fn take_seat(&mut self, user: &User, info: &RequestInfo<'_>) -> ApiResult<()> {
-        let (Some(flow), Some(class), None) = (&self.gateway.flow, &self.class, &self.seat) else { return Ok(()) };
+        let (Some(flow), Some(class), None) = (&self.gateway.flow, &self.class, &self.delivery.seat) else {
+            return Ok(());
+        };
         let timeout = self.gateway.cluster.config.request_timeout;
-        self.seat = Some(fairness::take_seat(flow, class, user, info, timeout).await?);
+        self.delivery.seat = Some(fairness::take_seat(flow, class, user, info, timeout).await?);
         Ok(())
     }
 
@@ -306,6 +333,11 @@ impl Exchange<'_> {
             code => tracing::info!(user, verb, path, code, message, "request refused"),
         }
     }
+}
+
+/// Whether a failure leaves no doubt that the request had no effect.
+fn is_refusal(failure: &StatusError) -> bool {
+    failure.code().is_client_error()
 }
 
 /// Whether the server gave up a request, for lack of seats or of time.

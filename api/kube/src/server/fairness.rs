@@ -8,7 +8,7 @@ use kelson_generic::flow::{Cost, FlowClass, FlowControl, FlowRequest, Seat};
 use crate::User;
 use crate::auth::Attributes;
 use crate::auth::request::{attributes, selected};
-use crate::request::info::RequestInfo;
+use crate::request::info::{RequestInfo, Span};
 use crate::request::route::Route;
 use crate::request::waits::Wait;
 use crate::status::{ApiResult, StatusError};
@@ -18,9 +18,7 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The schema and the level of a request. `None` for streams to other servers, which take no seat.
 pub fn classify(flow: &FlowControl, user: &User, info: &RequestInfo<'_>) -> Option<Arc<FlowClass>> {
-    let subresource = info.resource.map_or("", |path| path.subresource);
-    let is_stream = info.verb == "proxy" || matches!(subresource, "attach" | "exec" | "log" | "portforward" | "proxy");
-    if is_stream { None } else { flow.classify(&describe(user, info)) }
+    if info.span() == Span::Stream { None } else { flow.classify(&describe(user, info)) }
 }
 
 /// Waits for the seats of a request that may take `timeout` in all.

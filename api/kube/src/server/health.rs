@@ -20,6 +20,36 @@ static HEALTH: Metric = Metric::gauge("kubernetes_healthcheck", &["name", "type"
 static RESULTS: Metric =
     Metric::counter("kubernetes_healthchecks_total", &["name", "status", "type"], "Results of a check.");
 
+/// The steps of kube-apiserver's start that installers and tests ask for by name. [`Gateway::start`] has done their
+/// work or started their loops before any request is served, so they always pass.
+///
+/// [`Gateway::start`]: crate::Gateway::start
+const START_CHECKS: [&str; 23] = [
+    "poststarthook/start-apiserver-admission-initializer",
+    "poststarthook/generic-apiserver-start-informers",
+    "poststarthook/priority-and-fairness-config-consumer",
+    "poststarthook/priority-and-fairness-filter",
+    "poststarthook/start-apiextensions-informers",
+    "poststarthook/start-apiextensions-controllers",
+    "poststarthook/crd-informer-synced",
+    "poststarthook/start-system-namespaces-controller",
+    "poststarthook/start-cluster-authentication-info-controller",
+    "poststarthook/storage-readiness",
+    "poststarthook/start-service-ip-repair-controllers",
+    "poststarthook/rbac/bootstrap-roles",
+    "poststarthook/scheduling/bootstrap-system-priority-classes",
+    "poststarthook/priority-and-fairness-config-producer",
+    "poststarthook/bootstrap-controller",
+    "poststarthook/start-kube-aggregator-informers",
+    "poststarthook/apiservice-status-local-available-controller",
+    "poststarthook/apiservice-status-remote-available-controller",
+    "poststarthook/apiservice-registration-controller",
+    "poststarthook/apiservice-discovery-controller",
+    "poststarthook/kube-apiserver-autoregistration",
+    "autoregister-completion",
+    "poststarthook/apiservice-openapi-controller",
+];
+
 /// The name of a check, and why it fails.
 type Check = (String, Result<(), String>);
 
@@ -72,7 +102,7 @@ async fn run(gateway: &ServerState, endpoint: &str, is_wanted: &(dyn Fn(&str) ->
         let name = position.checked_sub(1).map_or("etcd".into(), |number| format!("etcd-override-{number}"));
         reads.push(check_store(is_wanted(&name).then_some(backend), name));
     }
-    let mut checks = vec![("ping".to_string(), Ok(()))];
+    let mut checks = vec![("ping".to_string(), Ok(())), ("log".to_string(), Ok(()))];
     checks.extend(join_all(reads).await);
     // A restart does not bring back a KMS plugin.
     if let Some(encryption) = stores.encryption.as_ref().filter(|_| endpoint != "livez") {
@@ -81,6 +111,7 @@ async fn run(gateway: &ServerState, endpoint: &str, is_wanted: &(dyn Fn(&str) ->
             checks.push(("poststarthook/start-encryption-provider-config-automatic-reload".into(), Ok(())));
         }
     }
+    checks.extend(START_CHECKS.map(|name| (name.to_string(), Ok(()))));
     if endpoint == "readyz" {
         let require = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_string()) };
         let is_synced = gateway.cluster.catalog.load().storages().all(|storage| storage.cache.revision() > 0);

@@ -1,20 +1,21 @@
 //! Bounds of requests in flight where Priority and Fairness does not apply. Beyond the bound requests queue, and beyond
 //! the queue they get 429.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use http::Method;
 use kelson_generic::flow::Load;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Config;
 use crate::status::{ApiResult, StatusError};
 
 /// The bounds of one gateway.
 pub struct InflightLimits {
-    reads: Semaphore,
-    writes: Semaphore,
+    reads: Arc<Semaphore>,
+    writes: Arc<Semaphore>,
     max_reads: usize,
     max_writes: usize,
     /// Reads, then writes.
@@ -35,8 +36,8 @@ impl Drop for Waiting<'_> {
 impl InflightLimits {
     pub fn new(config: &Config) -> InflightLimits {
         InflightLimits {
-            reads: Semaphore::new(config.max_reads),
-            writes: Semaphore::new(config.max_writes),
+            reads: Arc::new(Semaphore::new(config.max_reads)),
+            writes: Arc::new(Semaphore::new(config.max_writes)),
             max_reads: config.max_reads,
             max_writes: config.max_writes,
             waiting: Default::default(),
@@ -49,10 +50,10 @@ impl InflightLimits {
     ///
     /// # Errors
     /// 429 if too many wait already, or the wait takes too long.
-    pub async fn acquire(&self, method: &Method) -> ApiResult<SemaphorePermit<'_>> {
+    pub async fn acquire(&self, method: &Method) -> ApiResult<OwnedSemaphorePermit> {
         let is_write = !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
         let permits = if is_write { &self.writes } else { &self.reads };
-        if let Ok(permit) = permits.try_acquire() {
+        if let Ok(permit) = permits.clone().try_acquire_owned() {
             return Ok(permit);
         }
         let (own, other) = (&self.waiting[usize::from(is_write)], &self.waiting[usize::from(!is_write)]);
@@ -61,7 +62,7 @@ impl InflightLimits {
         if already >= self.max_waiting {
             return Err(StatusError::too_many_requests());
         }
-        match tokio::time::timeout(self.queue_timeout, permits.acquire()).await {
+        match tokio::time::timeout(self.queue_timeout, permits.clone().acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(StatusError::too_many_requests()),
         }
@@ -82,7 +83,7 @@ mod tests {
     #[tokio::test]
     async fn beyond_the_queue_requests_are_refused() {
         let config = Config { max_reads: 1, max_writes: 1, max_waiting: 1, ..Config::default() };
-        let limits = std::sync::Arc::new(InflightLimits::new(&config));
+        let limits = Arc::new(InflightLimits::new(&config));
         let first = limits.acquire(&Method::GET).await.unwrap();
         let _write = limits.acquire(&Method::POST).await.unwrap();
         let second = tokio::spawn({

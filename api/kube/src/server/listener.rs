@@ -6,25 +6,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Request, Response, header};
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use kelson_schema::features::Feature;
-use kelson_wire::http2::connection::{ResponseFuture, ServerConnection, Settings, Socket};
-use kelson_wire::kube::{Body, BoxError};
+use kelson_wire::kube::Body;
 use kelson_wire::panics;
+use kelson_wire::serve::{Accepted, ConnectionLimits, Listener, ResponseFuture};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::body::RequestBody;
 use super::client::Client;
-use super::extension::Extension;
+use super::extension::{self, Extension};
 use super::{exchange, recovery, reserve};
 use crate::Error;
 use crate::Gateway;
@@ -37,22 +30,10 @@ use crate::pki::ServerTls;
 const MAX_CONNECTIONS: usize = 150_000;
 /// How long a client may take for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client may take for the headers of a request.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-const HTTP2: Settings = Settings {
-    // A body of the largest usual size needs no window update.
-    stream_window: 1 << 20,
-    connection_window: 4 << 20,
-    max_streams: 1_000,
-    max_header_list: 16 << 10,
-    ping_interval: Duration::from_secs(30),
-    ping_timeout: Duration::from_secs(20),
-    idle_timeout: None,
-};
+/// Requests at a time on one HTTP/2 connection.
+const MAX_STREAMS: u32 = 1_000;
 /// How long the removal of the gateway's endpoint may take at shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 impl Gateway {
     /// Serves the API on `listener` until `shutdown`, and for
@@ -122,27 +103,11 @@ impl Gateway {
         extension: Option<Arc<dyn Extension>>,
         shutdown: &CancellationToken,
     ) {
-        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let listener = Listener::new(listener, MAX_CONNECTIONS);
         let connections = TaskTracker::new();
         // Cut without grace, once that is over.
         let cut = CancellationToken::new();
-        loop {
-            let place = tokio::select! {
-                place = places.clone().acquire_owned() => place,
-                () = shutdown.cancelled() => break,
-            };
-            let accepted = tokio::select! {
-                accepted = listener.accept() => accepted,
-                () = shutdown.cancelled() => break,
-            };
-            let stream = match accepted {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
-                    continue;
-                }
-            };
+        while let Some(Accepted { stream, place, .. }) = shutdown.run_until_cancelled(listener.accept()).await {
             // Each poll of a token takes its lock, so connections do not share one.
             let (shutdown, cut) = (shutdown.child_token(), cut.child_token());
             let connection = Connection { gateway: self.clone(), extension: extension.clone(), shutdown };
@@ -179,7 +144,7 @@ impl Gateway {
         }
         let user = self.0.access.authenticator.authenticate(&self.0.cluster, connection, &mut parts).await;
         if let Some(extension) = extension.filter(|extension| parts.uri.path().starts_with(extension.prefix())) {
-            return extension.answer(user.ok(), Request::from_parts(parts, body)).await;
+            return Box::pin(extension::answer(&self.0, extension, user.ok(), parts, body)).await;
         }
         let body = RequestBody::from(body);
         let user = match user {
@@ -206,24 +171,12 @@ struct Connection {
 impl Connection {
     /// The large futures are boxed, because the task of each open connection has the size of this one.
     async fn run(self, stream: TcpStream, tls: ServerTls) {
-        let shutdown = self.shutdown.clone();
-        let Some(mut connection) = Box::pin(self.open(stream, tls)).await else { return };
-        let served = match shutdown.run_until_cancelled(&mut *connection).await {
-            Some(served) => served,
-            None => {
-                connection.shut_down();
-                connection.await
-            }
-        };
-        if let Err(error) = served {
-            tracing::debug!(%error, "a connection ended early");
-        }
+        let Some(serving) = Box::pin(self.open(stream, tls)).await else { return };
+        serving.await;
     }
 
-    /// Returns the connection of a client that has chosen HTTP/2 in its handshake. Others are served to their end.
-    async fn open(self, stream: TcpStream, tls: ServerTls) -> Option<Box<ServerConnection>> {
-        // Small answers must not wait for more.
-        let _ = stream.set_nodelay(true);
+    /// Makes the handshake, and returns the future that serves the connection.
+    async fn open(self, stream: TcpStream, tls: ServerTls) -> Option<BoxFuture<'static, ()>> {
         let handshake = Box::pin(TlsAcceptor::from(tls.config.clone()).accept(stream));
         let handshake = reserve::place(handshake, || Err(std::io::ErrorKind::Interrupted.into()));
         let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
@@ -241,14 +194,14 @@ impl Connection {
         let chain = session.peer_certificates().unwrap_or_default().to_vec();
         let reads_uid = self.gateway.0.cluster.config.features.enabled(Feature::AllowParsingUserUIDFromCertAuth);
         let client = Client::new(chain, socket.peer_addr().ok(), tls, reads_uid);
+
+        let mut limits = ConnectionLimits::default();
+        limits.send_timeout = self.gateway.0.cluster.config.request_timeout;
+        limits.max_streams = MAX_STREAMS;
+
         let (shutdown, connection) = (self.shutdown.clone(), Arc::new(self));
         let service = move |request| connection.clone().respond(&client, request);
-        if session.alpn_protocol() != Some(b"h2") {
-            Box::pin(serve_with_hyper(stream, service, shutdown)).await;
-            return None;
-        }
-        let (socket, session) = stream.into_inner();
-        Some(Box::new(ServerConnection::new(Socket::secure(socket, session.into()), HTTP2, service)))
+        Some(limits.serve_tls(stream, service, shutdown))
     }
 
     fn respond(self: Arc<Self>, client: &Client, request: Request<Body>) -> ResponseFuture {
@@ -264,37 +217,5 @@ impl Connection {
             response
         });
         reserve::place(Box::into_pin(answer), || recovery::failure().response())
-    }
-}
-
-/// Serves HTTP/1.1 with its upgrades, and HTTP/2 for a client that has not announced it.
-async fn serve_with_hyper(
-    stream: TlsStream<TcpStream>,
-    service: impl Fn(Request<Body>) -> ResponseFuture + Send + 'static,
-    shutdown: CancellationToken,
-) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let answer = service(request.map(|body| body.map_err(BoxError::from).boxed_unsync()));
-        async move { Ok::<_, std::convert::Infallible>(answer.await) }
-    });
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(HTTP2.max_streams)
-        .initial_stream_window_size(HTTP2.stream_window)
-        .initial_connection_window_size(HTTP2.connection_window)
-        .keep_alive_interval(Some(HTTP2.ping_interval));
-    let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let served = tokio::select! {
-        served = connection.as_mut() => served,
-        () = shutdown.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    if let Err(error) = served {
-        tracing::debug!(%error, "a connection ended early");
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod body;
 mod client;
+pub mod delivery;
 mod diagnosis;
 pub mod discovery;
 pub mod exchange;

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::body::BodyBudget;
+use super::delivery::ResponseBudgets;
 use super::inflight::InflightLimits;
 use super::metrics::Metrics;
 use super::offload::Offload;
@@ -36,6 +37,7 @@ pub(crate) struct ServerState {
     /// For clients in this process, and for all if there is no `flow`.
     pub limits: InflightLimits,
     pub bodies: BodyBudget,
+    pub responses: ResponseBudgets,
     pub offload: Offload,
     /// Whether the gateway has given up its endpoint, as it is about to end.
     pub has_left: AtomicBool,

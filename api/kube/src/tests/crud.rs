@@ -322,7 +322,8 @@ async fn large_bodies_and_strangers_are_refused() {
 async fn health_and_metrics_speak_for_the_parts() {
     let cluster = Cluster::new().await;
     let ready = cluster.get("/readyz?verbose").await;
-    assert_eq!(ready.text, "[+]ping ok\n[+]etcd ok\n[+]informer-sync ok\n[+]shutdown ok\nreadyz check passed\n");
+    assert!(ready.text.starts_with(b"[+]ping ok\n[+]log ok\n[+]etcd ok\n[+]poststarthook/"));
+    assert!(ready.text.ends_with(b" ok\n[+]informer-sync ok\n[+]shutdown ok\nreadyz check passed\n"));
     assert_eq!(cluster.get("/livez/etcd").await.text, "ok");
     assert_eq!(cluster.get("/livez/nothing").await.code, 404);
     cluster.get("/api/v1/namespaces").await.ok();

@@ -3,6 +3,7 @@
 mod audit;
 mod bodies;
 mod configured;
+mod delivery;
 mod external;
 mod fairness;
 mod faults;

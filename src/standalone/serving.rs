@@ -1,6 +1,5 @@
 //! Health and metrics over HTTPS.
 
-use std::convert::Infallible;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -8,17 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use kelson_common::file::replace_private;
 use kelson_common::tasks::Tasks;
 use kelson_kube::pki::{Authority, Identity, ServerTls, TlsOptions};
+use kelson_wire::kube::{Body, full};
+use kelson_wire::serve::{ConnectionLimits, ResponseFuture};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
 use super::pages::Pages;
@@ -26,7 +23,7 @@ use crate::apiserver::files::pair;
 use crate::apiserver::serving::{key_exchange_groups, tls_options};
 use crate::flags::values::FlagValues;
 use crate::listen;
-use crate::status::{self, Metrics, PATIENCE};
+use crate::status::{self, Client, Metrics};
 
 /// Longest life of a connection. Its client certificate is only checked in the handshake.
 const MAX_CONNECTION: Duration = Duration::from_secs(600);
@@ -61,7 +58,9 @@ impl SecureServer {
     pub fn start(self, metrics: Metrics, pages: Pages, tasks: &mut Tasks) {
         let pages = Arc::new(pages);
         let SecureServer { listener, tls, access } = self;
-        let handle = move |stream| connection(stream, tls.clone(), access.clone(), metrics.clone(), pages.clone());
+        let handle = move |stream, client| {
+            connection(stream, client, tls.clone(), access.clone(), metrics.clone(), pages.clone())
+        };
         let token = tasks.token();
         tasks.start("secure serving", status::accept(listener, token, handle));
     }
@@ -91,29 +90,36 @@ fn identity(values: &FlagValues) -> Result<Identity> {
     Ok(identity)
 }
 
-async fn connection(stream: TcpStream, tls: ServerTls, access: Arc<Access>, metrics: Metrics, pages: Arc<Pages>) {
-    let Ok(Ok((stream, user))) = timeout(PATIENCE, tls.accept(stream)).await else { return };
-    let service = service_fn(move |request: Request<Incoming>| {
+async fn connection(
+    stream: TcpStream,
+    client: Client,
+    tls: ServerTls,
+    access: Arc<Access>,
+    metrics: Metrics,
+    pages: Arc<Pages>,
+) {
+    let limits = ConnectionLimits::default();
+    let Ok(Ok((stream, user))) = timeout(limits.header_timeout, tls.accept(stream)).await else { return };
+
+    let service = move |request: Request<Body>| -> ResponseFuture {
         let (access, metrics, pages, user) = (access.clone(), metrics.clone(), pages.clone(), user.clone());
+        let client = client.clone();
         let (request, _) = request.into_parts();
-        async move {
+        Box::pin(async move {
             let (method, path) = (&request.method, request.uri.path());
-            Ok::<_, Infallible>(match access.check(user, method, path, &request.headers).await {
+            match access.check(user, method, path, &request.headers).await {
                 Ok(()) => match pages.answer(&request) {
-                    Some(page) => page.map(Full::new),
-                    None => status::answer(method, path, &metrics),
+                    Some(page) => page.map(full),
+                    None => client.answer(method, path, &metrics).await,
                 },
                 Err(status) => {
-                    let mut response = Response::new(Full::new(Bytes::from(format!("{status}\n"))));
+                    let mut response = Response::new(full(format!("{status}\n")));
                     *response.status_mut() = status;
                     response
                 }
-            })
-        }
-    });
-    let mut builder = hyper::server::conn::http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE);
-    if let Ok(Err(error)) = timeout(MAX_CONNECTION, builder.serve_connection(TokioIo::new(stream), service)).await {
-        tracing::debug!(%error, "a connection ended early");
-    }
+            }
+        })
+    };
+
+    let _ = timeout(MAX_CONNECTION, limits.serve_http1(stream, service, CancellationToken::new())).await;
 }

@@ -6,7 +6,7 @@
 //!
 //! The cluster's port serves only its authorized IP ranges. The region and the nodes use a second, internal port.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use anyhow::{Context, Result};
 use futures_util::future::join_all;
 use kelson_managed::cluster::AuthorizedRanges;
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
+use kelson_wire::serve::{Listener, relay};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -31,7 +31,7 @@ const MAX_CONNECTIONS: usize = 20_000;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Longest time until an API server accepts a connection.
 const CONNECT: Duration = Duration::from_secs(1);
-/// Pause before the next attempt, and after a failed accept.
+/// Pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Time between two health checks.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -120,17 +120,11 @@ impl Backends {
         }
     }
 
-    async fn pass_on(&self, mut client: TcpStream) {
-        let Some((mut server, backend)) = self.connect().await else { return };
+    async fn pass_on(&self, client: TcpStream) {
+        let Some((server, backend)) = self.connect().await else { return };
         let outage = backend.outage.lock().clone();
         let _counted = Counted::new(backend);
-        // Small requests and responses must not wait for more. A failure means that the connection is closed.
-        let _ = client.set_nodelay(true).and_then(|()| server.set_nodelay(true));
-        tokio::select! {
-            // However it ends, both sides see it.
-            _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}
-            () = outage.cancelled() => {}
-        }
+        outage.run_until_cancelled(relay(client, server)).await;
     }
 
     /// Checks the API servers for as long as there are several. Otherwise it waits for `changed`, so that a sleeping
@@ -234,44 +228,29 @@ async fn accept(
     clients: Arc<Clients>,
     ranges: Option<watch::Receiver<AuthorizedRanges>>,
 ) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    // All connections end with this set.
-    let mut connections = JoinSet::new();
-    loop {
-        // The semaphore is never closed.
-        let Ok(place) = places.clone().acquire_owned().await else { return };
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            Some(_) = connections.join_next() => continue,
-        };
-        match accepted {
-            Ok((client, from)) => {
-                let (backends, clients, ranges) = (backends.clone(), clients.clone(), ranges.clone());
-                connections.spawn(async move {
-                    let _place = place;
-                    // An address outside of the ranges never gets here, so it wakes no cluster.
-                    let served = async {
-                        let _connected = clients.connect();
-                        backends.pass_on(client).await;
-                    };
-                    tokio::select! {
-                        biased;
-                        () = excluded(ranges, from.ip()) => {}
-                        () = served => {}
-                    }
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "a connection to a cluster could not be accepted");
-                sleep(PAUSE).await;
+    let handle = |client, from: SocketAddr| {
+        let (backends, clients, ranges) = (backends.clone(), clients.clone(), ranges.clone());
+        async move {
+            // An address outside of the ranges never gets here, so it wakes no cluster.
+            let served = async {
+                let _connected = clients.connect();
+                backends.pass_on(client).await;
+            };
+            tokio::select! {
+                biased;
+                () = excluded(ranges, from.ip()) => {}
+                () = served => {}
             }
         }
-    }
+    };
+
+    Listener::new(listener, MAX_CONNECTIONS).serve(handle).await;
 }
 
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::task::JoinSet;
 
     use super::*;
 

@@ -142,11 +142,9 @@ impl Balancer {
         }
     }
 
-    async fn pass_on(self: Arc<Self>, mut client: TcpStream) {
-        let Ok((mut server, active)) = timeout(PATIENCE, self.connect()).await else { return };
-        // Small requests must not wait for more. A failure means that the connection is closed.
-        let _ = client.set_nodelay(true).and_then(|()| server.set_nodelay(true));
-        active.replaced.run_until_cancelled(tokio::io::copy_bidirectional(&mut client, &mut server)).await;
+    async fn pass_on(self: Arc<Self>, client: TcpStream) {
+        let Ok((server, active)) = timeout(PATIENCE, self.connect()).await else { return };
+        active.replaced.run_until_cancelled(kelson_wire::serve::relay(client, server)).await;
     }
 }
 

@@ -1,24 +1,18 @@
 //! The HTTP server: sign-in, assets, pages, and the checks that every request passes.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use futures_util::future::FutureExt;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use kelson_wire::kube::{Body, BoxError, Transport, full};
+use kelson_wire::serve::{ConnectionLimits, Listener, ResponseBudget, ResponseFuture};
 use percent_encoding::percent_decode_str;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -41,10 +35,8 @@ use crate::{pages, time};
 
 /// Connections at a time; more wait to be accepted.
 const CONNECTIONS: usize = 1024;
-/// How long a client may take for the TLS handshake, and for the headers of a request.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long a client may take for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two checks for idle sessions and tables.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 /// Largest form, in bytes: the limit of the API server for an object, twice (before and after), escaped.
@@ -61,13 +53,17 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 pub struct Portal {
     shared: Arc<PortalState>,
     tls: Option<TlsAcceptor>,
+    limits: ConnectionLimits,
+    /// Each session has a share.
+    budget: ResponseBudget,
 }
 
 impl Portal {
     pub fn new(config: Config) -> Portal {
         let assets = Assets::new(config.assets.clone());
         let (sessions, tables, binding_reader) = (Sessions::default(), Arc::default(), OnceLock::new());
-        Portal { shared: Arc::new(PortalState { config, sessions, assets, tables, binding_reader }), tls: None }
+        let shared = Arc::new(PortalState { config, sessions, assets, tables, binding_reader });
+        Portal { shared, tls: None, limits: ConnectionLimits::default(), budget: ResponseBudget::default() }
     }
 
     /// Serves HTTPS only, with a certificate chain and its key in PEM.
@@ -114,44 +110,43 @@ impl Portal {
     /// # Errors
     /// None that one connection could cause.
     pub async fn serve(self, listener: TcpListener, shutdown: CancellationToken) -> std::io::Result<()> {
-        let places = Arc::new(Semaphore::new(CONNECTIONS));
         let address = listener.local_addr()?;
-        let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
-        let accept = async {
+        let accepting = Listener::new(listener, CONNECTIONS).serve(|stream, _| self.clone().accept(stream, address));
+
+        let sweeping = async {
+            let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
             loop {
-                let accepted = tokio::select! {
-                    _ = sweep.tick() => { self.shared.sessions.sweep(); self.shared.tables.sweep(); continue }
-                    accepted = async {
-                        let place = places.clone().acquire_owned().await;
-                        (place, listener.accept().await)
-                    } => accepted,
-                };
-                match accepted {
-                    (place, Ok((stream, _))) => {
-                        let (portal, shutdown) = (self.clone(), shutdown.clone());
-                        tokio::spawn(async move {
-                            let _place = place;
-                            shutdown.run_until_cancelled(portal.accept(stream, address)).await;
-                        });
-                    }
-                    (_, Err(error)) => {
-                        tracing::warn!(%error, "a connection could not be accepted");
-                        tokio::time::sleep(ACCEPT_PAUSE).await;
-                    }
-                }
+                sweep.tick().await;
+                self.shared.sessions.sweep();
+                self.shared.tables.sweep();
             }
         };
-        shutdown.run_until_cancelled(accept).await;
+
+        tokio::select! {
+            () = accepting => {}
+            () = sweeping => {}
+            () = shutdown.cancelled() => {}
+        }
         Ok(())
     }
 
     async fn accept(self, stream: TcpStream, address: SocketAddr) {
         let origin = Origin { port: address.port(), is_tls: self.tls.is_some() };
-        let Some(tls) = self.tls else { return connection(Box::new(stream), self.shared, origin).await };
-        match tokio::time::timeout(HEADER_TIMEOUT, tls.accept(stream)).await {
-            Ok(Ok(stream)) => connection(Box::new(stream), self.shared, origin).await,
+        let tls = self.tls.clone();
+        let limits = self.limits;
+        let service = move |request| self.respond(origin, request);
+
+        let Some(tls) = tls else { return limits.serve_http1(stream, service, CancellationToken::new()).await };
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+            Ok(Ok(stream)) => limits.serve_http1(stream, service, CancellationToken::new()).await,
             _ => tracing::debug!("a TLS handshake failed"),
         }
+    }
+
+    /// Boxed, so that only this crate compiles the pages.
+    #[inline(never)]
+    fn respond(&self, origin: Origin, request: http::Request<Body>) -> ResponseFuture {
+        Box::pin(respond(self.clone(), origin, request))
     }
 }
 
@@ -162,30 +157,7 @@ struct Origin {
     is_tls: bool,
 }
 
-/// A connection with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
-/// Boxed, so that only this crate compiles the pages.
-#[inline(never)]
-fn connection(stream: Box<dyn Stream>, shared: Arc<PortalState>, origin: Origin) -> BoxFuture<'static, ()> {
-    Box::pin(serve_connection(stream, shared, origin))
-}
-
-async fn serve_connection(stream: Box<dyn Stream>, shared: Arc<PortalState>, origin: Origin) {
-    let service = service_fn(move |request: http::Request<Incoming>| {
-        let shared = shared.clone();
-        async move { Ok::<_, Infallible>(respond(shared, origin, request).await) }
-    });
-    let mut builder = hyper::server::conn::http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
-        tracing::debug!(%error, "a connection ended early");
-    }
-}
-
-async fn respond(shared: Arc<PortalState>, origin: Origin, request: http::Request<Incoming>) -> Response<Body> {
+async fn respond(portal: Portal, origin: Origin, request: http::Request<Body>) -> Response<Body> {
     let visit = Visit {
         // Cookies do not know ports: two portals on one machine must not sign each other out.
         cookie_name: format!("{}kelson-{}", if origin.is_tls { "__Host-" } else { "" }, origin.port),
@@ -196,7 +168,9 @@ async fn respond(shared: Arc<PortalState>, origin: Origin, request: http::Reques
             _ => "",
         },
         is_fragment: request.headers().contains_key("x-fragment"),
-        shared,
+        shared: portal.shared,
+        budget: portal.budget,
+        timeout: portal.limits.send_timeout,
     };
     let mut response = visit.route(request).await;
     let headers = response.headers_mut();
@@ -210,6 +184,9 @@ async fn respond(shared: Arc<PortalState>, origin: Origin, request: http::Reques
 /// What is known of a request before its user is.
 struct Visit {
     shared: Arc<PortalState>,
+    budget: ResponseBudget,
+    /// For receiving the form, and for sending the page.
+    timeout: Duration,
     cookie_name: String,
     is_tls: bool,
     theme: &'static str,
@@ -217,7 +194,7 @@ struct Visit {
 }
 
 impl Visit {
-    async fn route(&self, request: http::Request<Incoming>) -> Response<Body> {
+    async fn route(&self, request: http::Request<Body>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path();
         if let Some(name) = path.strip_prefix("/assets/") {
@@ -233,7 +210,11 @@ impl Visit {
         }
         let session = cookie(&parts.headers, &self.cookie_name);
         let user = session.and_then(|cookie| self.shared.sessions.find(cookie));
-        let form = match Limited::new(body, if user.is_some() { MAX_FORM } else { MAX_SIGN_IN }).collect().await {
+        let body: Body = Limited::new(body, if user.is_some() { MAX_FORM } else { MAX_SIGN_IN }).boxed_unsync();
+        let Ok(body) = tokio::time::timeout(self.timeout, body.collect()).await else {
+            return text(StatusCode::REQUEST_TIMEOUT, "The form did not arrive in time.\n");
+        };
+        let form = match body {
             Ok(body) => Query::parse(&String::from_utf8_lossy(&body.to_bytes())),
             Err(_) if user.is_none() => return self.signed_out(&parts.uri.to_string()),
             Err(_) => return text(StatusCode::PAYLOAD_TOO_LARGE, "The form is larger than 16 MiB.\n"),
@@ -253,6 +234,8 @@ impl Visit {
         };
         let segments = path.split('/').filter(|segment| !segment.is_empty());
         let url = parts.uri.to_string();
+        let account_name = session.unwrap_or_default().to_owned();
+        let is_read = parts.method != Method::POST;
         let call = Call {
             shared: self.shared.clone(),
             base: String::new(),
@@ -265,10 +248,15 @@ impl Visit {
             form,
             now: time::now(),
         };
-        match user {
-            User::Cluster(account) => self.cluster_page(account, call, &url).await,
-            User::Region(account) => self.region_page(account, call, &url).await,
-        }
+        let page = async {
+            match user {
+                User::Cluster(account) => self.cluster_page(account, call, &url).await,
+                User::Region(account) => self.region_page(account, call, &url).await,
+            }
+        };
+        let response = self.budget.respond(&account_name, is_read, self.timeout, page.boxed()).await;
+        response
+            .unwrap_or_else(|| text(StatusCode::TOO_MANY_REQUESTS, "Other tabs do not read their pages: close them.\n"))
     }
 
     /// A page of the region, or of one of its clusters.
@@ -433,7 +421,27 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_form_that_stops_arriving_ends_its_connection() {
+        let api = kelson_wire::kube::Kubeconfig::default();
+        let config = Config { cluster: "c".into(), api, region: None, explain: None, prices: None, assets: None };
+        let mut portal = Portal::new(config);
+        portal.limits.send_timeout = Duration::from_millis(50);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        tokio::spawn(portal.serve(listener, CancellationToken::new()));
+
+        let start = "POST /sign-in HTTP/1.1\r\nhost: a\r\norigin: http://a\r\ncontent-length: 9\r\n\r\nuser";
+        client.write_all(start.as_bytes()).await.unwrap();
+
+        let mut response = String::new();
+        tokio::time::timeout(Duration::from_secs(20), client.read_to_string(&mut response)).await.unwrap().unwrap();
+        assert!(response.starts_with("HTTP/1.1 408"), "{response}");
+    }
 
     #[test]
     fn forms_of_other_sites_are_refused() {

@@ -25,7 +25,7 @@ const PRIVILEGED: &str = "system:masters";
 
 /// The user of a client certificate.
 pub(super) struct Caller {
-    name: String,
+    pub name: String,
     groups: Vec<String>,
 }
 

@@ -1,24 +1,22 @@
 //! HTTPS server of the kubelet API. All nodes share one port. Clients need a certificate of the cluster's CA, and
 //! the right to a subresource of nodes.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode};
-use hyper::body::Incoming;
-use hyper::service::service_fn;
+use http_body_util::BodyExt;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
 use kelson_common::prometheus::CONTENT_TYPE;
+use kelson_wire::kube::Body as WireBody;
+use kelson_wire::serve::{ConnectionLimits, Listener, ResponseBudget, ResponseFuture, STREAM_STALL};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
 
 use super::auth::{self, Caller};
 use super::exec::{self, ContainerFiles};
@@ -34,12 +32,13 @@ use crate::error::Error;
 
 /// Timeout of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Requests at a time on one HTTP/2 connection, as in the kubelet.
+const MAX_STREAMS: u32 = 250;
 
 /// Listening socket that is not served yet.
 pub(crate) struct KubeletListener {
-    socket: TcpListener,
+    listener: Listener,
     acceptor: TlsAcceptor,
-    permits: Arc<Semaphore>,
     pub address: SocketAddr,
 }
 
@@ -50,57 +49,77 @@ impl KubeletListener {
         let listening = |source| Error::Listen { address: config.listen, source };
         let socket = TcpListener::bind(config.listen).await.map_err(listening)?;
         let address = socket.local_addr().map_err(listening)?;
-        Ok(KubeletListener {
-            socket,
-            acceptor,
-            permits: Arc::new(Semaphore::new(config.max_connections.max(1))),
-            address,
-        })
+        Ok(KubeletListener { listener: Listener::new(socket, config.max_connections), acceptor, address })
     }
 
     /// Accepts connections until dropped. Open connections are closed then.
     pub async fn serve(self, shared: Arc<SimulatorState>) {
-        let mut connections = tokio::task::JoinSet::new();
-        let files = Arc::new(ContainerFiles::default());
-        loop {
-            while connections.try_join_next().is_some() {}
-            let Ok(permit) = self.permits.clone().acquire_owned().await else { return };
-            let stream = match self.socket.accept().await {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    // Probably there are too many open files, and some must be closed first.
-                    tracing::warn!(%error, "kubelet server cannot accept");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                    continue;
-                }
-            };
-            let acceptor = self.acceptor.clone();
-            let (shared, files) = (shared.clone(), files.clone());
-            connections.spawn(async move {
-                let _permit = permit;
-                let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else {
-                    return;
-                };
-                let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                let caller = certificate.and_then(Caller::of).map(Arc::new);
-                let service = service_fn(move |request: Request<Incoming>| {
-                    let (shared, files, caller) = (shared.clone(), files.clone(), caller.clone());
-                    async move {
-                        let allowed =
-                            auth::authorize(&shared, caller.as_deref(), request.method(), request.uri()).await;
-                        Ok::<_, Infallible>(match allowed {
-                            Ok(()) => handle(&shared, &files, &request),
-                            Err((status, message)) => plain(status, message),
-                        })
-                    }
-                });
-                let server = auto::Builder::new(TokioExecutor::new());
-                if let Err(error) = server.serve_connection_with_upgrades(TokioIo::new(stream), service).await {
-                    tracing::debug!(%error, "kubelet connection ended");
-                }
-            });
+        let mut limits = ConnectionLimits::default();
+        limits.max_streams = MAX_STREAMS;
+
+        let budget = ResponseBudget::default();
+        let server = Arc::new(Server { acceptor: self.acceptor, shared, files: Arc::default(), limits, budget });
+        self.listener.serve(|stream, _| server.clone().connection(stream)).await;
+    }
+}
+
+/// What all connections share.
+struct Server {
+    acceptor: TlsAcceptor,
+    shared: Arc<SimulatorState>,
+    files: Arc<ContainerFiles>,
+    limits: ConnectionLimits,
+    budget: ResponseBudget,
+}
+
+impl Server {
+    async fn connection(self: Arc<Self>, stream: TcpStream) {
+        let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.acceptor.accept(stream)).await else {
+            return;
+        };
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let caller = certificate.and_then(Caller::of).map(Arc::new);
+
+        let limits = self.limits;
+        let service = move |request: Request<WireBody>| -> ResponseFuture {
+            // No route reads a body.
+            Box::pin(self.clone().respond(caller.clone(), request.map(drop)))
+        };
+        limits.serve_tls(stream, service, CancellationToken::new()).await;
+    }
+
+    async fn respond(self: Arc<Self>, caller: Option<Arc<Caller>>, request: Request<()>) -> Response<WireBody> {
+        let allowed = auth::authorize(&self.shared, caller.as_deref(), request.method(), request.uri()).await;
+        let response = match allowed {
+            Ok(()) => self.respond_within_limits(caller.as_deref().map_or("", |caller| &caller.name), &request).await,
+            Err((status, message)) => on_wire(plain(status, message)),
+        };
+
+        if request.method() == Method::HEAD { response.map(|_| WireBody::default()) } else { response }
+    }
+
+    /// Only the pages about whole nodes are large. Logs are sent in small pieces, and may be paused.
+    async fn respond_within_limits(&self, user: &str, request: &Request<()>) -> Response<WireBody> {
+        let work = async { on_wire(handle(&self.shared, &self.files, request)) };
+
+        match segments(request.uri()).first().copied() {
+            Some("pods" | "stats" | "metrics") => {
+                let response = self.budget.respond(user, true, self.limits.send_timeout, work).await;
+                let refusal = || plain(StatusCode::TOO_MANY_REQUESTS, "earlier responses have not been read\n");
+                response.unwrap_or_else(|| on_wire(refusal()))
+            }
+            Some("containerLogs") => {
+                let mut response = work.await;
+                response.extensions_mut().insert(STREAM_STALL);
+                response
+            }
+            _ => work.await,
         }
     }
+}
+
+fn on_wire(response: Response<Body>) -> Response<WireBody> {
+    response.map(|body| body.map_err(|never| match never {}).boxed_unsync())
 }
 
 fn tls(config: &KubeletConfig) -> Result<rustls::ServerConfig, Error> {
@@ -130,7 +149,7 @@ fn tls(config: &KubeletConfig) -> Result<rustls::ServerConfig, Error> {
     Ok(tls)
 }
 
-fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &Request<Incoming>) -> Response<Body> {
+fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &Request<()>) -> Response<Body> {
     let parts = segments(request.uri());
     if matches!(parts[..], ["exec" | "attach" | "portForward", ..]) {
         return streaming(shared, files, request).unwrap_or_else(|(status, message)| plain(status, message));
@@ -159,7 +178,7 @@ fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &R
 fn streaming(
     shared: &Arc<SimulatorState>,
     files: &Arc<ContainerFiles>,
-    request: &Request<Incoming>,
+    request: &Request<()>,
 ) -> Result<Response<Body>, Refusal> {
     let upgrade = request.extensions().get::<OnUpgrade>().cloned();
     let accept = |known| move || Upgrade::accept(upgrade, request.headers(), known);

@@ -24,7 +24,7 @@ mod router;
 mod run_command;
 mod scale_sets;
 mod secrets_store;
-mod serve;
+pub(crate) mod serve;
 mod ssh_keys;
 mod subscriptions;
 mod vaults;

@@ -1,21 +1,17 @@
 //! The API on a socket: TLS, HTTP/1.1 and HTTP/2.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use http::{Method, Request, Response};
+use http_body_util::{BodyExt, Limited};
+use kelson_wire::kube::{Body, full};
+use kelson_wire::serve::{ConnectionLimits, Listener, ResponseBudget, ResponseFuture};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -30,10 +26,8 @@ const MAX_CONNECTIONS: usize = 1_000;
 const MAX_BODY: usize = 4 << 20;
 /// Largest body of a request without a valid token, in bytes: a form of the token service.
 const MAX_ANONYMOUS_BODY: usize = 64 << 10;
-/// How long a client may take for the handshake, and for the headers or the body of a request.
+/// How long a client may take for the handshake, and for the body of a request.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Pause after a failed accept (no file descriptors left), so that the loop does not spin.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The certificate or the key cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -50,33 +44,8 @@ pub async fn serve(
     (certificate, key): (&str, &str),
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    let acceptor = acceptor(certificate, key).map_err(|error| ServeError(error.to_string()))?;
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let serving = async {
-        loop {
-            let Ok(place) = places.clone().acquire_owned().await else { return };
-            match listener.accept().await {
-                Ok((stream, _)) => {
-                    let (region, acceptor, shutdown) = (region.clone(), acceptor.clone(), shutdown.clone());
-                    tokio::spawn(async move {
-                        let _place = place;
-                        tokio::select! {
-                            () = connection(region, acceptor, stream) => {}
-                            () = shutdown.cancelled() => {}
-                        }
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
-                }
-            }
-        }
-    };
-    tokio::select! {
-        () = serving => {}
-        () = shutdown.cancelled() => {}
-    }
+    let server = Server::new(region, (certificate, key))?;
+    shutdown.run_until_cancelled(server.run(listener)).await;
     Ok(())
 }
 
@@ -91,43 +60,68 @@ fn acceptor(certificate: &str, key: &str) -> Result<TlsAcceptor, Box<dyn std::er
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// Boxed, so that only this crate compiles the handlers.
-#[inline(never)]
-fn connection(
+/// What all connections share.
+pub(crate) struct Server {
     region: Arc<Region>,
     acceptor: TlsAcceptor,
-    stream: TcpStream,
-) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    Box::pin(serve_connection(region, acceptor, stream))
+    pub limits: ConnectionLimits,
+    pub budget: ResponseBudget,
 }
 
-async fn serve_connection(region: Arc<Region>, acceptor: TlsAcceptor, stream: TcpStream) {
-    // Small answers must not wait for more.
-    let _ = stream.set_nodelay(true);
-    let Ok(Ok(stream)) = tokio::time::timeout(PATIENCE, acceptor.accept(stream)).await else {
-        tracing::debug!("TLS handshake failed");
-        return;
-    };
-    let service = service_fn(move |request: Request<Incoming>| {
-        let region = region.clone();
-        async move { Ok::<_, Infallible>(receive(&region, request).await.map(Full::new)) }
-    });
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
-    builder.http2().timer(TokioTimer::new()).keep_alive_interval(Some(PATIENCE));
-    if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "a connection ended early");
+impl Server {
+    pub fn new(region: Arc<Region>, (certificate, key): (&str, &str)) -> Result<Server, ServeError> {
+        let acceptor = acceptor(certificate, key).map_err(|error| ServeError(error.to_string()))?;
+        Ok(Server { region, acceptor, limits: ConnectionLimits::default(), budget: ResponseBudget::default() })
+    }
+
+    /// Boxed, so that only this crate compiles the handlers.
+    #[inline(never)]
+    pub fn run(self, listener: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let server = Arc::new(self);
+        Box::pin(Listener::new(listener, MAX_CONNECTIONS).serve(move |stream, _| server.clone().connection(stream)))
+    }
+
+    async fn connection(self: Arc<Self>, stream: TcpStream) {
+        let Ok(Ok(stream)) = tokio::time::timeout(PATIENCE, self.acceptor.accept(stream)).await else {
+            tracing::debug!("TLS handshake failed");
+            return;
+        };
+
+        let limits = self.limits;
+        limits.serve_tls(stream, move |request| self.clone().respond(request), CancellationToken::new()).await;
+    }
+
+    fn respond(self: Arc<Self>, request: Request<Body>) -> ResponseFuture {
+        Box::pin(async move {
+            let method = request.method().clone();
+            let authorization = request.headers().get(http::header::AUTHORIZATION);
+            let authorization = authorization.and_then(|value| value.to_str().ok());
+            let caller = self.region.login.authenticate(authorization, now() / 1000).ok();
+            let is_anonymous =
+                caller.is_none() && !super::cluster_webhooks::is_admission(&self.region, request.uri().path());
+
+            // Requests without a principal have one share together.
+            let principal = caller.unwrap_or_default().object;
+            let work = async { receive(&self.region, request, is_anonymous).await.map(full) };
+            let response = self.budget.respond(&principal, method == Method::GET, self.limits.send_timeout, work).await;
+            let response = response.unwrap_or_else(too_many_unread);
+
+            if method == Method::HEAD { response.map(|_| Body::default()) } else { response }
+        })
     }
 }
 
+fn too_many_unread() -> Response<Body> {
+    let message = "Earlier responses to this principal have not been read. Read or cancel them, and try again.";
+    Reply::error(&ArmError::new(429, "TooManyRequests", message)).response().map(full)
+}
+
 /// Reads the body and responds.
-async fn receive(region: &Arc<Region>, request: Request<Incoming>) -> Response<Bytes> {
+async fn receive(region: &Arc<Region>, request: Request<Body>, is_anonymous: bool) -> Response<Bytes> {
     let (parts, body) = request.into_parts();
-    let authorization = parts.headers.get(http::header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let is_anonymous = region.login.check(authorization, now() / 1000).is_err()
-        && !super::cluster_webhooks::is_admission(region, parts.uri.path());
     let limit = if is_anonymous { MAX_ANONYMOUS_BODY } else { MAX_BODY };
-    match tokio::time::timeout(PATIENCE, Limited::new(body, limit).collect()).await {
+    let body: Body = Limited::new(body, limit).boxed_unsync();
+    match tokio::time::timeout(PATIENCE, body.collect()).await {
         Ok(Ok(body)) => handle(region, Request::from_parts(parts, body.to_bytes())).await,
         // The response names what is wrong with the token.
         Ok(Err(_)) if is_anonymous => handle(region, Request::from_parts(parts, Bytes::new())).await,

@@ -12,6 +12,7 @@ mod poll;
 mod private_access;
 mod real_vms;
 mod resources;
+mod serving;
 mod vaults;
 
 use std::sync::Arc;

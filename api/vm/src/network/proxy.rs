@@ -78,11 +78,9 @@ pub fn api_server(router: &Router, port: watch::Receiver<Option<u16>>) -> Result
     })
 }
 
-async fn to_api_server(mut client: TcpStream, port: Option<u16>) -> Result<()> {
-    let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, port.context("the region does not run")?)).await?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    copy_bidirectional(&mut client, &mut server).await?;
+async fn to_api_server(client: TcpStream, port: Option<u16>) -> Result<()> {
+    let server = TcpStream::connect((Ipv4Addr::LOCALHOST, port.context("the region does not run")?)).await?;
+    kelson_wire::serve::relay(client, server).await;
     Ok(())
 }
 

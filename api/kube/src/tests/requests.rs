@@ -6,6 +6,7 @@ mod bodies;
 mod configured;
 mod decoding;
 mod event_expiry;
+mod delivery;
 mod external;
 mod fairness;
 mod faults;

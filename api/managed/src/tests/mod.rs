@@ -15,6 +15,7 @@ mod private_access;
 mod real_vms;
 mod resources;
 mod strictness;
+mod serving;
 mod vaults;
 
 use std::sync::Arc;

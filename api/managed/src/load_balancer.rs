@@ -106,14 +106,15 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
     let (mut needed, mut is_complete) = (HashSet::new(), true);
     for service in services {
         let (namespace, name) = (text(&service["metadata"]["namespace"]), text(&service["metadata"]["name"]));
-        let address = if internal::is_internal(service) {
-            internal::address(region, cluster, service, &taken)
+        // With the id of the user's subnet or public address that the load balancer joins.
+        let (address, joined) = if internal::is_internal(service) {
+            (internal::address(region, cluster, service, &taken), internal::other_subnet(cluster, service))
         } else if requested_address(service).is_empty() && annotation(service, "pip-name").is_empty() {
             let id = format!("{folder}kubernetes-a{}", text(&service["metadata"]["uid"]).replace('-', ""));
             needed.insert(id.to_lowercase());
-            own_address(region, cluster, &id, service).await?
+            (own_address(region, cluster, &id, service).await?, None)
         } else {
-            users_address(region, cluster, service)
+            users_address(region, cluster, service).unzip()
         };
         let Some(address) = address else {
             let line =
@@ -123,6 +124,12 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
             continue;
         };
         if address != present_address(service) {
+            if let Some(refusal) = joined.and_then(|id| join_refusal(region, cluster, &id)) {
+                let line = format!("SyncLoadBalancerFailed: Service {namespace}/{name}: {refusal}");
+                region.host.log(&cluster.uid, COMPONENT, &line);
+                is_complete = false;
+                continue;
+            }
             let patch = json!({"status": {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}});
             // One Service that cannot be changed must not keep the others waiting.
             let patched =
@@ -138,6 +145,17 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
     }
     internal::sync_private_links(region, cluster, services).await?;
     Ok(is_complete)
+}
+
+/// The reason why the identity of a cluster may not join a subnet or a public address; `None` if it may.
+fn join_refusal(region: &Region, cluster: &Cluster, id: &str) -> Option<String> {
+    let action = format!("{}/join/action", ResourceId::parse(id).unwrap_or_default().kind());
+    (!region.allows_cluster(cluster, &action, id)).then(|| {
+        format!(
+            "LinkedAuthorizationFailed: the identity of the cluster lacks the action '{action}' on '{id}'. Give the \
+             cluster a managed identity with the role Network Contributor there."
+        )
+    })
 }
 
 /// The address that is created for a Service.
@@ -163,14 +181,15 @@ async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Val
     Ok(resource["properties"]["ipAddress"].as_str().map(String::from))
 }
 
-/// The address that a Service names, in the node resource group or in the group that it names.
-fn users_address(region: &Region, cluster: &Cluster, service: &Value) -> Option<String> {
+/// The address that a Service names, in the node resource group or in the group that it names, and its id.
+fn users_address(region: &Region, cluster: &Cluster, service: &Value) -> Option<(String, String)> {
     let group = Some(annotation(service, "load-balancer-resource-group")).filter(|group| !group.is_empty());
     let group = group.unwrap_or(cluster.node_resource_group());
     let folder = format!("/subscriptions/{}/resourceGroups/{group}/providers/{KIND}/", cluster.subscription);
-    let found = region.resources.list(&folder.to_lowercase()).into_iter().find(|(_, address)| {
+    let found = region.children(&folder.to_lowercase()).into_iter().find(|(_, address)| {
         address["properties"]["ipAddress"] == requested_address(service)
             || text(&address["name"]).eq_ignore_ascii_case(annotation(service, "pip-name"))
     });
-    found?.1["properties"]["ipAddress"].as_str().map(String::from)
+    let (id, resource) = found?;
+    Some((resource["properties"]["ipAddress"].as_str()?.to_owned(), id))
 }

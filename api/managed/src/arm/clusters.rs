@@ -12,7 +12,6 @@ use super::{generic, groups, pools, run_command};
 use crate::cluster::version::{self, Version};
 use crate::cluster::{Cluster, ClusterRequest, Rotations};
 use crate::error::{ArmError, ArmResult};
-use crate::login::Caller;
 use crate::region::{OperationKind, Region, now};
 use crate::upgrade::removed_apis;
 
@@ -107,7 +106,7 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
             now: now(),
         };
         let mut cluster = Cluster::merged(record.as_ref(), &request)?;
-        check_kubelet_identity(region, caller, &cluster, record.as_ref())?;
+        region.authorize_cluster(caller, &cluster, record.as_ref(), &body)?;
         region.check_provisioning(&cluster, record.as_ref())?;
         region.check_quota(key, &cluster)?;
         region.place_pools(&mut cluster, record.as_ref())?;
@@ -128,25 +127,6 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
     let (cluster, operation) = region.begin(key, kind, change).await?;
     let reply = Reply::json(if before.is_none() { 201 } else { 200 }, cluster.document());
     Ok(reply.started(region, &cluster.location, &operation))
-}
-
-/// Pods can read secrets with the identity of the kubelets, so choosing it needs the right to assign it.
-fn check_kubelet_identity(
-    region: &Region,
-    caller: &Caller,
-    cluster: &Cluster,
-    before: Option<&Cluster>,
-) -> ArmResult<()> {
-    let path = ["identityProfile", "kubeletidentity", "resourceId"];
-    let id = cluster.property(&path);
-    match id.as_str().filter(|_| before.is_none_or(|before| before.property(&path) != id)) {
-        Some(id) => region.authorize(
-            caller,
-            "microsoft.managedidentity/userassignedidentities/assign/action",
-            &id.to_lowercase(),
-        ),
-        None => Ok(()),
-    }
 }
 
 /// What a changed document is about, for the state that clients see meanwhile.

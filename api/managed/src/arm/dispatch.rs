@@ -25,11 +25,9 @@ pub fn guard(region: &Region, request: &Request) -> ArmResult<()> {
             let message = format!("The subscription '{id}' could not be found.");
             return Err(ArmError::new(404, "SubscriptionNotFound", message));
         }
-        // Each client reads these at its login. Only the client that began an operation knows its random id.
-        ["tenants"]
-        | ["subscriptions"]
-        | ["subscriptions", _]
-        | [
+        // Each client reads these at its login.
+        ["tenants"] | ["subscriptions"] | ["subscriptions", _] if request.method == Method::GET => return Ok(()),
+        [
             "subscriptions",
             _,
             "providers",
@@ -37,9 +35,9 @@ pub fn guard(region: &Region, request: &Request) -> ArmResult<()> {
             "locations",
             _,
             "operations" | "operationresults",
-            _,
+            id,
         ] if request.method == Method::GET => {
-            return Ok(());
+            return region.authorize_operation(&request.caller, id);
         }
         _ => {}
     }
@@ -75,7 +73,7 @@ pub async fn route(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> 
     guard(region, request)?;
     let lower = request.lower();
     let path: Vec<&str> = lower.iter().map(String::as_str).collect();
-    if let Some(reply) = roles::read(region, request) {
+    if let Some(reply) = roles::route(region, request).await {
         return reply;
     }
     match path[..] {

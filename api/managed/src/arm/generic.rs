@@ -118,9 +118,9 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
     if id.is(VAULTS) {
         region.prepare_vault(id, &mut body).await?;
     } else if id.is("Microsoft.KeyVault/vaults/secrets") {
-        vaults::take_secret(region, id, &mut body).await?;
+        vaults::take_secret(region, &request.caller, id, &mut body).await?;
     }
-    let stored = region.put_resource(id, |before| {
+    let requested = |before: Option<&Value>| -> ArmResult<Value> {
         if request.method == Method::PUT {
             return Ok(body);
         }
@@ -131,6 +131,12 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
             merged["tags"] = body["tags"].clone();
         }
         Ok(merged)
+    };
+    let stored = region.put_resource(id, |before| {
+        let resource = requested(before)?;
+        region.authorize_resource(&request.caller, id, &resource, before)?;
+        region.check_assignable(id, &resource, before)?;
+        Ok(resource)
     });
     let (is_new, resource) = stored.await?;
     Ok(Reply::json(if is_new { 201 } else { 200 }, resource))

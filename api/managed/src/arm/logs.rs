@@ -101,7 +101,7 @@ fn sent_to(region: &Region, cluster: &Cluster, workspace: &str) -> Sent {
     let has_logs =
         |settings: &Value| settings["logs"].as_array().into_iter().flatten().any(|log| log["enabled"] == true);
     let folder = format!("{}/providers/microsoft.insights/diagnosticsettings/", cluster.id().to_lowercase());
-    let diagnostics = region.resources.list(&folder).iter().any(|(_, settings)| {
+    let diagnostics = region.children(&folder).iter().any(|(_, settings)| {
         is_it(settings["properties"]["workspaceId"].as_str()) && has_logs(&settings["properties"])
     });
     Sent { diagnostics, insights: is_it(cluster.insights_workspace()) }

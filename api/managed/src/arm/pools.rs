@@ -158,7 +158,9 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
     let changed = change(region, key, &name, kind, |cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;
         cluster.check_user_pool(&name)?;
+        let stored = cluster.clone();
         cluster.put_pool(&name, properties, region.catalogue, now())?;
+        region.authorize_cluster(&request.caller, cluster, Some(&stored), &Value::Null)?;
         pool::check_all(cluster.live_pools().map(|record| &record.pool))
     });
     let (cluster, operation) = changed.await?;

@@ -1,32 +1,92 @@
-//! Reads of role definitions, and lists of role assignments. Writes are those of `generic`.
+//! Role definitions, and lists of role assignments. Single assignments are resources of `generic`.
 
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::request::{Reply, Request};
+use super::{generic, groups};
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::{self, ASSIGNMENT, DEFINITION};
 use crate::region::Region;
 use crate::resource::ResourceId;
 
 /// Responds if the request is one of these.
-pub fn read(region: &Region, request: &Request) -> Option<ArmResult<Reply>> {
-    let id = ResourceId::parse(&request.path()).filter(|_| request.method == Method::GET)?;
-    match (id.is(DEFINITION), id.is(ASSIGNMENT), id.is_resource()) {
-        (true, _, true) => {
-            let found = region.roles().into_iter().find(|role| rbac::has_id(role, id.name()));
-            let message = format!("The specified role definition with ID '{}' does not exist.", id.name());
-            Some(found.map(Reply::ok).ok_or_else(|| ArmError::new(404, "RoleDefinitionDoesNotExist", message)))
-        }
-        (true, _, false) => Some(Ok(Reply::list(definitions(region, request)))),
-        (_, true, false) => Some(Ok(Reply::list(assignments(region, request, &id.scope.to_lowercase())))),
-        _ => None,
+pub async fn route(region: &Region, request: &Request) -> Option<ArmResult<Reply>> {
+    let id = ResourceId::parse(&request.path())?;
+    let scope = id.scope.to_lowercase();
+    if id.is(ASSIGNMENT) && !id.is_resource() && request.method == Method::GET {
+        return Some(Ok(Reply::list(assignments(region, request, &scope))));
     }
+    if !id.is(DEFINITION) {
+        return None;
+    }
+
+    Some(match (&request.method, id.is_resource()) {
+        (&Method::GET, false) => Ok(Reply::list(definitions(region, request, &scope))),
+        (&Method::GET | &Method::HEAD, true) => {
+            let mut roles = region.visible_roles(&request.caller, &scope).into_iter();
+            let found = roles.find(|role| rbac::has_id(role, id.name())).ok_or_else(|| missing(&id));
+            found.map(|role| if request.method == Method::GET { Reply::ok(role) } else { Reply::empty(204) })
+        }
+        (&Method::PUT | &Method::PATCH, true) if id.subscription.is_some() => put(region, request, &id).await,
+        (&Method::DELETE, true) if id.subscription.is_some() => delete(region, request, &id).await,
+        _ => return None,
+    })
+}
+
+fn missing(id: &ResourceId) -> ArmError {
+    let message = format!("The specified role definition with ID '{}' does not exist.", id.name());
+    ArmError::new(404, "RoleDefinitionDoesNotExist", message)
+}
+
+async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
+    if let Some(group) = &id.group {
+        groups::existing(region, &group.to_lowercase())?;
+    }
+    let body = request.json()?;
+    let stored_id = region.custom_role_id(id.name());
+    region.check_locks(&stored_id.text, false)?;
+
+    let stored = region.put_resource(&stored_id, |before| {
+        let mut role = match request.method {
+            Method::PATCH => before.cloned().ok_or_else(|| missing(id))?,
+            _ => json!({}),
+        };
+        generic::merge(&mut role, &body);
+        complete_scopes(&mut role, before, &id.scope)?;
+        region.check_role_change(&request.caller, &stored_id, &role, before)?;
+        Ok(role)
+    });
+    let (is_new, role) = stored.await?;
+    Ok(Reply::json(if is_new { 201 } else { 200 }, role))
+}
+
+/// A role without `assignableScopes` keeps those that it had, or gets the scope of its request.
+fn complete_scopes(role: &mut Value, before: Option<&Value>, requested: &str) -> ArmResult<()> {
+    let invalid = || ArmError::parameter("assignableScopes", "A role needs properties with a list of scopes.");
+    let properties = role["properties"].as_object_mut().ok_or_else(invalid)?;
+    let scopes = properties.entry("assignableScopes").or_insert_with(|| json!([]));
+    let listed = scopes.as_array().filter(|all| all.iter().all(Value::is_string)).ok_or_else(invalid)?;
+
+    if listed.is_empty() {
+        let earlier = before.map(|before| &before["properties"]["assignableScopes"]);
+        let earlier = earlier.filter(|earlier| earlier.as_array().is_some_and(|all| !all.is_empty()));
+        *scopes = earlier.cloned().unwrap_or_else(|| json!([requested]));
+    }
+    Ok(())
+}
+
+async fn delete(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
+    let stored_id = region.custom_role_id(id.name());
+    region.check_locks(&stored_id.text, true)?;
+
+    let deleted = region.delete_role(&request.caller, &stored_id).await?;
+    Ok(deleted.map_or_else(|| Reply::empty(204), Reply::ok))
 }
 
 /// Clients look the id of a role up by its name before they assign it.
-fn definitions(region: &Region, request: &Request) -> Vec<Value> {
-    let mut roles = region.roles();
+fn definitions(region: &Region, request: &Request, scope: &str) -> Vec<Value> {
+    let mut roles = region.visible_roles(&request.caller, scope);
     let Some(name) = request.filter("roleName eq") else { return roles };
     roles.retain(|role| role["properties"]["roleName"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
     let unknown = || vec![rbac::role_without_permissions(&region.identity().subscription, name)];

@@ -159,7 +159,7 @@ fn principal(region: &Region, cluster: &Cluster, pod: &Value, parameters: &Value
                 && audiences.any(|audience| audience == "api://AzureADTokenExchange")
         };
         let is_federated = |key: &str| {
-            let credentials = region.resources.list(&format!("{key}/federatedidentitycredentials/"));
+            let credentials = region.children(&format!("{key}/federatedidentitycredentials/"));
             credentials.iter().any(|(_, credential)| trusts(&credential["properties"]))
         };
         let missing = || format!("AADSTS70021: No matching federated identity record found for {subject}");

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
+use crate::login::Caller;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
 use crate::vault::{Permission, Secret, Vault};
@@ -130,13 +131,15 @@ fn parent(region: &Region, id: &ResourceId) -> ArmResult<Vault> {
 }
 
 /// `Microsoft.KeyVault/vaults/secrets`: puts the value of a request into the vault, and the secret's ids into `body`.
-pub async fn take_secret(region: &Region, id: &ResourceId, body: &mut Value) -> ArmResult<()> {
+pub async fn take_secret(region: &Region, caller: &Caller, id: &ResourceId, body: &mut Value) -> ArmResult<()> {
     let vault = parent(region, id)?;
     if body["properties"]["value"].is_null() {
         return Ok(());
     }
     // A request that is refused must not replace the value.
-    region.completed(id, body.clone(), region.resource(&id.text).as_ref())?;
+    let before = region.resource(&id.text);
+    region.authorize_resource(caller, id, body, before.as_ref())?;
+    region.completed(id, body.clone(), before.as_ref())?;
     let mut request = body["properties"].clone();
     request["tags"] = body["tags"].clone();
     let secret = region.set_secret(&vault, id.name(), &request).await?;

@@ -41,7 +41,7 @@ pub async fn exchange(region: &Region, form: &[(String, String)]) -> TokenRespon
     // These claims only choose the credential and the cluster. The review decides.
     let claims = assertion.split('.').nth(1).and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
     let claims: Value = claims.and_then(|claims| serde_json::from_slice(&claims).ok()).unwrap_or_default();
-    let mut credentials = region.resources.list(&format!("{key}/federatedidentitycredentials/")).into_iter();
+    let mut credentials = region.children(&format!("{key}/federatedidentitycredentials/")).into_iter();
     let credential = credentials.find(|(_, credential)| {
         credential["properties"]["issuer"] == claims["iss"] && credential["properties"]["subject"] == claims["sub"]
     });

@@ -48,6 +48,15 @@ impl Cluster {
         kind.contains("SystemAssigned").then(|| guid(&format!("{}/identity", self.uid)))
     }
 
+    /// The beginning, in lower case, of the ids in its node resource group.
+    pub(crate) fn node_group_prefix(&self) -> String {
+        format!("/subscriptions/{}/resourcegroups/{}/", self.subscription, self.node_resource_group()).to_lowercase()
+    }
+
+    pub(crate) fn is_in_node_group(&self, id: &str) -> bool {
+        id.to_lowercase().starts_with(&self.node_group_prefix())
+    }
+
     /// An identity that the service keeps in the node resource group. `owner` makes its ids differ from the others.
     fn own_identity(&self, name: &str, owner: &str) -> Value {
         let (subscription, group) = (&self.subscription, self.node_resource_group());

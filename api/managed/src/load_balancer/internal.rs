@@ -34,13 +34,31 @@ fn range_of(region: &Region, subnet: &str) -> Option<Ipv4Net> {
     all.filter_map(Value::as_str).find_map(ipv4_range::parse)
 }
 
+/// Ids of the user's subnets that have nodes.
+fn node_subnets(cluster: &Cluster) -> impl Iterator<Item = &str> {
+    cluster.pools.iter().filter_map(|record| record.pool.rest.get("vnetSubnetID")?.as_str())
+}
+
+/// Id of the subnet with this name in the network of the subnet `nodes`.
+fn sibling(nodes: &str, name: &str) -> Option<String> {
+    Some(format!("{}/{name}", nodes.rsplit_once('/')?.0))
+}
+
+/// Id of the subnet that a Service names, unless it has nodes: the creator of their pool had the right to join it.
+pub fn other_subnet(cluster: &Cluster, service: &Value) -> Option<String> {
+    let name = Some(annotation(service, "load-balancer-internal-subnet")).filter(|name| !name.is_empty())?;
+    let id = sibling(node_subnets(cluster).next()?, name)?;
+    let has_nodes = node_subnets(cluster).any(|own| own.eq_ignore_ascii_case(&id));
+    (!has_nodes).then_some(id)
+}
+
 /// The address of a Service: in the subnet that it names, or else in that of the nodes. New ones count down from the
 /// end of the subnet. `None` if the named subnet is missing, is full, or does not contain the requested address.
 pub fn address(region: &Region, cluster: &Cluster, service: &Value, taken: &HashSet<String>) -> Option<String> {
-    let nodes = cluster.pools.iter().find_map(|record| record.pool.rest.get("vnetSubnetID")?.as_str());
+    let nodes = node_subnets(cluster).next();
     let subnet = match (nodes, annotation(service, "load-balancer-internal-subnet")) {
         (_, "") => nodes.and_then(|id| range_of(region, id)),
-        (Some(id), name) => Some(range_of(region, &format!("{}/{name}", id.rsplit_once('/')?.0))?),
+        (Some(id), name) => Some(range_of(region, &sibling(id, name)?)?),
         (None, "aks-subnet") => None,
         (None, _) => return None,
     };

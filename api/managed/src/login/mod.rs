@@ -253,6 +253,11 @@ impl Login {
         token::sign(&self.key, Kind::Access, now + ACCESS_LIFE)
     }
 
+    /// Whether `given` is the secret of the service principal.
+    pub(crate) fn is_secret(&self, given: &str) -> bool {
+        self.same(given, &self.identity.secret)
+    }
+
     /// Compares in constant time.
     fn same(&self, given: &str, known: &str) -> bool {
         hmac::verify(&self.key, given.as_bytes(), hmac::sign(&self.key, known.as_bytes()).as_ref()).is_ok()

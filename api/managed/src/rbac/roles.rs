@@ -18,7 +18,7 @@ const OBSERVED: &str = "apps/controllerrevisions discovery.k8s.io/endpointslices
     limitranges metrics.k8s.io/nodes metrics.k8s.io/pods namespaces resourcequotas";
 
 /// Id, name and management actions. `-` begins an exception, and `~` stands for the type of clusters.
-const ROLES: [(&str, &str, &str); 24] = [
+const ROLES: [(&str, &str, &str); 26] = [
     ("8e3af657-a8ff-443c-a75c-2fe8c4bcb635", "Owner", "*"),
     (
         "b24988ac-6180-42a0-ab88-20f7382dd24c",
@@ -31,14 +31,35 @@ const ROLES: [(&str, &str, &str); 24] = [
     ("8311e382-0749-4cb8-b61a-304f252e45ec", "AcrPush", "Microsoft.ContainerRegistry/registries/push/write"),
     ("4d97b98b-1d4f-4787-a291-c67834d212e7", "Network Contributor", "Microsoft.Network/*"),
     ("befefa01-2a29-4197-83a8-272ff33ce314", "DNS Zone Contributor", "Microsoft.Network/dnsZones/*"),
-    ("b12aa53e-6015-4669-85d0-8515ebb3ae7f", "Private DNS Zone Contributor", "Microsoft.Network/privateDnsZones/*"),
+    (
+        "b12aa53e-6015-4669-85d0-8515ebb3ae7f",
+        "Private DNS Zone Contributor",
+        "Microsoft.Network/privateDnsZones/* Microsoft.Network/virtualNetworks/read \
+         Microsoft.Network/virtualNetworks/join/action",
+    ),
     (
         "f1a07417-d97a-45cb-824c-7a7467783830",
         "Managed Identity Operator",
         "Microsoft.ManagedIdentity/userAssignedIdentities/read \
          Microsoft.ManagedIdentity/userAssignedIdentities/assign/action",
     ),
-    ("73c42c96-874c-492b-b04d-ab87d138a893", "Log Analytics Reader", "*/read"),
+    (
+        "73c42c96-874c-492b-b04d-ab87d138a893",
+        "Log Analytics Reader",
+        "*/read -Microsoft.OperationalInsights/workspaces/sharedKeys/read",
+    ),
+    (
+        "92aaf0da-9dab-42b6-94a3-d43ce8d16293",
+        "Log Analytics Contributor",
+        "*/read Microsoft.OperationalInsights/* Microsoft.Insights/diagnosticSettings/*",
+    ),
+    (
+        "749f88d5-cbae-40b8-bcfc-e573ddc772fa",
+        "Monitoring Contributor",
+        "*/read Microsoft.Insights/diagnosticSettings/* Microsoft.Insights/dataCollectionRules/* \
+         Microsoft.Insights/dataCollectionRuleAssociations/* \
+         Microsoft.OperationalInsights/workspaces/sharedKeys/action",
+    ),
     ("43d0d8ad-25c7-4714-9337-8ba259a9fe05", "Monitoring Reader", "*/read"),
     ("3913510d-42f4-4e42-8a64-420c390055eb", "Monitoring Metrics Publisher", ""),
     ("00482a5a-887f-4fb3-b363-3b7fe8e74483", "Key Vault Administrator", "Microsoft.KeyVault/vaults/*/read"),

@@ -1,8 +1,11 @@
 //! Azure RBAC: what the role assignments of a region allow.
 
+use std::sync::{Arc, OnceLock};
+
 use serde_json::Value;
 
 use super::Region;
+use super::operation::{OperationKind, OperationStatus, Target};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::{self, ASSIGNMENT, Action, Condition};
@@ -10,13 +13,39 @@ use crate::rbac::{self, ASSIGNMENT, Action, Condition};
 /// Prefix of the keys of the directory's groups among the region's resources.
 pub const GROUPS: &str = "/directory/groups/";
 
-fn lower(value: &Value) -> String {
+pub(super) fn lower(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_lowercase()
 }
 
 /// The last segment of the id of an assignment's role.
-fn role_of(assignment: &Value) -> String {
+pub(super) fn role_of(assignment: &Value) -> String {
     lower(&assignment["properties"]["roleDefinitionId"]).rsplit('/').next().unwrap_or_default().to_owned()
+}
+
+/// The role assignments of some principals, for several checks in a row.
+pub(super) struct Grants<'a> {
+    region: &'a Region,
+    assignments: Vec<Arc<Value>>,
+    /// Built with the first assignment that applies.
+    roles: OnceLock<Vec<Value>>,
+}
+
+impl Grants<'_> {
+    /// Whether one of the assignments allows an action on `scope`, which is in lower case.
+    pub(super) fn allows(&self, action: Action<'_>, scope: &str) -> bool {
+        let applying = self.assignments.iter().filter(|assignment| {
+            let properties = &assignment["properties"];
+            // An earlier release stored any condition. One that cannot be evaluated allows nothing.
+            let condition = properties["condition"].as_str().filter(|text| !text.is_empty());
+            rbac::contains(&lower(&properties["scope"]), scope)
+                && condition.is_none_or(|text| Condition::parse(text).is_ok_and(|parsed| parsed.holds(action)))
+        });
+
+        applying.map(|assignment| role_of(assignment)).any(|id| {
+            let roles = self.roles.get_or_init(|| self.region.roles());
+            roles.iter().any(|role| rbac::has_id(role, &id) && rbac::allows(role, action))
+        })
+    }
 }
 
 impl Region {
@@ -33,22 +62,22 @@ impl Region {
         rbac::built_in_roles(&self.identity().subscription).chain(custom).collect()
     }
 
+    /// An object id and the ids of its groups, in lower case.
+    pub(super) fn principals_of(&self, object: &str) -> Vec<String> {
+        let mut principals = self.groups_of(object);
+        principals.push(object.to_lowercase());
+        principals
+    }
+
+    pub(super) fn grants(&self, principals: &[String]) -> Grants<'_> {
+        let all = self.resources_of(ASSIGNMENT).into_iter().map(|(_, assignment)| assignment);
+        let own = all.filter(|assignment| principals.contains(&lower(&assignment["properties"]["principalId"])));
+        Grants { region: self, assignments: own.collect(), roles: OnceLock::new() }
+    }
+
     /// Whether a role assignment allows one of these principals an action on `scope`, which is in lower case.
     pub(crate) fn is_assigned(&self, principals: &[String], action: Action<'_>, scope: &str) -> bool {
-        let assigned = self.resources_of(ASSIGNMENT).into_iter().filter(|(_, assignment)| {
-            let properties = &assignment["properties"];
-            // An earlier release stored any condition. One that cannot be evaluated allows nothing.
-            let condition = properties["condition"].as_str().filter(|text| !text.is_empty());
-            principals.contains(&lower(&properties["principalId"]))
-                && rbac::contains(&lower(&properties["scope"]), scope)
-                && condition.is_none_or(|text| Condition::parse(text).is_ok_and(|parsed| parsed.holds(action)))
-        });
-        let assigned: Vec<String> = assigned.map(|(_, assignment)| role_of(&assignment)).collect();
-        !assigned.is_empty()
-            && self
-                .roles()
-                .iter()
-                .any(|role| assigned.iter().any(|id| rbac::has_id(role, id)) && rbac::allows(role, action))
+        self.grants(principals).allows(action, scope)
     }
 
     /// Checks that a caller may take a management action on `scope`, which is in lower case.
@@ -56,12 +85,7 @@ impl Region {
     /// # Errors
     /// 403 `AuthorizationFailed`.
     pub(crate) fn authorize(&self, caller: &Caller, action: &str, scope: &str) -> ArmResult<()> {
-        if caller.is_owner {
-            return Ok(());
-        }
-        let mut principals = self.groups_of(&caller.object);
-        principals.push(caller.object.clone());
-        if self.is_assigned(&principals, Action::Management(action), scope) {
+        if caller.is_owner || self.is_assigned(&self.principals_of(&caller.object), Action::Management(action), scope) {
             return Ok(());
         }
         let message = format!(
@@ -72,16 +96,30 @@ impl Region {
         Err(ArmError::new(403, "AuthorizationFailed", message))
     }
 
-    /// Refuses a new role with the GUID of another one, whose assignments would get its permissions.
-    pub(super) fn check_role(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
-        let is_new = before.is_none() && lower(&resource["type"]).eq_ignore_ascii_case(rbac::DEFINITION);
-        if is_new && self.roles().iter().any(|role| rbac::has_id(role, &lower(&resource["name"]))) {
-            return Err(ArmError::conflict("RoleDefinitionWithSameNameExists", "A role with this id exists already."));
+    /// Checks that a caller may read the cluster or the pool of an operation, whose result is its document.
+    ///
+    /// A deletion removes the assignments on its target, so its random id is enough while there is no document to show.
+    pub(crate) fn authorize_operation(&self, caller: &Caller, id: &str) -> ArmResult<()> {
+        let Some(operation) = self.operations.get(id) else { return Ok(()) };
+        let cluster = match &operation.target {
+            Target::Cluster(key) => self.clusters.get(key),
+            Target::Group(_) | Target::Operation(_) => None,
+        };
+        let is_deleting = operation.kind == OperationKind::Delete && operation.status == OperationStatus::InProgress;
+        let Some(cluster) = cluster.filter(|_| !is_deleting) else { return Ok(()) };
+
+        let scope = cluster.id().to_lowercase();
+        let for_cluster = self.authorize(caller, "microsoft.containerservice/managedclusters/read", &scope);
+        match &operation.pool {
+            Some(pool) if for_cluster.is_err() => {
+                let scope = format!("{scope}/agentpools/{}", pool.to_lowercase());
+                self.authorize(caller, "microsoft.containerservice/managedclusters/agentpools/read", &scope)
+            }
+            _ => for_cluster,
         }
-        Ok(())
     }
 
-    /// Refuses a role assignment that changes, or that exists under another name.
+    /// Refuses a role assignment that changes, that exists under another name, or whose name another scope has.
     pub(super) fn check_role_assignment(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
         if !lower(&resource["type"]).eq_ignore_ascii_case(ASSIGNMENT) {
             return Ok(());
@@ -89,15 +127,18 @@ impl Region {
         let meaning =
             |one: &Value| (role_of(one), lower(&one["properties"]["principalId"]), lower(&one["properties"]["scope"]));
         let wanted = meaning(resource);
-        match before {
-            Some(before) if meaning(before) != wanted => {
-                let message = "Tenant ID, application ID, principal ID, and scope are not allowed to be updated.";
-                Err(ArmError::bad("RoleAssignmentUpdateNotPermitted", message))
-            }
-            None if self.resources_of(ASSIGNMENT).iter().any(|(_, other)| meaning(other) == wanted) => {
-                Err(ArmError::conflict("RoleAssignmentExists", "The role assignment already exists."))
-            }
-            _ => Ok(()),
+        let others = if before.is_none() { self.resources_of(ASSIGNMENT) } else { Vec::new() };
+
+        let is_name_taken = others.iter().any(|(_, other)| lower(&other["name"]) == lower(&resource["name"]));
+        if is_name_taken || before.is_some_and(|before| meaning(before) != wanted) {
+            let message = "Tenant ID, application ID, principal ID, and scope are not allowed to be updated. Give the \
+                           role assignment a new name.";
+            return Err(ArmError::bad("RoleAssignmentUpdateNotPermitted", message));
         }
+
+        if others.iter().any(|(_, other)| meaning(other) == wanted) {
+            return Err(ArmError::conflict("RoleAssignmentExists", "The role assignment already exists."));
+        }
+        Ok(())
     }
 }

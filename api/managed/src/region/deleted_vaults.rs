@@ -34,7 +34,7 @@ impl Region {
     }
 
     /// The record of a deleted vault. One that is left beside its vault, after a crash or a recovery, does not count.
-    fn deleted_vault(&self, name: &str) -> Option<std::sync::Arc<Value>> {
+    pub(super) fn deleted_vault(&self, name: &str) -> Option<std::sync::Arc<Value>> {
         let found = self.resources.get(&format!("{DELETED}{}", name.to_lowercase()))?;
         (!is_expired(&found) && self.resources.get(&text(&found["vault"]["id"])).is_none()).then_some(found)
     }

@@ -32,7 +32,7 @@ impl Region {
             cluster.envelope.get_mut("identity").and_then(|identity| identity.get_mut("userAssignedIdentities"));
         let earlier = before.and_then(|before| before.envelope.get("identity")).unwrap_or(&Value::Null);
         for (id, ids) in assigned.and_then(Value::as_object_mut).into_iter().flatten() {
-            *ids = match (self.resource(id), earlier["userAssignedIdentities"].get(id)) {
+            *ids = match (self.user_assigned_identity(id), earlier["userAssignedIdentities"].get(id)) {
                 (Some(found), _) => {
                     let properties = &found["properties"];
                     json!({"clientId": properties["clientId"], "principalId": properties["principalId"]})

@@ -11,7 +11,6 @@ use crate::cluster::{AuthorizedRanges, Cluster, PrivateAddress, PrivateZone, inv
 use crate::error::{ArmError, ArmResult};
 use crate::ipv4_range;
 use crate::pool::{GATEWAY, NODE_SUBNET};
-use crate::rbac::Action;
 use crate::resource::ResourceId;
 
 /// Tag of the resources that the region keeps for an API server, with the uid of its cluster.
@@ -132,14 +131,11 @@ impl Region {
         if !is_zone_name(cluster, &cluster.private_zone_name()) {
             return invalid(&format!("the zone must be privatelink.{}.azmk8s.io or a subzone of it", cluster.location));
         }
-        let assigned = cluster.envelope.get("identity").and_then(|one| one["userAssignedIdentities"].as_object());
-        let principals = assigned.into_iter().flatten().filter_map(|(_, ids)| ids["principalId"].as_str());
-        let principals: Vec<String> = principals.map(str::to_lowercase).collect();
-        let write = Action::Management("microsoft.network/privatednszones/a/write");
-        let is_owner = *cluster.property(&["servicePrincipalProfile", "clientId"]) == self.identity().client_id;
-        if !is_owner && !self.is_assigned(&principals, write, &zone.to_lowercase()) {
+        let record = format!("{zone}/A/{}", cluster.private_label());
+        if !self.allows_cluster(cluster, "Microsoft.Network/privateDnsZones/A/write", &record) {
             return invalid("the cluster needs a user-assigned identity with the role Private DNS Zone Contributor");
         }
+        self.check_locks(&record, false)?;
         let name = cluster.private_name();
         match self.clusters.list("").iter().any(|(key, other)| *key != cluster.key() && other.private_name() == name) {
             true => Err(ArmError::parameter("fqdnSubdomain", "Another cluster has this name in the private DNS zone.")),
@@ -153,8 +149,9 @@ impl Region {
         let Some(own) = &cluster.extensions.private_address else { return Ok(()) };
         let wanted = if cluster.deleting { Vec::new() } else { resources(cluster, own) };
         for (key, resource) in self.resources.list("/subscriptions/") {
-            if resource["tags"][OWNER_TAG] == cluster.uid && !wanted.iter().any(|(id, _)| id.eq_ignore_ascii_case(&key))
-            {
+            let is_left = resource["tags"][OWNER_TAG] == cluster.uid
+                && !wanted.iter().any(|(id, _)| id.eq_ignore_ascii_case(&key));
+            if is_left && self.may_change(cluster, &key, "delete") {
                 self.resources.delete(&key).await?;
             }
         }
@@ -165,10 +162,24 @@ impl Region {
             self.put_by_id(&network, json!({"location": cluster.location, "properties": properties})).await?;
         }
         for (id, mut body) in wanted {
+            if !self.may_change(cluster, &id, "write") {
+                tracing::warn!("{id} is not written: it is locked, or the identity of the cluster has no role on it");
+                continue;
+            }
             body["tags"] = json!({OWNER_TAG: cluster.uid});
             self.put_by_id(&id, body).await?;
         }
         Ok(())
+    }
+
+    /// Whether the region may `write` or `delete` a resource for an API server. Outside of the node resource group
+    /// these are only the parts of a DNS zone, with the present rights of the cluster's identity.
+    fn may_change(&self, cluster: &Cluster, id: &str, verb: &str) -> bool {
+        let kind = ResourceId::parse(id).map(|id| id.kind().to_lowercase()).unwrap_or_default();
+        cluster.is_in_node_group(id)
+            || (kind.starts_with("microsoft.network/privatednszones/")
+                && self.allows_cluster(cluster, &format!("{kind}/{verb}"), id)
+                && self.check_locks(id, verb == "delete").is_ok())
     }
 
     async fn put_by_id(&self, id: &str, body: Value) -> ArmResult<()> {

@@ -35,6 +35,14 @@ impl Region {
         all
     }
 
+    /// The resources directly in a collection, whose key ends with a slash. A caller with the right to write any type
+    /// can store a resource of that type further below, with any properties.
+    pub(crate) fn children(&self, collection: &str) -> Vec<(String, Arc<Value>)> {
+        let mut all = self.resources.list(collection);
+        all.retain(|(key, _)| !key[collection.len()..].contains('/'));
+        all
+    }
+
     /// The resource that a `PUT` of `body` would store in place of `before`.
     ///
     /// # Errors

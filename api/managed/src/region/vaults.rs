@@ -46,8 +46,7 @@ impl Region {
                     .into(),
             );
         }
-        let mut principals = self.groups_of(object);
-        principals.push(object.to_lowercase());
+        let principals = self.principals_of(object);
         let scope = if name.is_empty() { vault.key.clone() } else { vault.secret_key(name) };
         let action = permission.action();
         let (is_allowed, means) = if *vault.property("enableRbacAuthorization") == true {

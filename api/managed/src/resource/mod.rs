@@ -3,6 +3,7 @@
 pub mod deployment;
 mod id;
 mod inline;
+pub mod references;
 mod services;
 
 pub use id::{ResourceId, is_group_name};

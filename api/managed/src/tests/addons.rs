@@ -123,7 +123,9 @@ async fn internal_load_balancers_are_in_their_subnets_and_have_private_links() {
     put("c", "load-balancer-internal-subnet", "apps");
     put("d", "pls-create", "true");
     let pool = json!({"name": "system", "vnetSubnetID": api.id(&format!("{network}/subnets/nodes"))});
-    api.change("PUT", "", json!({"properties": {"agentPoolProfiles": [pool]}})).await;
+    let body = json!({"identity": {"type": "SystemAssigned"}, "properties": {"agentPoolProfiles": [pool]}});
+    let cluster = api.change("PUT", "", body).await;
+    api.assign(&network, "Network Contributor", cluster["identity"]["principalId"].as_str().unwrap()).await;
     assert_eq!(api.address_of(&format!("{SERVICES}/c"), "").await, "10.8.2.14");
     assert_eq!(api.address_of(&format!("{SERVICES}/d"), "").await, "10.8.1.254");
     for name in ["a", "b"] {

@@ -9,7 +9,8 @@ impl Api {
     pub(super) async fn assign(&self, scope: &str, role: &str, object: &str) {
         let filter = format!("roleName+eq+'{}'", role.replace(' ', "+"));
         let found = self.get(&format!("/providers/Microsoft.Authorization/roleDefinitions?$filter={filter}")).await;
-        let path = format!("{scope}/providers/Microsoft.Authorization/roleAssignments/{}", guid(role));
+        let name = guid(&format!("{scope} {role} {object}"));
+        let path = format!("{scope}/providers/Microsoft.Authorization/roleAssignments/{name}");
         let properties = json!({"principalId": object, "roleDefinitionId": found["value"][0]["id"]});
         assert_eq!(
             self.ok("PUT", &path, json!({"properties": properties})).await["properties"]["scope"],

@@ -12,6 +12,7 @@ mod poll;
 mod private_access;
 mod real_vms;
 mod resources;
+mod tenants;
 mod vaults;
 
 use std::sync::Arc;

@@ -155,5 +155,5 @@ async fn a_pod_mounts_a_secret_only_with_an_identity_of_its_own_that_may_read_it
 
     api.assign(GROUP, "Azure Kubernetes Service Contributor Role", super::identities::OBJECT).await;
     let body = json!({"properties": {"identityProfile": {"kubeletidentity": {"resourceId": app["id"]}}}});
-    assert_eq!(api.as_identity("").code("PUT", CLUSTER, body).await, "403 AuthorizationFailed");
+    assert_eq!(api.as_identity("").code("PUT", CLUSTER, body).await, "403 LinkedAuthorizationFailed");
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::arm::generic::merge;
 use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::{ArmError, ArmResult};
+use crate::login::Caller;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
 use crate::secrets;
@@ -59,15 +60,25 @@ impl Preview {
     /// Notes the request for a resource.
     ///
     /// # Errors
-    /// `InvalidTemplateDeployment` if the request would be refused.
-    pub fn put(&mut self, region: &Region, instance: &Instance, before: Option<&Value>, body: &Body) -> ArmResult<()> {
+    /// `InvalidTemplateDeployment` if the request would be refused, or its own error if the caller lacks a right.
+    pub fn put(
+        &mut self,
+        region: &Region,
+        caller: &Caller,
+        instance: &Instance,
+        before: Option<&Value>,
+        body: &Body,
+    ) -> ArmResult<()> {
         let id = ResourceId::parse(&instance.id).unwrap_or_default();
         let key = id.text.to_lowercase();
         if is_in_group(&id, CLUSTERS) {
             self.clusters.insert(key.clone(), None);
         }
-        let predicted = if body.is_open { Ok(None) } else { self.predict(region, &id, before, &body.value) };
+        let predicted = if body.is_open { Ok(None) } else { self.predict(region, caller, &id, before, &body.value) };
         let predicted = predicted.map_err(|error| {
+            if error.status == 403 {
+                return error;
+            }
             let message =
                 format!("The template deployment is not valid. The resource '{}' is refused: {error}", id.text);
             ArmError { target: error.target, ..ArmError::bad("InvalidTemplateDeployment", message) }
@@ -100,6 +111,7 @@ impl Preview {
     fn predict(
         &mut self,
         region: &Region,
+        caller: &Caller,
         id: &ResourceId,
         before: Option<&Value>,
         body: &Value,
@@ -130,6 +142,7 @@ impl Preview {
                 now: now(),
             };
             let mut cluster = Cluster::merged(stored.as_deref(), &request)?;
+            region.authorize_cluster(caller, &cluster, region.clusters.get(&key).as_deref(), body)?;
             region.check_quota(&key, &cluster)?;
             region.place_pools(&mut cluster, stored.as_deref())?;
             // The template may create the identities that this misses.
@@ -142,9 +155,12 @@ impl Preview {
             let cluster = self.clusters.get(&id.parent().to_lowercase()).cloned();
             let Some(mut cluster) = cluster.unwrap_or_else(|| stored.as_deref().cloned()) else { return Ok(None) };
             let properties = body["properties"].as_object().cloned().unwrap_or_default();
+            let earlier = cluster.clone();
             cluster.put_pool(id.name(), &properties, region.catalogue, now())?;
+            region.authorize_cluster(caller, &cluster, Some(&earlier), &Value::Null)?;
             return Ok(cluster.pool(id.name()).map(|record| cluster.pool_document(record)));
         }
+        region.authorize_resource(caller, id, body, region.resource(&id.text).as_ref())?;
         region.completed(id, body.clone(), before).map(Some)
     }
 }

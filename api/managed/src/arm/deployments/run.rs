@@ -265,8 +265,9 @@ impl<'a> Run<'a> {
             self.send(Method::PUT, &id.text, &body.value).await?;
         } else {
             let before = self.send(Method::GET, &id.text, &Value::Null).await.ok();
-            let region = self.region;
-            self.preview.iter_mut().try_for_each(|preview| preview.put(region, instance, before.as_ref(), &body))?;
+            if let Some(preview) = &mut self.preview {
+                preview.put(self.region, self.caller, instance, before.as_ref(), &body)?;
+            }
         }
         Ok(vec![id.text.clone()])
     }

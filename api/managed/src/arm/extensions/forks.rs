@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{backups, body};
 use crate::arm::changes::{check_running, throttle};
 use crate::arm::request::{Reply, Request};
-use crate::arm::{groups, locks};
+use crate::arm::{dispatch, groups};
 use crate::backup::{Seed, UploadPart, remove_secret_values};
 use crate::cluster::{Cluster, ClusterRequest, adoption};
 use crate::error::{ArmError, ArmResult};
@@ -57,8 +58,7 @@ impl<'a> NewCluster<'a> {
         let (group, lower_name) = (group.to_lowercase(), name.to_lowercase());
         let subscription = &region.identity().subscription;
         let scope = format!("/subscriptions/{subscription}/resourcegroups/{group}/providers/{CLUSTERS}/{lower_name}");
-        region.authorize(&request.caller, &format!("{CLUSTERS}/write"), &scope)?;
-        locks::check(region, request, &scope.split('/').skip(1).collect::<Vec<_>>())?;
+        dispatch::guard(region, &Request::on_behalf(&request.caller, Method::PUT, &scope, &Value::Null))?;
         let new = NewCluster { group: groups::existing(region, &group)?, name, key: format!("{group}/{lower_name}") };
         if region.clusters.get(&new.key).is_some() { Err(new.exists()) } else { Ok(new) }
     }
@@ -125,7 +125,9 @@ pub async fn fork(region: &Arc<Region>, request: &Request, source: &Cluster) -> 
     let size = source.live_pools().find(|record| record.pool.is_system()).map(|record| &record.pool.vm_size);
     let pools = json!([{"name": "system", "vmSize": size}]);
     let blank = new.record(region, json!({"location": source.location, "properties": {"agentPoolProfiles": pools}}))?;
-    new.create(region, copy(source, blank), Seed::Fork { key: source.key(), uid: source.uid.clone(), point }).await
+    let fork = copy(source, blank);
+    region.authorize_cluster(&request.caller, &fork, None, &Value::Null)?;
+    new.create(region, fork, Seed::Fork { key: source.key(), uid: source.uid.clone(), point }).await
 }
 
 /// Gives a new cluster the settings and pools of `source`. It keeps its own names, the SKU Base with the free tier and

@@ -159,12 +159,14 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
     let changed = change(region, key, &name, kind, |cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;
         cluster.check_user_pool(&name)?;
+        let stored = cluster.clone();
         let earlier = initial_taints(cluster, &name);
         cluster.put_pool(&name, properties, region.catalogue, now())?;
         if initial_taints(cluster, &name) != earlier {
             let message = format!("{INITIAL_TAINTS} can only be changed in agentPoolProfiles of the managed cluster.");
             return Err(ArmError::parameter(INITIAL_TAINTS, message));
         }
+        region.authorize_cluster(&request.caller, cluster, Some(&stored), &Value::Null)?;
         pool::check_all(cluster.live_pools().map(|record| &record.pool))
     });
     let (cluster, operation) = changed.await?;

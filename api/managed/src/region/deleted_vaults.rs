@@ -39,7 +39,7 @@ impl Region {
     }
 
     /// The record of a deleted vault. One that is left beside its vault, after a crash or a recovery, does not count.
-    fn deleted_vault(&self, name: &str) -> Option<std::sync::Arc<Value>> {
+    pub(super) fn deleted_vault(&self, name: &str) -> Option<std::sync::Arc<Value>> {
         let found = self.resources.get(&format!("{DELETED}{}", name.to_lowercase()))?;
         // The wall clock alone frees the name only of a vault that could be purged anyway.
         let time = if is_protected(&found) { self.clock.earliest() } else { now() };

@@ -16,6 +16,7 @@ mod real_vms;
 mod resources;
 mod strictness;
 mod serving;
+mod tenants;
 mod vaults;
 
 use std::sync::Arc;

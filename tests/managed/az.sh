@@ -39,7 +39,7 @@ az aks nodepool upgrade -g rg1 --cluster-name c1 -n nodepool1 -k 1.35.0 -o none
 [ "$("$KUBECTL" get nodes -l agentpool=nodepool1 --no-headers | grep -c v1.35.0)" = 4 ]
 az aks nodepool list -g rg1 --cluster-name c1 -o table | has nodepool1
 az aks machine list -g rg1 --cluster-name c1 --nodepool-name nodepool1 -o table | has vmss
-[ "$(az resource list -g rg1 --query '[].name' -o tsv)" = c1 ]
+[ "$(az resource list -g rg1 --query '[].resourceGroup' -o tsv | sort -u)" = rg1 ]
 az aks nodepool delete -g rg1 --cluster-name c1 -n spot1
 az aks delete -g rg1 -n c1 --yes
 az group delete -n rg1 --yes

@@ -117,8 +117,9 @@ async fn zones_stay_balanced_through_scaling_and_lost_machines() {
     let api = Api::start().await;
     api.create(json!({})).await;
     api.put_pool("zonal", json!({"count": 6, "availabilityZones": ["1", "2", "3"]})).await;
-    let first = api.machine_names("zonal").await.remove(0);
-    api.change("POST", "/agentPools/zonal/deleteMachines", json!({"machineNames": [first]})).await;
+    // The two oldest VMs that remain are in the same zone.
+    let names = api.machine_names("zonal").await;
+    api.change("POST", "/agentPools/zonal/deleteMachines", json!({"machineNames": names[1..3]})).await;
 
     for count in [3, 2, 3, 7, 5, 6] {
         api.put_pool("zonal", json!({"count": count})).await;
@@ -283,6 +284,7 @@ async fn a_count_of_outbound_addresses_replaces_the_chosen_ones() {
 
     let counted = network(json!({"managedOutboundIPs": {"count": 2}}));
     let cluster = api.change("PUT", "", json!({"properties": counted})).await;
-    let addresses = &cluster["properties"]["networkProfile"]["loadBalancerProfile"]["effectiveOutboundIPs"];
-    assert_eq!(addresses.as_array().unwrap().len(), 2);
+    let profile = &cluster["properties"]["networkProfile"]["loadBalancerProfile"];
+    assert_eq!(profile["effectiveOutboundIPs"].as_array().unwrap().len(), 2);
+    assert!(!profile.to_string().contains("/own"), "{profile}");
 }

@@ -94,6 +94,13 @@ impl Several {
         self.members[at].program.take().expect("it runs").kill();
     }
 
+    /// Ends a member with SIGTERM.
+    pub fn terminate(&mut self, at: usize) {
+        let mut program = self.members[at].program.take().expect("it runs");
+        program.signal(libc::SIGTERM);
+        program.ended(START);
+    }
+
     /// Restarts killed members and waits until they are ready.
     pub fn restart(&mut self, killed: &[usize]) {
         killed.iter().for_each(|at| self.begin(*at, "new"));

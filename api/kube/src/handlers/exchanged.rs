@@ -1,5 +1,7 @@
 //! Bodies of another kind than their resource: `Binding`, `Eviction`, `Scale`, `TokenRequest` and `DeleteOptions`.
 
+use bytes::Bytes;
+use http::HeaderMap;
 use serde_json::Value;
 
 use super::decode::{self, FieldValidation};
@@ -11,6 +13,10 @@ use crate::request::{ApiRequest, negotiation};
 use crate::schema::{self, Type};
 use crate::status::{ApiResult, StatusError};
 use crate::{defaults, validate};
+
+/// The start of an `Eviction` in protobuf, up to its message: the magic number, the version and the kind.
+const EVICTION_V1: &[u8] = b"k8s\0\x0a\x15\x0a\x09policy/v1\x12\x08Eviction";
+const EVICTION_V1BETA1: &[u8] = b"k8s\0\x0a\x1a\x0a\x0epolicy/v1beta1\x12\x08Eviction";
 
 /// The kind that the subresource of a request exchanges.
 #[derive(Clone, Copy)]
@@ -53,7 +59,7 @@ impl ExchangedKind {
     /// The object in the body with its defaults, in the version that it names, and the warnings about its fields.
     fn read(self, request: &ApiRequest<'_>) -> ApiResult<(Value, Vec<String>)> {
         let headers = &request.parts.headers;
-        let (mut object, mut findings) = strategy::parse(headers, request.body)?;
+        let (mut object, mut findings) = parse(headers, request.body)?;
         self.check(&object)?;
 
         let decoded = validate::decode_written(&mut object, &Value::Null, self.ty);
@@ -76,6 +82,15 @@ impl ExchangedKind {
         }
         Ok((object, findings))
     }
+}
+
+/// [`strategy::parse`] that also reads an `Eviction` of `policy/v1beta1` in protobuf, which has the fields of `v1`.
+fn parse(headers: &HeaderMap, body: &Bytes) -> ApiResult<(Value, Vec<String>)> {
+    let Some(message) = body.strip_prefix(EVICTION_V1BETA1) else { return strategy::parse(headers, body) };
+    let current = Bytes::from([EVICTION_V1, message].concat());
+    let (mut eviction, findings) = strategy::parse(headers, &current)?;
+    eviction["apiVersion"] = "policy/v1beta1".into();
+    Ok((eviction, findings))
 }
 
 /// Checks the options of a request to a subresource, and reads its `Binding`, `Eviction`, `Scale` or `TokenRequest`.

@@ -117,6 +117,16 @@ async fn each_write_is_answered_in_the_accepted_encoding() {
 }
 
 #[tokio::test]
+async fn an_eviction_of_the_beta_version_is_read_from_protobuf() {
+    let cluster = with_objects().await;
+    let eviction = b"k8s\0\x0a\x1a\x0a\x0epolicy/v1beta1\x12\x08Eviction\x12\x05\x0a\x03\x0a\x01a";
+    let request = Request::post(format!("{PODS}/a/eviction")).header("content-type", PROTOBUF);
+    let reply = cluster.call(request.body(eviction.to_vec().into()).unwrap()).await;
+    assert_eq!(reply.code, 201, "{}", reply.body);
+    assert_eq!(cluster.get(&format!("{PODS}/a")).await.code, 404);
+}
+
+#[tokio::test]
 async fn a_time_must_have_the_layout_of_its_field() {
     let cluster = Cluster::new().await;
     let lease = |time: &str| json!({"metadata": {"name": "l"}, "spec": {"renewTime": format!("2026-01-01{time}")}});

@@ -139,7 +139,10 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
         Ok(resource)
     });
     let (is_new, resource) = stored.await?;
-    Ok(Reply::json(if is_new { 201 } else { 200 }, resource))
+
+    // Azure's clients take only 200 for diagnostic settings, also for new ones.
+    let is_created = is_new && !id.is("Microsoft.Insights/diagnosticSettings");
+    Ok(Reply::json(if is_created { 201 } else { 200 }, resource))
 }
 
 /// RFC 7386.

@@ -57,8 +57,10 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
         region.check_role_change(&request.caller, &stored_id, &role, before)?;
         Ok(role)
     });
-    let (is_new, role) = stored.await?;
-    Ok(Reply::json(if is_new { 201 } else { 200 }, role))
+    let (_, role) = stored.await?;
+
+    // Azure's clients take only 201 for a `PUT`, also when it replaces a role.
+    Ok(Reply::json(if request.method == Method::PUT { 201 } else { 200 }, role))
 }
 
 /// A role without `assignableScopes` keeps those that it had, or gets the scope of its request.

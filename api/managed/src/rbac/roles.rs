@@ -51,13 +51,16 @@ const ROLES: [(&str, &str, &str); 26] = [
     (
         "92aaf0da-9dab-42b6-94a3-d43ce8d16293",
         "Log Analytics Contributor",
-        "*/read Microsoft.OperationalInsights/* Microsoft.Insights/diagnosticSettings/*",
+        "*/read Microsoft.OperationalInsights/* Microsoft.OperationsManagement/* \
+         Microsoft.Insights/diagnosticSettings/* Microsoft.Resources/deployments/* \
+         Microsoft.Storage/storageAccounts/listKeys/action",
     ),
     (
         "749f88d5-cbae-40b8-bcfc-e573ddc772fa",
         "Monitoring Contributor",
         "*/read Microsoft.Insights/diagnosticSettings/* Microsoft.Insights/dataCollectionRules/* \
-         Microsoft.Insights/dataCollectionRuleAssociations/* \
+         Microsoft.Insights/dataCollectionRuleAssociations/* Microsoft.Insights/dataCollectionEndpoints/* \
+         Microsoft.Monitor/accounts/* Microsoft.OperationalInsights/workspaces/write \
          Microsoft.OperationalInsights/workspaces/sharedKeys/action",
     ),
     ("43d0d8ad-25c7-4714-9337-8ba259a9fe05", "Monitoring Reader", "*/read"),

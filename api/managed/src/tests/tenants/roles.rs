@@ -73,7 +73,7 @@ async fn a_role_that_an_earlier_release_stored_in_a_group_stays_one_role() {
     let stored = role(&owner, "old", &[OWN_GROUP]);
     owner.region.put_resource(&id, |_| Ok(stored)).await.unwrap();
 
-    assert_eq!(tenant.code("PUT", &path, role(&owner, "renamed", &[OWN_GROUP])).await, "200");
+    assert_eq!(tenant.code("PUT", &path, role(&owner, "renamed", &[OWN_GROUP])).await, "201");
     assert_eq!(owner.code("DELETE", &format!("/{ROLES}/r"), Value::Null).await, "200");
     assert_eq!(tenant.code("GET", &path, Value::Null).await, "404 RoleDefinitionDoesNotExist");
 }
@@ -125,4 +125,35 @@ async fn the_permission_model_of_a_vault_changes_only_with_the_right_to_assign_r
 
     owner.assign(VAULT, "User Access Administrator", OBJECT).await;
     assert_eq!(tenant.code("PATCH", VAULT, model(false.into())).await, "200");
+}
+
+#[tokio::test]
+async fn the_replacement_of_a_role_has_the_only_status_that_the_azure_cli_takes() {
+    let owner = Api::start().await;
+    for name in ["first", "second"] {
+        assert_eq!(owner.code("PUT", &format!("/{ROLES}/r"), role(&owner, name, &[""])).await, "201", "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_log_analytics_contributor_sends_diagnostics_to_a_storage_account() {
+    let (owner, tenant) = with_tenant("Log Analytics Contributor").await;
+    let workspace = path_in(OWN_GROUP, "Microsoft.OperationalInsights/workspaces", "logs");
+    tenant.ok("PUT", &workspace, json!({})).await;
+
+    let account = owner.id(&path_in(OWN_GROUP, "Microsoft.Storage/storageAccounts", "archive"));
+    let settings = path_in(&workspace, "Microsoft.Insights/diagnosticSettings", "d");
+    assert_eq!(tenant.code("PUT", &settings, json!({"properties": {"storageAccountId": account}})).await, "200");
+}
+
+#[tokio::test]
+async fn a_monitoring_contributor_creates_the_destinations_of_logs_and_metrics() {
+    let (_owner, tenant) = with_tenant("Monitoring Contributor").await;
+    for kind in [
+        "Microsoft.OperationalInsights/workspaces",
+        "Microsoft.Insights/dataCollectionEndpoints",
+        "Microsoft.Monitor/accounts",
+    ] {
+        assert_eq!(tenant.code("PUT", &path_in(OWN_GROUP, kind, "logs"), json!({})).await, "201", "{kind}");
+    }
 }

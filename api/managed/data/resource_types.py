@@ -68,7 +68,7 @@ def main() -> None:
 
     for method, path in found:
         prefix, _, rest = path.rpartition("/providers/")
-        namespace, *segments = rest.strip("/").split("/")
+        namespace, *segments = rest.split("?")[0].strip("/").split("/")
         if namespace.lower() not in namespaces or not segments or method == "POST":
             continue
         *parents, last = segments[::2]

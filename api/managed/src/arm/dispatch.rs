@@ -119,7 +119,8 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
         }
         // No path of Azure's: what the region's clusters cost in a month.
         ["providers", "kelson.billing", "invoices", month] if is_get => {
-            region.invoice(month, request.query("forecast") == Some("true")).map(Reply::ok)
+            let is_forecast = request.query("forecast").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+            region.invoice(month, is_forecast).map(Reply::ok)
         }
         ["providers", "kelson.clusters", "sleeping"] if is_get => Ok(extensions::sleeping_clusters(region)),
         ["resourcegroups"] if is_get => Ok(groups::list(region)),

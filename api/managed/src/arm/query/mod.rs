@@ -80,6 +80,8 @@ fn accepted_by_resource_manager(method: &Method, kind: &str, is_list: bool) -> A
         ("DELETE", "insights", "datacollectionrules") => only(&[("deleteAssociations", &["false"])]),
         // Stored VMs are returned with their user data.
         ("GET", "compute", "virtualmachines" | "virtualmachinescalesets") => only(&[("$expand", &["userdata"])]),
+        // References to other network resources stay ids.
+        ("GET", "network", _) if !is_list => only(&[("$expand", ANY)]),
         _ => Accepted::default(),
     }
 }

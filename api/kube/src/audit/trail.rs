@@ -105,8 +105,7 @@ impl AuditTrail {
     /// Adds what an authorized request for a resource says in its body. Bodies for other servers are not recorded.
     pub fn add_request(&mut self, request: &ApiRequest<'_>) {
         let resource = &request.target.served.resource;
-        let deprecated_custom = resource.deprecation_warning.as_ref().filter(|_| resource.codec.is_some()).map(|_| "");
-        if let Some(removed) = resource.strategy.deprecated.or(deprecated_custom) {
+        if let Some(removed) = resource.strategy.deprecated {
             request.notes.annotate("k8s.io/deprecated", "true");
             if !removed.is_empty() {
                 request.notes.annotate("k8s.io/removed-release", removed);

@@ -24,6 +24,7 @@ mod log_filter;
 mod logs;
 mod memory;
 mod node;
+mod node_identity;
 mod nodesim;
 mod output;
 mod portal;
@@ -50,6 +51,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::apiserver::ProgramName;
 use crate::cli::{Cli, Command};
+
+/// Exit status of a server that starts after its removal. Its systemd unit does not start it again.
+const REMOVED_SERVER: u8 = 3;
 
 fn main() -> ExitCode {
     limits::raise_open_files();
@@ -84,7 +88,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("kelson: {error:#}");
-            ExitCode::FAILURE
+            if error.is::<kelson_server::RemovedServer>() { ExitCode::from(REMOVED_SERVER) } else { ExitCode::FAILURE }
         }
     }
 }

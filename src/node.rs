@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::client::ClientOptions;
+use crate::node_identity::NodeIdentity;
 use crate::{interval, listen, shutdown};
 
 const DATA_DIR: &str = "/var/lib/kelson/node";
@@ -75,10 +76,10 @@ pub struct JoinOptions {
     /// Where the node keeps its files.
     #[arg(long, default_value = DATA_DIR, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Name of the node [default: the machine's host name].
+    /// Name of the node [default: that of the last start, or the machine's host name].
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Address of the node [default: that of the default route].
+    /// Address of the node [default: that of the last start, or of the default route].
     #[arg(long, value_name = "IP")]
     node_ip: Option<IpAddr>,
     #[command(flatten)]
@@ -212,7 +213,9 @@ async fn join(options: JoinOptions) -> Result<()> {
     let stop = shutdown::token()?;
     let JoinOptions { cluster, token, token_file, data_dir, name, node_ip, worker } = options;
     let logs = absolute(&data_dir)?.join("log");
-    let worker = || worker.worker(name.as_deref(), node_ip.unwrap_or_else(machine_address), data_dir);
+    let chosen = stop.run_until_cancelled(NodeIdentity::choose(&data_dir, name, node_ip)).await;
+    let Some(identity) = chosen else { return Ok(()) };
+    let worker = || worker.worker(Some(&identity.name), identity.address, data_dir.clone());
     let (sender, ready) = oneshot::channel();
     let mut tasks = Tasks::default();
     if let Some(url) = cluster.to_str().filter(|text| text.contains("://")) {
@@ -228,7 +231,10 @@ async fn join(options: JoinOptions) -> Result<()> {
     }
     println!("logs are in {}", logs.display());
     tokio::select! {
-        Ok(()) = ready => shutdown::until_stopped(stop, tasks).await,
+        Ok(()) = ready => {
+            identity.record(&data_dir);
+            shutdown::until_stopped(stop, tasks).await
+        }
         failure = tasks.failed() => Err(failure.into()),
         () = stop.cancelled() => Ok(tasks.stop().await?),
     }

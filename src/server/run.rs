@@ -11,7 +11,7 @@ use clap::builder::PossibleValuesParser;
 use kelson_common::cidr::{self, Ipv4Net};
 use kelson_common::umask;
 use kelson_node::discovery::PARTS;
-use kelson_server::{DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions};
+use kelson_server::{DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, wait_for_address};
 
 use crate::node::WorkerOptions;
 use crate::{apiserver, interval, listen, memory, shutdown, standalone};
@@ -106,7 +106,8 @@ impl ServerFlags {
             return named;
         }
 
-        let kept = recorded.wait_for_address(|| listen::default_source().is_some()).await;
+        let kept =
+            wait_for_address(recorded.address, "--advertise-address", || listen::default_source().is_some()).await;
         kept.unwrap_or_else(|| listen::routed(self.bind_address))
     }
 

@@ -169,7 +169,7 @@ fn three_servers_join_rotate_their_keys_and_replace_their_leader() {
         _ => Ok(()),
     });
     let mut returned = lost.begin(&[]);
-    assert!(!returned.ended(START).success());
+    assert_eq!(returned.ended(START).code(), Some(3), "the status that ends the restarts of its unit");
     assert!(returned.output().contains("this server was removed from its cluster"), "{}", returned.output());
     std::fs::remove_dir_all(lost.data().join("store")).expect("the store is deleted");
     std::fs::remove_file(lost.data().join("member.json")).expect("the identity is deleted");

@@ -132,3 +132,24 @@ fn a_restore_takes_the_newest_data_whatever_the_names_of_the_backups_say() {
         std::fs::rename(folder.join(&future), folder.join(renamed)).expect("the old name");
     }
 }
+
+#[test]
+fn a_removed_server_ends_well_and_its_unit_gives_up_at_the_next_start() {
+    let mut machines = ["stays", "removed"].map(Machine::new);
+    machines[0].start(&[QUIET]);
+    let token = machines[0].admin(&["token"]).expect("a token");
+    let url = machines[0].url();
+    machines[1].join(&url, &token);
+    poll::until("the removal", START, || match machines[0].admin(&["remove", "removed"]) {
+        Err(error) if !error.contains("there is no server") => Err(error),
+        _ => Ok(()),
+    });
+
+    let mut program = machines[1].program.take().expect("it has run");
+    assert!(program.ended(START).success(), "{}", program.output());
+    assert!(program.output().contains("this server was removed from its cluster"), "{}", program.output());
+
+    let status = machines[1].begin(&[]).ended(START).code().expect("no signal");
+    let unit = include_str!("../../.ci/debian/kelson-server.service");
+    assert!(unit.contains(&format!("\nRestartPreventExitStatus={status}\n")), "{status}");
+}

@@ -18,7 +18,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 pub struct RecordedIdentity {
     /// `None` before the first start, and after a restore.
     pub name: Option<String>,
-    address: Option<IpAddr>,
+    /// Also `None` for a loopback address.
+    pub address: Option<IpAddr>,
 }
 
 impl RecordedIdentity {
@@ -30,18 +31,23 @@ impl RecordedIdentity {
         let address = record.peer_address().map(|peer| peer.ip()).filter(|ip| !ip.is_loopback());
         RecordedIdentity { name, address }
     }
+}
 
-    /// Waits until the machine has the recorded address, and returns it. `None` if there is none, or if the machine has
-    /// moved: it stays without that address while `has_default_route`.
-    pub async fn wait_for_address(&self, has_default_route: impl Fn() -> bool) -> Option<IpAddr> {
-        let address = self.address?;
-        let is_local = || UdpSocket::bind((address, 0)).is_ok();
-        wait_for(address, PATIENCE, is_local, has_default_route).await
-    }
+/// Waits until the machine has the `recorded` address, and returns it. `None` if there is none, or if the machine has
+/// moved: it stays without that address while `has_default_route`. The log names `flag` as the remedy.
+pub async fn wait_for_address(
+    recorded: Option<IpAddr>,
+    flag: &str,
+    has_default_route: impl Fn() -> bool,
+) -> Option<IpAddr> {
+    let address = recorded?;
+    let is_local = || UdpSocket::bind((address, 0)).is_ok();
+    wait_for(address, flag, PATIENCE, is_local, has_default_route).await
 }
 
 async fn wait_for(
     address: IpAddr,
+    flag: &str,
     patience: Duration,
     is_local: impl Fn() -> bool,
     has_route: impl Fn() -> bool,
@@ -54,12 +60,12 @@ async fn wait_for(
         if !has_route() {
             give_up_at = now + patience;
         } else if now >= give_up_at {
-            tracing::warn!("this machine no longer has {address}: the server takes the address of the default route");
+            tracing::warn!("this machine no longer has {address}, and takes the address of the default route");
             return None;
         }
 
         if now >= report_at {
-            tracing::warn!("waiting for this server's address {address}; if it has changed, set --advertise-address");
+            tracing::warn!("waiting for this machine's address {address}; if it has changed, set {flag}");
             report_at = now + REPORT_INTERVAL;
         }
         sleep(POLL_INTERVAL).await;
@@ -77,7 +83,7 @@ mod tests {
     /// The result on a machine that has the address at the second look.
     async fn boot(patience: Duration, has_route: bool) -> Option<IpAddr> {
         let has_looked = std::cell::Cell::new(false);
-        wait_for(ADDRESS, patience, || has_looked.replace(true), || has_route).await
+        wait_for(ADDRESS, "--flag", patience, || has_looked.replace(true), || has_route).await
     }
 
     #[tokio::test]

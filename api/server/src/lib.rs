@@ -12,7 +12,7 @@
 //! | `backup`, `restore`, `recovery` | backups on a schedule; a cluster from a backup, or from one server |
 //! | `routes`, `protocol`, `admin` | `/kelson/v1/` on the API port, and its client |
 //!
-//! Errors are messages for the administrator, with their causes and remedies; no caller inspects them.
+//! Errors are messages for the administrator, with their causes and remedies; callers inspect only [`RemovedServer`].
 
 mod admin;
 mod api_server;
@@ -42,14 +42,14 @@ mod run;
 pub use admin::AdminClient;
 pub use backup::BackupSettings;
 pub use data_dir::DataDir;
-pub use identity::RecordedIdentity;
+pub use identity::{RecordedIdentity, wait_for_address};
 pub use keys::RotationKind;
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset};
 pub use repair::{Repaired, repair_certificates};
 pub use restore::restore;
-pub use run::{RunningServer, run};
+pub use run::{RemovedServer, RunningServer, run};
 
 /// Version of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

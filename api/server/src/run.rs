@@ -1,5 +1,7 @@
 //! The life of a server: its start in the order of the dependencies, and its end in the reverse order.
 
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -40,6 +42,25 @@ pub struct RunningServer {
     pub node: Node,
 }
 
+/// The error of a start after the server was removed from its cluster. A repeated start cannot succeed.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct RemovedServer {
+    data_dir: PathBuf,
+}
+
+impl fmt::Display for RemovedServer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "this server was removed from its cluster; delete store/ and member.json in {}, and use --join",
+            self.data_dir.display()
+        )
+    }
+}
+
+impl std::error::Error for RemovedServer {}
+
 /// The tasks of a server. Each group needs those after it.
 #[derive(Default)]
 struct TaskGroups {
@@ -49,8 +70,9 @@ struct TaskGroups {
     store: Tasks,
 }
 
-/// Runs a server until `stop`. `on_ready` is called when it answers requests, and may start tasks that end before the
-/// API server. It is called again after a restart within the process, which follows a snapshot from the leader.
+/// Runs a server until `stop` or its removal. `on_ready` is called when it answers requests, and may start tasks that
+/// end before the API server. It is called again after a restart within the process, which follows a snapshot from the
+/// leader.
 ///
 /// # Errors
 /// What prevents the start, or ends the server, with its remedy. A join that fails is undone.
@@ -66,13 +88,19 @@ pub async fn run(
     reserve::release_if_full(&options.data_dir);
     // The port opens only when requests can be answered. Until then clients turn to other servers at once.
     drop(member::listen(&options, options.api_port, "--api-port").await?);
+
+    let mut has_served = false;
     loop {
         let listener = member::listen(&options, options.peer_port, "--peer-port").await?;
         let (mut record, is_resumed) = match options.data_dir.member()? {
             Some(record) => (record, true),
             None => (enroll(&options, &stop).await?, false),
         };
-        let ended = run_member(&options, &mut record, listener, &stop, &mut on_ready).await;
+        let mut announce = |server: &RunningServer, tasks: &mut Tasks| {
+            has_served = true;
+            on_ready(server, tasks);
+        };
+        let ended = run_member(&options, &mut record, listener, &stop, &mut announce).await;
         match ended.as_ref().err().and_then(|error| error.downcast_ref()) {
             Some(Error::Replaced) => tracing::info!("the store starts again, from a snapshot of the leader"),
             // The leader has given up on an earlier attempt.
@@ -80,10 +108,14 @@ pub async fn run(
                 options.data_dir.forget_cluster()?;
             }
             _ if record.is_joining => return undo_join(&options, &record, ended).await,
-            Some(Error::Removed) => bail!(
-                "this server was removed from its cluster; delete store/ and member.json in {}, and use --join",
-                options.data_dir.path().display()
-            ),
+            Some(Error::Removed) => {
+                let removed = RemovedServer { data_dir: options.data_dir.path().into() };
+                if !has_served {
+                    return Err(removed.into());
+                }
+                tracing::warn!("{removed}");
+                return Ok(());
+            }
             _ => return ended,
         }
     }

@@ -15,7 +15,7 @@ pub(super) fn seconds(milliseconds: u64) -> Timestamp {
 pub(super) struct UsageRecord {
     #[serde(flatten)]
     pub lifetime: Lifetime,
-    /// The times by the region's running time, if the wall clock was far ahead of it.
+    /// The earlier times, if the wall clock and the region's running time were far apart. The lifetime has the later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimated_begin: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,7 +31,7 @@ fn checked(time: Timestamp, clock: &RegionClock) -> (Timestamp, Option<Timestamp
 
     let estimate = seconds(clock.earliest());
     let is_ahead = estimate < wall;
-    if is_ahead { (time, Some(estimate.min(time))) } else { (seconds(clock.latest()), None) }
+    if is_ahead { (time, Some(estimate.min(time))) } else { (seconds(clock.latest()), Some(time.min(wall))) }
 }
 
 impl UsageRecord {
@@ -56,14 +56,18 @@ impl UsageRecord {
     }
 
     /// Ends the doubt if the clock is trusted. A time that is in the future then was wrong, and its estimate replaces
-    /// it. Any other time was right: the region had been stopped for long.
+    /// it if that is nearer. Any other time was right: the region had been stopped for long, or the clock was behind.
     pub fn settle(&mut self, clock: &RegionClock) {
         if !self.is_in_doubt() || !clock.is_trusted() {
             return;
         }
 
         let now = seconds(now());
-        let choose = |time: Timestamp, estimate: Option<Timestamp>| estimate.filter(|_| time > now).unwrap_or(time);
+        let choose = |time: Timestamp, estimate: Option<Timestamp>| match estimate {
+            Some(estimate) if time > now && estimate.abs_diff(now) < time.abs_diff(now) => estimate,
+            Some(_) => time.min(now),
+            None => time,
+        };
         let begin = choose(self.lifetime.begin, self.estimated_begin.take());
         let estimated_end = self.estimated_end.take();
 
@@ -74,5 +78,47 @@ impl UsageRecord {
     /// The last of its times, in milliseconds since 1970.
     pub fn last_change(&self) -> u64 {
         u64::try_from(self.lifetime.end.unwrap_or(self.lifetime.begin)).unwrap_or(0).saturating_mul(1000)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kelson_wire::model::ModelStore;
+
+    use super::*;
+    use crate::billing::{Owner, Resource};
+    use crate::region::clock::FIXED;
+
+    /// These are in milliseconds. The first is 2026-11-02.
+    const START: u64 = 1_793_577_600_000;
+    const DAY: u64 = 24 * 3600 * 1000;
+
+    /// A clock that shows `wall`, and has last trusted the time `trusted`.
+    async fn clock(trusted: u64, wall: u64) -> RegionClock {
+        FIXED.set(Some(wall));
+        RegionClock::open(Arc::new(ModelStore::new()), Some(trusted)).await.unwrap()
+    }
+
+    /// The times of a use that begins and ends on the days 30 and 31 under a clock in doubt, once that is over.
+    async fn settled(last_trusted: u64) -> (Timestamp, Option<Timestamp>) {
+        let [begin, end, later] = [30, 31, 32].map(|days| START + days * DAY);
+        let owner = Owner::default();
+        let resource = Resource::Service { name: "control-plane-free".into() };
+        let lifetime =
+            Lifetime { id: "a".into(), region: "r".into(), resource, owner, begin: seconds(begin), end: None };
+
+        let mut record = UsageRecord::begun(lifetime, &clock(last_trusted, begin).await);
+        record.end(seconds(end), &clock(last_trusted, end).await);
+        record.settle(&clock(later, later).await);
+        (record.lifetime.begin, record.lifetime.end)
+    }
+
+    #[tokio::test]
+    async fn a_right_clock_in_doubt_bills_the_right_times() {
+        let expected = (seconds(START + 30 * DAY), Some(seconds(START + 31 * DAY)));
+        assert_eq!(settled(START).await, expected, "the region was off for a month");
+        assert_eq!(settled(START + 3650 * DAY).await, expected, "a wrong clock had become trusted");
     }
 }

@@ -23,8 +23,9 @@ use tonic::{Code, Status};
 use crate::endpoints::response;
 use crate::grpc::body::{PREFIX_LEN, RequestBody};
 use crate::grpc::send_budget::SendPermit;
-use crate::metrics;
+use crate::kv::read_executor::ReadExecutor;
 use crate::router::Router;
+use crate::{metrics, rpc_errors};
 use objects::{JsonObjects, too_large};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -36,6 +37,8 @@ const IGNORED_NAME: &str =
 const METADATA: &str = "grpc-metadata-";
 /// Maximum time for the body of a unary request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(300);
+/// Size in bytes from which on the conversion of a response to JSON counts as a large read.
+const LARGE_MESSAGE: usize = 256 << 10;
 
 /// Routes of the gateway.
 pub(crate) struct Gateway {
@@ -140,7 +143,7 @@ impl Gateway {
         let message = messages.next().await?.unwrap_or_default();
         // The status arrives in the trailers.
         while messages.next().await?.is_some() {}
-        let text = json::of_message(&route.output, message)?;
+        let text = response_text(&router.context().reads, &route.output, message).await?;
         let Some(permit) = permit else { return Ok(answered(Body::new(Full::new(text.into())))) };
         let text = Bytes::from_owner(PermittedText { text, _permit: permit.clone() });
         let mut response = answered(Body::new(Full::new(text)));
@@ -160,6 +163,18 @@ impl Gateway {
             Err(error) => Err(Status::invalid_argument(error.to_string())),
         }
     }
+}
+
+/// Converts the response of a unary call. A large one would delay the writes and lease renewals of all connections on
+/// this thread, so it is converted on a thread for large reads.
+async fn response_text(reads: &ReadExecutor, output: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
+    if message.len() < LARGE_MESSAGE {
+        return json::of_message(output, message);
+    }
+
+    let output = output.clone();
+    let converted = reads.run_large(move |_| Ok(json::of_message(&output, message))).await;
+    converted.map_err(|error| rpc_errors::from_raft(&error))?
 }
 
 /// A response text that holds a send permit while it is in memory.
@@ -347,7 +362,34 @@ pub(crate) fn check(data: &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use kelson_raft::{Config, Data, Node};
+    use prost::Message;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_large_response_is_not_converted_on_the_thread_of_its_connection() {
+        let node = Node::open(Config::new("test", Data::Memory)).await.unwrap();
+        let reads = ReadExecutor::new(node.clone(), 1);
+        let gateway = Gateway::new(1000).unwrap();
+        let output = &gateway.routes["/v3/kv/range"].output;
+        let response = |bytes| {
+            let kvs = vec![pb::mvccpb::KeyValue { value: vec![7_u8; bytes].into(), ..Default::default() }];
+            Bytes::from(pb::etcdserverpb::RangeResponse { kvs, ..Default::default() }.encode_to_vec())
+        };
+
+        // This read has the only turn until it is released.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        reads.spawn_large(move || released.recv().is_ok()).await.unwrap();
+        assert!(response_text(&reads, output, response(1)).now_or_never().is_some());
+        let mut large = std::pin::pin!(response_text(&reads, output, response(LARGE_MESSAGE)));
+        assert!(large.as_mut().now_or_never().is_none());
+
+        release.send(()).unwrap();
+        assert!(large.await.unwrap() == json::of_message(output, response(LARGE_MESSAGE)).unwrap());
+        node.shutdown().await.unwrap();
+    }
 
     #[test]
     fn every_path_leads_somewhere() {

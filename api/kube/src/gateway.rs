@@ -21,6 +21,7 @@ use crate::auth::{AccessControl, Authenticator, AuthorizerChain};
 use crate::cache::PodModels;
 use crate::cluster::{Backend, ClusterState};
 use crate::controlplane::custom_resources::{self, Definitions};
+use crate::controlplane::progress::{StartProgress, Step};
 use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases};
 use crate::server::body::BodyBudget;
 use crate::server::inflight::InflightLimits;
@@ -74,6 +75,9 @@ impl Gateway {
         for storage in Vec::from_iter(catalog.storages()) {
             storage.cache.wait_ready().await;
         }
+        let progress = StartProgress::default();
+        progress.finish(Step::Caches);
+        progress.finish(Step::Admission);
         if let Some(client) = &config.kubelet_client {
             client.check()?;
         }
@@ -95,12 +99,14 @@ impl Gateway {
             bodies: BodyBudget::new(config.max_body),
             responses: Default::default(),
             offload: Offload::default(),
+            progress,
             has_left: AtomicBool::new(false),
             cluster,
             _background: background,
         }));
         let mut definitions = Definitions::default();
         definitions.refresh(&gateway.0).await;
+        gateway.0.progress.finish(Step::Definitions);
         let is_complete = bootstrap::start(&gateway.0).await?;
         flow_control::start(&gateway.0).await;
         gateway.spawn_controllers(definitions, is_complete);

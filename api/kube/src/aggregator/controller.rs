@@ -15,6 +15,7 @@ use super::availability::{Check, check_all};
 use super::registration::{self, PATH, Removal, send};
 use super::{AggregatedApi, resource_metrics, trust};
 use crate::cache::Entry;
+use crate::controlplane::progress::Step;
 use crate::custom::priority;
 use crate::defaults::local_availability;
 use crate::registry::Catalog;
@@ -22,7 +23,7 @@ use crate::server::{ServerState, local};
 
 /// Interval of availability checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval while an API is not available.
+/// Interval while an API is not available, or a built-in one has no APIService.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause in which changes are collected. Without other servers to check, it is as long as the last round.
 const SETTLE: Duration = Duration::from_millis(50);
@@ -46,6 +47,7 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
     let mut services = inner.cluster.core.services.storage.cache.revisions();
     let mut definitions = inner.cluster.definitions.subscribe();
     let mut replacements = inner.cluster.credentials.changes();
+    inner.progress.finish(Step::ApiServiceController);
     drop(inner);
     let _trust = AbortOnDropHandle::new(tokio::spawn(trust::run(gateway.clone())));
     let mut handled = Handled::default();
@@ -81,13 +83,14 @@ fn revisions(entries: &[Arc<Entry>]) -> Vec<i64> {
     entries.iter().map(|entry| entry.revision).collect()
 }
 
-/// Handles the present state. Returns whether other servers are registered, and whether all of them are available.
+/// Handles the present state. Returns whether other servers are registered, and whether all APIs are available.
 async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut Handled) -> (bool, bool) {
     let client = local::loopback(&state);
     let has_metrics = state.cluster.config.resource_metrics;
     let catalog = state.cluster.catalog.load_full();
     let revisions = revisions(&entries);
-    if !handled.catalog.ptr_eq(&Arc::downgrade(&catalog)) || handled.revisions != revisions {
+    let is_registered = || state.progress.is_finished(Step::Registration);
+    if !handled.catalog.ptr_eq(&Arc::downgrade(&catalog)) || handled.revisions != revisions || !is_registered() {
         let is_start = handled.catalog.ptr_eq(&Weak::new());
         // A definition that cannot be decoded is missing in the catalog, and its APIService must stay.
         let is_complete = state.cluster.core.definitions.storage.cache.check_known("").is_ok();
@@ -96,7 +99,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
             (true, false) => Removal::Custom,
             (true, true) => Removal::All,
         };
-        registration::sync(&client, &catalog, &entries, has_metrics, removal).await;
+        registration::sync(&client, &catalog, &entries, has_metrics, removal, &state.progress).await;
         state.aggregator.registered.cancel();
         if is_complete {
             *handled = Handled { catalog: Arc::downgrade(&catalog), revisions };
@@ -129,7 +132,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
         current.push(Arc::new(api));
     }
     publish(&state, current);
-    (!apis.is_empty(), is_all_available)
+    (!apis.is_empty(), is_all_available && is_registered())
 }
 
 /// Serves these APIs of other servers from now on.

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::priorities;
 use crate::cache::Entry;
+use crate::controlplane::progress::{StartProgress, Step};
 use crate::registry::Catalog;
 
 /// Path of the objects.
@@ -83,9 +84,23 @@ pub(super) async fn sync(
     known: &[Arc<Entry>],
     has_metrics: bool,
     removal: Removal,
+    progress: &StartProgress,
 ) {
     let mut wanted = wanted(catalog, has_metrics);
     let mut failed = None;
+
+    // The built-in versions come first, so that the health checks do not wait for a webhook on the others.
+    let is_absent_builtin = |name: &String, object: &mut Value| {
+        object["metadata"]["labels"][MANAGED] == "onstart" && known.iter().all(|entry| entry.name() != name.as_str())
+    };
+    let builtin: Vec<_> = wanted.extract_if(is_absent_builtin).collect();
+    for (_, object) in builtin {
+        failed = deliver(client, Method::POST, PATH, &object).await.or(failed);
+    }
+    if failed.is_none() {
+        progress.finish(Step::Registration);
+    }
+
     for entry in known {
         if wanted.remove(entry.name()).is_some() {
             continue;

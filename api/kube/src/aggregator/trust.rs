@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::registration::send;
+use crate::controlplane::progress::Step;
 use crate::pki::bundle;
 use crate::registry::Storage;
 use crate::server::{ServerState, local};
@@ -31,6 +32,7 @@ pub(super) async fn run(gateway: Weak<ServerState>) {
         return;
     };
     let (mut writes, mut replacements) = (maps.cache.revisions(), state.cluster.credentials.changes());
+    state.progress.finish(Step::TrustController);
     drop(state);
     // The settings that this server has written last, and the reason of the failure since then.
     let (mut published, mut failure) = (Map::new(), String::new());

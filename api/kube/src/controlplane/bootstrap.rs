@@ -14,6 +14,7 @@ use kelson_wire::store::StoreError;
 use serde_json::{Value, json};
 
 use crate::auth::rbac;
+use crate::controlplane::progress::Step;
 use crate::controlplane::{default_objects, master_lease};
 use crate::kinds::service::cluster_ips;
 use crate::kinds::service::repair::{MAX_PAUSE, Repair};
@@ -43,7 +44,8 @@ pub async fn start(gateway: &Arc<ServerState>) -> Result<bool, Error> {
     let is_new =
         gateway.cluster.catalog.load().storages().all(|storage| storage.cache.len() + storage.cache.undecodable() == 0);
     let mut failures = Vec::new();
-    failures.extend(step(None, async { Ok(Repair::default().run(&gateway.cluster).await?) }).await);
+    let repair = async { Ok::<_, Error>(Repair::default().run(&gateway.cluster).await?) };
+    failures.extend(step(None, gateway.progress.attempt(Step::Allocations, repair)).await);
     failures.extend(restore(gateway, (!is_new).then_some(ADMISSION_PATIENCE)).await);
     failures.extend(step(None, master_lease::renew(gateway)).await);
     // Stored roles count, also if the default ones could not be written.
@@ -62,9 +64,17 @@ pub async fn start(gateway: &Arc<ServerState>) -> Result<bool, Error> {
 async fn restore(gateway: &Arc<ServerState>, patience: Option<Duration>) -> Vec<Error> {
     let transport = local::loopback(gateway);
     let mut failures = Vec::new();
-    failures.extend(step(patience, system_objects(gateway, &transport)).await);
-    failures.extend(step(None, rbac::bootstrap::run(&gateway.cluster, &gateway.access.rbac)).await);
-    failures.extend(step(None, default_objects::run(&gateway.cluster)).await);
+    failures.extend(step(patience, namespaces(gateway, &transport)).await);
+
+    let classes = priority_classes(gateway, &transport);
+    failures.extend(step(patience, gateway.progress.attempt(Step::PriorityClasses, classes)).await);
+
+    let roles = rbac::bootstrap::run(&gateway.cluster, &gateway.access.rbac);
+    failures.extend(step(None, gateway.progress.attempt(Step::Roles, roles)).await);
+
+    let defaults = default_objects::run(&gateway.cluster);
+    failures.extend(step(None, gateway.progress.attempt(Step::FlowDefaults, defaults)).await);
+
     failures.extend(step(patience, kubernetes_service(gateway, &transport)).await);
     failures
 }
@@ -84,8 +94,8 @@ fn report(error: &Error) {
     tracing::warn!(%error, "a system object is missing and is tried again; remove or repair what refuses it");
 }
 
-/// Creates the absent namespaces and PriorityClasses. The refusal of one does not hold up the others.
-async fn system_objects(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Result<(), Error> {
+/// Creates the absent namespaces. The refusal of one does not hold up the others.
+async fn namespaces(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Result<(), Error> {
     let core = &gateway.cluster.core;
     let mut outcome = Ok(());
     for name in NAMESPACES.into_iter().filter(|name| is_absent(&core.namespaces, "", name)) {
@@ -93,6 +103,13 @@ async fn system_objects(gateway: &ServerState, transport: &Arc<dyn Transport>) -
         let sent = create(transport, "/api/v1/namespaces", namespace, &format!("the namespace {name}")).await;
         outcome = outcome.and(sent);
     }
+    outcome
+}
+
+/// The same for the PriorityClasses.
+async fn priority_classes(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Result<(), Error> {
+    let core = &gateway.cluster.core;
+    let mut outcome = Ok(());
     for (name, value, description) in PRIORITY_CLASSES {
         if is_absent(&core.priority_classes, "", name) {
             let class = json!({"metadata": {"name": name}, "value": value, "description": description});
@@ -106,6 +123,7 @@ async fn system_objects(gateway: &ServerState, transport: &Arc<dyn Transport>) -
 
 /// Restores what was deleted or could not be created at the start, for as long as the gateway lives.
 pub async fn keep_objects(gateway: Weak<ServerState>, mut is_complete: bool) {
+    report_running(&gateway, Step::NamespaceController);
     while let Some(gateway) = after_pause(&gateway).await {
         let core = &gateway.cluster.core;
         if !is_complete
@@ -127,7 +145,7 @@ pub async fn keep_allocations(gateway: Weak<ServerState>) {
     while let Some(shortest) = gateway.upgrade().map(|gateway| gateway.cluster.config.keep_interval / 5) {
         tokio::time::sleep(pause.max(shortest)).await;
         let (Some(gateway), started) = (gateway.upgrade(), Instant::now()) else { return };
-        if let Err(error) = repair.run(&gateway.cluster).await {
+        if let Err(error) = gateway.progress.attempt(Step::Allocations, repair.run(&gateway.cluster)).await {
             tracing::warn!(%error, "the addresses and node ports of Services could not be checked");
         }
         pause = started.elapsed().saturating_mul(100).min(MAX_PAUSE);
@@ -136,10 +154,17 @@ pub async fn keep_allocations(gateway: Weak<ServerState>) {
 
 /// Renews the gateway's endpoint for as long as the gateway lives. No webhook can delay it.
 pub async fn keep_endpoint(gateway: Weak<ServerState>) {
+    report_running(&gateway, Step::EndpointController);
     while let Some(gateway) = after_pause(&gateway).await {
         if let Err(error) = master_lease::renew(&gateway).await {
             tracing::warn!(%error, "the endpoint of this API server could not be renewed");
         }
+    }
+}
+
+fn report_running(gateway: &Weak<ServerState>, controller: Step) {
+    if let Some(gateway) = gateway.upgrade() {
+        gateway.progress.finish(controller);
     }
 }
 

@@ -13,6 +13,7 @@ use kelson_wire::store::Written;
 use serde_json::Value;
 
 use super::definition_cleanup::{self, has_cleanup_finalizer};
+use super::progress::Step;
 use super::served_definition::ServedDefinition;
 use crate::cache::Entry;
 use crate::object::{metadata_mut, metadata_text};
@@ -226,6 +227,7 @@ pub async fn run(gateway: Weak<ServerState>, mut definitions: Definitions) {
     loop {
         // A definition may have been written before the receiver was there.
         let Some(gateway) = gateway.upgrade() else { return };
+        gateway.progress.finish(Step::DefinitionController);
         definitions.refresh(&gateway).await;
         definitions.clean_up(&gateway).await;
         drop(gateway);

@@ -13,6 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::default_objects::{self, FLOW_CONTROL_GROUP, dangling_condition};
 use super::leases::cached;
+use super::progress::Step;
 use crate::object::metadata_text;
 use crate::registry::{Served, strategy};
 use crate::server::{ServerState, local};
@@ -85,6 +86,7 @@ pub async fn run(server: Weak<ServerState>) {
         let changes = Some(resources.each_ref().map(|served| served.storage.cache.changes()));
         if std::mem::replace(&mut applied, changes) != changes {
             configure(&server, &resources);
+            server.progress.finish(Step::FlowController);
             server.flow_changes.notify_one();
         } else if let Some(flow) = server.flow.as_ref().filter(|_| is_due) {
             flow.adjust();

@@ -9,5 +9,6 @@ pub mod elections;
 pub mod flow_control;
 pub mod leases;
 pub mod master_lease;
+pub mod progress;
 mod publish;
 mod served_definition;

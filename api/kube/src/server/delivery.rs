@@ -18,6 +18,8 @@ use crate::status::{ApiResult, StatusError};
 #[derive(Default)]
 pub struct ResponseBudgets {
     documents: ResponseBudget,
+    /// One such list can fill a share, and must not hold up the user's writes and smaller reads.
+    bulk_lists: ResponseBudget,
     watches: ResponseBudget,
     streams: ResponseBudget,
 }
@@ -38,6 +40,8 @@ pub(super) struct Delivery<'a> {
     budgets: Option<&'a ResponseBudgets>,
     request_timeout: Duration,
     pub span: Span,
+    /// Whether the response may be a list of many megabytes.
+    pub is_bulk: bool,
     pub seat: Option<Seat>,
     /// In place of the seat, where Priority and Fairness does not apply.
     pub permit: Option<OwnedSemaphorePermit>,
@@ -47,7 +51,11 @@ pub(super) struct Delivery<'a> {
 
 impl<'a> Delivery<'a> {
     pub fn new(budgets: Option<&'a ResponseBudgets>, request_timeout: Duration, span: Span) -> Delivery<'a> {
-        Delivery { budgets, request_timeout, span, seat: None, permit: None, turn: None, charge: None }
+        Delivery { budgets, request_timeout, span, is_bulk: false, seat: None, permit: None, turn: None, charge: None }
+    }
+
+    fn budget(&self) -> Option<&'a ResponseBudget> {
+        self.budgets.map(|budgets| if self.is_bulk { &budgets.bulk_lists } else { budgets.of(self.span) })
     }
 
     /// Waits until the user's earlier responses leave room for a large one.
@@ -55,8 +63,8 @@ impl<'a> Delivery<'a> {
     /// # Errors
     /// 429 after a quarter of the request timeout.
     pub async fn wait_for_room(&mut self, user: &str) -> ApiResult<()> {
-        let Some(budgets) = self.budgets else { return Ok(()) };
-        let account = budgets.of(self.span).account(user);
+        let Some(budget) = self.budget() else { return Ok(()) };
+        let account = budget.account(user);
 
         let _wait = Wait::begin();
         let turn = account.turn_within(self.request_timeout / 4).await.ok_or_else(StatusError::too_many_requests)?;
@@ -73,8 +81,8 @@ impl<'a> Delivery<'a> {
     /// 429 if the user is far beyond its share, and the request `is_repeatable`.
     pub fn charge(&mut self, user: &str, body: &Body, is_repeatable: bool) -> ApiResult<()> {
         let _turn = self.turn.take();
-        let budgets = self.budgets.filter(|_| self.span == Span::Document && !is_small(body));
-        let account = budgets.map(|budgets| budgets.documents.account(user));
+        let budget = self.budget().filter(|_| self.span == Span::Document && !is_small(body));
+        let account = budget.map(|budget| budget.account(user));
         let is_refused = is_repeatable && account.as_ref().is_some_and(|account| account.is_overdrawn());
 
         self.charge = account.filter(|_| !is_refused).map(|account| account.charge(body));

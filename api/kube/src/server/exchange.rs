@@ -230,6 +230,7 @@ impl Exchange<'_> {
             deadline: self.deadline,
         };
         let is_long = offload::is_long(&request);
+        self.delivery.is_bulk = is_long && offload::is_bulk(&request);
         let has_seat = self.delivery.seat.is_some();
         let trail = &mut self.trail;
         let permit = &mut self.permit;

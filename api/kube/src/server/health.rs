@@ -9,8 +9,9 @@ use http::{HeaderValue, Response, StatusCode, header};
 use kelson_generic::metrics::Metric;
 use kelson_wire::kube::{Body, full};
 
-use super::ServerState;
+use super::{ServerState, log_probe};
 use crate::cluster::Backend;
+use crate::controlplane::progress::CHECKS;
 use crate::request::query::Query;
 
 /// How long the store gets to answer a health check.
@@ -19,36 +20,6 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 static HEALTH: Metric = Metric::gauge("kubernetes_healthcheck", &["name", "type"], "Whether a check passed last time.");
 static RESULTS: Metric =
     Metric::counter("kubernetes_healthchecks_total", &["name", "status", "type"], "Results of a check.");
-
-/// The steps of kube-apiserver's start that installers and tests ask for by name. [`Gateway::start`] has done their
-/// work or started their loops before any request is served, so they always pass.
-///
-/// [`Gateway::start`]: crate::Gateway::start
-const START_CHECKS: [&str; 23] = [
-    "poststarthook/start-apiserver-admission-initializer",
-    "poststarthook/generic-apiserver-start-informers",
-    "poststarthook/priority-and-fairness-config-consumer",
-    "poststarthook/priority-and-fairness-filter",
-    "poststarthook/start-apiextensions-informers",
-    "poststarthook/start-apiextensions-controllers",
-    "poststarthook/crd-informer-synced",
-    "poststarthook/start-system-namespaces-controller",
-    "poststarthook/start-cluster-authentication-info-controller",
-    "poststarthook/storage-readiness",
-    "poststarthook/start-service-ip-repair-controllers",
-    "poststarthook/rbac/bootstrap-roles",
-    "poststarthook/scheduling/bootstrap-system-priority-classes",
-    "poststarthook/priority-and-fairness-config-producer",
-    "poststarthook/bootstrap-controller",
-    "poststarthook/start-kube-aggregator-informers",
-    "poststarthook/apiservice-status-local-available-controller",
-    "poststarthook/apiservice-status-remote-available-controller",
-    "poststarthook/apiservice-registration-controller",
-    "poststarthook/apiservice-discovery-controller",
-    "poststarthook/kube-apiserver-autoregistration",
-    "autoregister-completion",
-    "poststarthook/apiservice-openapi-controller",
-];
 
 /// The name of a check, and why it fails.
 type Check = (String, Result<(), String>);
@@ -102,7 +73,9 @@ async fn run(gateway: &ServerState, endpoint: &str, is_wanted: &(dyn Fn(&str) ->
         let name = position.checked_sub(1).map_or("etcd".into(), |number| format!("etcd-override-{number}"));
         reads.push(check_store(is_wanted(&name).then_some(backend), name));
     }
-    let mut checks = vec![("ping".to_string(), Ok(())), ("log".to_string(), Ok(()))];
+    let require = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_string()) };
+    let log = require(log_probe::is_flowing(), "logging blocked");
+    let mut checks = vec![("ping".to_string(), Ok(())), ("log".to_string(), log)];
     checks.extend(join_all(reads).await);
     // A restart does not bring back a KMS plugin.
     if let Some(encryption) = stores.encryption.as_ref().filter(|_| endpoint != "livez") {
@@ -111,9 +84,10 @@ async fn run(gateway: &ServerState, endpoint: &str, is_wanted: &(dyn Fn(&str) ->
             checks.push(("poststarthook/start-encryption-provider-config-automatic-reload".into(), Ok(())));
         }
     }
-    checks.extend(START_CHECKS.map(|name| (name.to_string(), Ok(()))));
+    checks.extend(
+        CHECKS.map(|(name, step)| (name.to_string(), require(gateway.progress.is_finished(step), "not finished"))),
+    );
     if endpoint == "readyz" {
-        let require = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_string()) };
         let is_synced = gateway.cluster.catalog.load().storages().all(|storage| storage.cache.revision() > 0);
         checks.push(("informer-sync".into(), require(is_synced, "informers not started yet")));
         let is_serving = !gateway.has_left.load(Ordering::Relaxed);

@@ -12,6 +12,7 @@ pub mod health;
 pub mod inflight;
 mod listener;
 pub mod local;
+mod log_probe;
 pub mod metrics;
 pub mod offload;
 pub mod openapi;

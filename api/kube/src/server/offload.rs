@@ -26,6 +26,8 @@ pub const LARGE_OBJECT: usize = 32 << 10;
 const LARGE_YAML: usize = 4 << 10;
 /// The same for the objects of a list together, which are mostly copied.
 const LARGE_LIST: usize = 256 << 10;
+/// Size in bytes from which a list is a bulk transfer.
+const BULK_LIST: usize = 8 << 20;
 /// Least number of long computations at a time. It exceeds the cores of small machines, so that a few very long ones do
 /// not hold up the rest.
 const MIN_THREADS: usize = 16;
@@ -144,6 +146,14 @@ fn most_objects(request: &ApiRequest<'_>) -> usize {
     // A list at the resource version 0 ignores its limit.
     let limit = query.get("limit").parse().ok().filter(|limit| *limit > 0 && query.get("resourceVersion") != "0");
     limit.filter(|_| is_page).map_or(all, |limit: usize| limit.min(all))
+}
+
+/// Whether the response may be a list of many megabytes.
+pub fn is_bulk(request: &ApiRequest<'_>) -> bool {
+    let cache = request.cache();
+    let is_large = |objects: usize| objects.saturating_mul(cache.largest()) >= BULK_LIST;
+
+    matches!(request.verb, "list" | "deletecollection") && is_large(cache.len()) && is_large(most_objects(request))
 }
 
 /// Whether handling a request may take long. Handing a thread over costs more than most requests do.

@@ -19,6 +19,7 @@ use crate::audit::AuditRecorder;
 use crate::auth::AccessControl;
 use crate::cache::PodModels;
 use crate::cluster::ClusterState;
+use crate::controlplane::progress::StartProgress;
 
 /// State shared by all requests of a gateway.
 pub(crate) struct ServerState {
@@ -39,6 +40,7 @@ pub(crate) struct ServerState {
     pub bodies: BodyBudget,
     pub responses: ResponseBudgets,
     pub offload: Offload,
+    pub progress: StartProgress,
     /// Whether the gateway has given up its endpoint, as it is about to end.
     pub has_left: AtomicBool,
     /// Tasks that end with the gateway.

@@ -303,7 +303,7 @@ async fn what_a_crash_left_claimed_is_taken_over() {
 
 #[tokio::test]
 async fn large_bodies_and_strangers_are_refused() {
-    let cluster = Cluster::with(Config { max_body: 1000, ..Config::without_controllers() }).await;
+    let cluster = Cluster::with(Config { max_body: 1000, ..Config::without_controllers() }).await.started().await;
     let mut large = config_map("a");
     large["data"]["a"] = json!("x".repeat(1000));
     let refused = cluster.post(MAPS, large).await.fails(413, "Request entity too large: limit is 1000");
@@ -320,7 +320,7 @@ async fn large_bodies_and_strangers_are_refused() {
 
 #[tokio::test]
 async fn health_and_metrics_speak_for_the_parts() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::new().await.started().await;
     let ready = cluster.get("/readyz?verbose").await;
     assert!(ready.text.starts_with(b"[+]ping ok\n[+]log ok\n[+]etcd ok\n[+]poststarthook/"));
     assert!(ready.text.ends_with(b" ok\n[+]informer-sync ok\n[+]shutdown ok\nreadyz check passed\n"));

@@ -8,6 +8,7 @@ mod external;
 mod fairness;
 mod faults;
 mod forms;
+mod health;
 mod parsing;
 mod proxy;
 mod start;

@@ -99,7 +99,7 @@ async fn an_open_connection_follows_the_validity_of_its_certificate() {
 #[tokio::test]
 async fn requests_are_served_during_the_shutdown_delay() {
     let config = Config { shutdown_delay: Duration::from_secs(3600), ..Config::without_controllers() };
-    let cluster = Cluster::with(config).await;
+    let cluster = Cluster::with(config).await.started().await;
     let server = Server::new(&cluster, Authority::ephemeral().unwrap()).await;
     let client = || server.client(Some(&server.authority.admin().unwrap()));
     assert_eq!(get(&client(), "/readyz").await.0, 200);

@@ -112,6 +112,25 @@ async fn a_user_with_many_unread_responses_waits_and_others_do_not() {
 }
 
 #[tokio::test]
+async fn lists_that_fill_a_share_do_not_hold_up_their_users_writes_and_smaller_reads() {
+    let cluster = Cluster::new().await;
+    add_large_maps(&cluster, 9).await;
+
+    let mut unread = Vec::new();
+    for _ in 0..8 {
+        let request = Request::get(MAPS).header("accept", PROTOBUF).body(Bytes::new()).unwrap();
+        unread.push(cluster.gateway.handle(&admin(), request).await);
+    }
+    assert!(unread.iter().all(|response| response.status() == 200));
+    assert_eq!(begin(&cluster, &admin(), &format!("{MAPS}?timeout=200ms")).await.status(), 504);
+
+    for path in [format!("{MAPS}/m0"), format!("{MAPS}?limit=1")] {
+        assert_eq!(begin(&cluster, &admin(), &path).await.status(), 200);
+    }
+    cluster.post(MAPS, json!({"metadata": {"name": "new"}, "data": {"a": "x".repeat(100_000)}})).await.ok();
+}
+
+#[tokio::test]
 async fn unread_lists_and_watches_end_after_the_request_timeout() {
     let cluster = Cluster::new().await;
     add_large_maps(&cluster, 3).await;
@@ -167,7 +186,7 @@ async fn an_invalid_timeout_is_refused_on_all_paths_except_long_running_ones() {
 
 #[tokio::test]
 async fn the_health_paths_have_the_checks_of_the_start() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::new().await.started().await;
 
     for endpoint in ["healthz", "livez", "readyz"] {
         let report = String::from_utf8(cluster.get(&format!("/{endpoint}?verbose=1")).await.text.to_vec()).unwrap();

@@ -185,7 +185,7 @@ async fn work_on_a_large_object_does_not_block_other_requests() {
         entered.send(()).unwrap();
         released.lock().recv_timeout(DEADLINE).expect("/livez is answered meanwhile");
     };
-    let cluster = hooked(Config::without_controllers(), ("put", "/large"), block).await;
+    let cluster = hooked(Config::without_controllers(), ("put", "/large"), block).await.started().await;
     let spawn = |request: Request<Bytes>| {
         let gateway = cluster.gateway.clone();
         tokio::spawn(async move { gateway.handle(&admin(), request).await.status() })

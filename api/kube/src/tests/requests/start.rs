@@ -44,7 +44,7 @@ async fn a_full_store_can_be_read_after_a_start() {
 
 #[tokio::test]
 async fn damaged_objects_do_not_prevent_a_start() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::new().await.started().await;
     let established = json!({"conditions": [{"type": "Established", "status": "True"}]});
     let shapeless = json!({"metadata": {"name": "a"}, "spec": {"versions": [7], "service": {}}, "status": established});
     for key in [
@@ -61,7 +61,7 @@ async fn damaged_objects_do_not_prevent_a_start() {
     }
     // The start cannot create this namespace again, because the damaged webhook configuration refuses all writes.
     remove(&cluster.store, "/registry/namespaces/kube-public").await;
-    assert_eq!(cluster.restart().await.get("/readyz").await.code, 200);
+    assert_eq!(cluster.restart().await.started().await.get("/readyz").await.code, 200);
 }
 
 #[tokio::test]

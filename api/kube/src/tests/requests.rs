@@ -12,6 +12,7 @@ mod fairness;
 mod faults;
 mod forms;
 mod forward_proxy;
+mod health;
 mod parsing;
 mod proxy;
 mod start;

@@ -265,6 +265,8 @@ fn set_identities(config: &mut kelson_kube::Config, settings: &Settings) -> Resu
         // Tokens of the default issuer stay valid.
         authentication.service_account_issuers.insert(0, issuer.clone());
         authentication.jwks_uri = format!("{issuer}openid/v1/jwks");
+        // Services outside of the cluster trust these tokens until they expire, also after their pod is gone.
+        authentication.extend_token_expiration = false;
     }
     let previous = rotation::previous_key(&settings.folder)?;
     authentication.service_account_keys = authentication.signing_key.iter().cloned().chain(previous).collect();

@@ -1,5 +1,7 @@
 //! What the properties of a cluster and of its pools bring about in its Kubernetes API.
 
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::Method;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use serde_json::{Value, json};
@@ -144,6 +146,54 @@ fn only_its_pool_changes_the_labels_and_taints_of_a_node() {
     cluster.runtime.block_on(cluster.client.delete(&Gvr::NODES, "", name(&node), &json!({}))).expect("a deletion");
     let again = poll::until("the node registers again", STEP, || cluster.nodes_of("db").pop().ok_or("no node"));
     assert_eq!(settings(&again), ([false, true, false], [false, true, true]));
+}
+
+#[test]
+fn an_outdated_url_of_the_node_webhook_does_not_block_the_change_of_a_pool() {
+    let region = Region::start(&[]);
+    let cluster = Cluster::create(&region, json!({"agentPoolProfiles": [{"name": "a"}]}));
+    let node = cluster.nodes_of("a").remove(0);
+    let webhooks = Gvr {
+        group: "admissionregistration.k8s.io",
+        version: "v1",
+        resource: "validatingwebhookconfigurations",
+        kind: "ValidatingWebhookConfiguration",
+        namespaced: false,
+    };
+
+    let mut webhook = cluster.list(&webhooks, "").remove(0);
+    webhook["webhooks"][0]["clientConfig"]["url"] = format!("{}/earlier", region.url).into();
+    let patched = cluster.client.patch::<Value>(&webhooks, "", name(&webhook), "", PatchKind::Merge, &webhook);
+    cluster.runtime.block_on(patched).expect("a change of the URL");
+    let mut attempt = 0;
+    poll::until("the API server uses the URL", STEP, || {
+        attempt += 1;
+        let patch = json!({"metadata": {"labels": {"own": attempt.to_string()}}});
+        cluster.patch_node(name(&node), &patch).err().ok_or("the change is allowed")
+    });
+
+    put(&cluster.api, "/agentPools/a", json!({"nodeLabels": {"team": "a"}}));
+    assert_eq!(cluster.nodes_of("a")[0]["metadata"]["labels"]["team"], "a");
+}
+
+#[test]
+fn the_tokens_of_pods_are_not_extended_in_a_cluster_with_an_oidc_issuer() {
+    const POD_TOKEN_SECONDS: u64 = 3607;
+    let region = Region::start(&[]);
+    let properties = json!({"oidcIssuerProfile": {"enabled": true}, "agentPoolProfiles": [{"name": "a"}]});
+    let cluster = Cluster::create(&region, properties);
+    cluster.run(&Gvr::PODS, "web", json!({}));
+
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "name": "web"});
+    let spec = json!({"expirationSeconds": POD_TOKEN_SECONDS, "boundObjectRef": pod});
+    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
+    let issued = cluster.client.create_sub::<Value>(&Gvr::SERVICE_ACCOUNTS, "default", "default", "token", &request);
+    let answer = cluster.runtime.block_on(issued).expect("a token");
+
+    let payload = answer["status"]["token"].as_str().and_then(|token| token.split('.').nth(1)).expect("a JWT");
+    let claims: Value = serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(payload).expect("base64")).expect("JSON");
+    let seconds = |claim: &str| claims[claim].as_u64().expect("a time");
+    assert_eq!(seconds("exp") - seconds("iat"), POD_TOKEN_SECONDS);
 }
 
 #[test]

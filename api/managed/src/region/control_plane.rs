@@ -151,7 +151,7 @@ impl Region {
     }
 
     /// Registers the admission webhook for Nodes, if the host connects clusters to the region.
-    async fn install_node_guard(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
+    pub(super) async fn install_node_guard(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
         let Ok(authority) = self.host.region_authority() else { return Ok(()) };
         let webhook = node_guard::webhook(&self.admission_url(cluster), &STANDARD.encode(authority));
         match install(&kubernetes.client, &webhook).await {

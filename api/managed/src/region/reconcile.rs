@@ -33,6 +33,8 @@ impl Region {
         }
         self.seed_control_plane(key).await?;
         let kubernetes = self.control_plane(key).await?;
+        // The steps below change Nodes, and the stored webhook may have an earlier address of the region.
+        self.install_node_guard(&cluster, &kubernetes).await?;
         self.finish_stop(&cluster, &kubernetes).await?;
         self.match_seeded_nodes(key, &kubernetes).await?;
         let work = Work { key, operation, pool, kubernetes: &kubernetes };

@@ -14,8 +14,8 @@ mod poll;
 mod private_access;
 mod real_vms;
 mod resources;
-mod strictness;
 mod serving;
+mod strictness;
 mod tenants;
 mod vaults;
 

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::cluster::{Cluster, KELSON, START, free_port, peer, start_dev};
 use crate::kubectl::Kubectl;
+use crate::poll;
 use crate::program::Program;
 
 mod commands;
@@ -220,10 +221,14 @@ fn serves_all_resources(kubectl: &Kubectl, release: &str) {
 
 /// Each metric keeps its name and its type.
 fn has_all_metrics(kubectl: &Kubectl, etcd: &str, release: &str) {
-    let store = Command::new("curl").args(["-sS", &format!("{etcd}/metrics")]).output().expect("curl starts");
-    let pages = succeeds(store) + &kubectl.ok(&["get", "--raw", "/metrics"]);
-    let now: BTreeSet<&str> = pages.lines().filter_map(|line| line.strip_prefix("# TYPE ")).collect();
+    // Some series exist only after a write, as in Kubernetes.
+    kubectl.ok(&["scale", "deployment", "web", "--replicas=4"]);
     let before = text(release, "metrics.txt");
-    let lost: Vec<&str> = before.lines().filter(|series| !now.contains(series)).collect();
-    assert!(lost.is_empty(), "{release}: metrics that are gone: {lost:?}");
+    poll::until(&format!("the metrics of {release} are there"), START, || {
+        let store = Command::new("curl").args(["-sS", &format!("{etcd}/metrics")]).output().expect("curl starts");
+        let pages = succeeds(store) + &kubectl.ok(&["get", "--raw", "/metrics"]);
+        let now: BTreeSet<&str> = pages.lines().filter_map(|line| line.strip_prefix("# TYPE ")).collect();
+        let lost: Vec<&str> = before.lines().filter(|series| !now.contains(series)).collect();
+        if lost.is_empty() { Ok(()) } else { Err(lost) }
+    });
 }

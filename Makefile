@@ -43,8 +43,8 @@ build: setup
 	@cargo build
 
 .PHONY: editor screenshots
-editor: ## bundles the portal's code editor and icons from api/portal/editor; needs npm
-	@cd api/portal/editor && npm ci --ignore-scripts --no-audit --no-fund && node build.js
+editor: ## bundles the portal's code editor and icons from api/ui/portal/editor; needs npm
+	@cd api/ui/portal/editor && npm ci --ignore-scripts --no-audit --no-fund && node build.js
 
 screenshots: build ## the pictures of the web portal in docs/images; needs chromium and kubectl
 	@bash benches/portal/screenshots.sh "$(CARGO_TARGET_DIR)/debug/kelson" docs/images
@@ -159,9 +159,9 @@ robustness: build ## etcd's robustness validator, 7 s for each run: make robustn
 	@bash tests/suites/robustness.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/etcd-tests" $(RUNS)
 
 vectors: setup ## records again what Kubernetes' own validation returns (needs Go): make vectors ONLY=pods
-	@$(if $(ONLY),,cd tests/upstream && go run ./custom | gzip -9n >../../api/schema/testdata/custom.jsonl.gz)
+	@$(if $(ONLY),,cd tests/upstream && go run ./custom | gzip -9n >../../api/kubernetes/schema/testdata/custom.jsonl.gz)
 	@cd tests/upstream && go run ./vectors -api "$$(go list -m -f '{{.Dir}}' k8s.io/api)" \
-		-out ../../api/schema/testdata/vectors vectors/samples/$(or $(ONLY),*).yaml
+		-out ../../api/kubernetes/schema/testdata/vectors vectors/samples/$(or $(ONLY),*).yaml
 	@$(if $(ONLY),KELSON_VECTORS=$(ONLY)) KELSON_VECTORS_WRITE=1 cargo test -p kelson-schema --lib validation_vectors
 
 languages: setup ## records again what Go makes of generated patterns, YAML and CEL (needs Go): make languages SEED=2
@@ -255,7 +255,7 @@ lint: setup ## format, clippy, scripts, dependencies and generated files, on all
 
 generate: ## writes the schemas and the list of kinds from Kubernetes' modules; needs Go
 	@bash .ci/python-tools "$(CACHE)/lint"
-	@"$(CACHE)/lint/bin/python" -B api/schema/generate
+	@"$(CACHE)/lint/bin/python" -B api/kubernetes/schema/generate
 
 share-target:
 	@bash .ci/share-target "$(CARGO_TARGET_DIR)"

@@ -14,7 +14,7 @@ const BINDINGS: &str = "engine/rocksdb-sys/src/bindings.rs";
 const MAX_FILES: usize = 35;
 
 /// The folder with one file for each built-in kind. A flat list is the easiest to search.
-const KINDS: &str = "api/schema/src/kinds";
+const KINDS: &str = "api/kubernetes/schema/src/kinds";
 
 /// Allowed files and folders at the top level.
 const TOP: &[&str] = &[
@@ -176,7 +176,7 @@ fn no_stray_files() {
 fn a_broken_rule_is_noticed() {
     assert_eq!(complaints("engine/src/long.rs", &"\n".repeat(MAX_LINES + 1)).len(), 1);
     assert_eq!(complaints("engine/src/late.rs", &format!("fn f() {{ {}) }}", UNWANTED[0].concat())).len(), 1);
-    for path in ["tests/slow.rs", "raft/src/tests/slow.rs", "api/etcd/tests/it/slow.rs"] {
+    for path in ["tests/slow.rs", "raft/src/tests/slow.rs", "api/store/etcd/tests/it/slow.rs"] {
         assert_eq!(complaints(path, "let deadline = now; std::thread::sleep(second)").len(), 1, "{path}");
     }
     assert_eq!(complaints("tests/helm.rs", "eprintln!(\"SKIPPED: no Helm\")").len(), 1);

@@ -1,8 +1,8 @@
 //! The portal of a real cluster: a shell in a simulated container.
 
-#[path = "../../api/portal/tests/browser.rs"]
+#[path = "../../api/ui/portal/tests/browser.rs"]
 pub mod browser;
-#[path = "../../api/portal/tests/poll.rs"]
+#[path = "../../api/ui/portal/tests/poll.rs"]
 mod poll;
 mod sharing;
 mod workflow;

@@ -64,7 +64,7 @@ impl Authority {
 
 /// A self-signed X.509 version 1 certificate, as common `openssl` one-liners create it.
 pub fn version_1(folder: &Path) -> Files {
-    let cases = include_str!("../../api/common/src/tls/openssl.txt").split("\n## ");
+    let cases = include_str!("../../api/shared/common/src/tls/openssl.txt").split("\n## ");
     let case = cases.into_iter().find_map(|case| case.strip_prefix("version 1\n")).expect("a certificate of version 1");
     let (cert, key) = case.split_once("# key.pem\n").expect("a certificate and a key");
     std::fs::create_dir_all(folder).expect("a folder");

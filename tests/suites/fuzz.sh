@@ -25,8 +25,8 @@ for target in "$@"; do
   log=$folder/$target.log
   # Targets for text begin with the samples that the tests read.
   seeds=fuzz/corpus/$target
-  [ -d "$seeds" ] || seeds=api/$target/testdata
-  [ -d "$seeds" ] || seeds=api/managed/testdata
+  [ -d "$seeds" ] || seeds=api/azure/$target/testdata
+  [ -d "$seeds" ] || seeds=api/azure/managed/testdata
   printf '%-10s %s s ... ' "$target" "$seconds"
   if "$target_dir/$host/release/$target" -max_total_time="$seconds" -print_final_stats=1 -timeout=20 -rss_limit_mb=2048 \
     -max_len=65536 -len_control=1000 -artifact_prefix="$folder/$target-" "$folder/$target" "$seeds" >"$log" 2>&1; then

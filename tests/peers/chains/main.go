@@ -1,6 +1,6 @@
 // Writes chains of certificates with the verdict of Go's library on each, for the tests of Kelson's own verifier:
 //
-//	go run ./chains >../../api/common/src/tls/x509/chains.txt
+//	go run ./chains >../../api/shared/common/src/tls/x509/chains.txt
 package main
 
 import (

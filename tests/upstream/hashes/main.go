@@ -1,5 +1,5 @@
 // Command hashes writes what Kelson needs to hash pod templates as Kubernetes does: the layout of the Go types, and
-// samples with their hashes. Its argument is the folder api/controllers.
+// samples with their hashes. Its argument is the folder api/kubernetes/controllers.
 package main
 
 import (

@@ -76,10 +76,10 @@ func main() {
 	count := flag.Int("count", 3000, "generated inputs for each language")
 	flag.Parse()
 	for path, cases := range map[string]func(*rand.Rand, int) []record{
-		"api/common/testdata/regexp.jsonl.gz": regexpCases,
-		"api/common/testdata/yaml.jsonl.gz":   yamlCases,
-		"api/cel/testdata/cel.jsonl.gz": func(random *rand.Rand, count int) []record {
-			return celCases(random, count, filepath.Join(*root, "api/cel/testdata/sample.json"))
+		"api/shared/common/testdata/regexp.jsonl.gz": regexpCases,
+		"api/shared/common/testdata/yaml.jsonl.gz":   yamlCases,
+		"api/kubernetes/cel/testdata/cel.jsonl.gz": func(random *rand.Rand, count int) []record {
+			return celCases(random, count, filepath.Join(*root, "api/kubernetes/cel/testdata/sample.json"))
 		},
 	} {
 		write(filepath.Join(*root, path), cases(rand.New(rand.NewSource(*seed)), *count))

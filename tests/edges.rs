@@ -10,6 +10,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kelson-sched", &[]),
     ("kelson-common", &[]),
     ("kelson-skip", &[]),
+    ("kelson-objects", &["kelson-objects-macro"]),
+    ("kelson-objects-macro", &[]),
     // `kelson-skip` only with the feature `testing`.
     ("kelson-wire", &["kelson-common", "kelson-skip"]),
     ("kelson-cel", &["kelson-common", "kelson-wire"]),
@@ -84,6 +86,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kelson-benches", &["kelson-wire", "kelson-sched"]),
 ];
 
+/// The typed objects, which each crate but the pure ones may use.
+const OBJECTS: &str = "kelson-objects";
+
 /// External crates that only the listed crates may depend on.
 const CONFINED: &[(&str, &[&str])] = &[
     ("openraft", &["kelson-raft"]),
@@ -137,7 +142,9 @@ fn violations(dependencies: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> 
             continue;
         };
         for dependency in used {
-            if dependencies.contains_key(dependency) && !allowed.contains(&dependency.as_str()) {
+            let is_allowed =
+                allowed.contains(&dependency.as_str()) || (dependency == OBJECTS && !PURE.contains(&name.as_str()));
+            if dependencies.contains_key(dependency) && !is_allowed {
                 found.push(format!("{name} -> {dependency}"));
             }
             let confined = CONFINED.iter().find(|(outside, _)| outside == dependency);

@@ -27,6 +27,7 @@ fn the_python_sdk_manages_clusters() {
 fn the_table_of_properties_has_those_of_the_specification() {
     let Some(python) = peer_file("azure-sdk/bin/python", "the table of properties against Azure's SDK") else { return };
     let script = include_str!("specification.py");
-    let output = Command::new(python).args(["-c", script, "api/azure/managed/data/properties.csv"]).output().expect("Python");
+    let output =
+        Command::new(python).args(["-c", script, "api/azure/managed/data/properties.csv"]).output().expect("Python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

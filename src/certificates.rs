@@ -86,7 +86,8 @@ impl Certificates {
 
     /// The API server's certificate, for its addresses and for `host_name` unless that is empty.
     pub fn server_identity(&self, advertised: IpAddr, host_name: &str) -> Result<Identity> {
-        let (listening, advertised) = (self.address.ip().to_string(), advertised.to_string());
+        let listening = self.address.ip().to_string();
+        let advertised = advertised.to_string();
         Ok(self.authority.server(&[&listening, &advertised, host_name], self.service_ip)?)
     }
 

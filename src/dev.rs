@@ -244,7 +244,8 @@ async fn open_store_port(address: Option<SocketAddr>) -> Result<Option<TcpListen
 /// Shows the number of Ready nodes until all are, or until it has not grown for `timeout`.
 async fn wait_for_nodes(total: u32, nodes: &Handle, timeout: Duration) {
     let mut progress = Progress::new("nodes ready", u64::from(total));
-    let (mut most, mut grown) = (0, Instant::now());
+    let mut most = 0;
+    let mut grown = Instant::now();
     while most < total as usize && grown.elapsed() < timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
         let ready = nodes.progress().ready;

@@ -31,7 +31,8 @@ pub fn token() -> std::io::Result<CancellationToken> {
         }
     });
     if !ignores_hangup() {
-        let (mut hangup, asked) = (signal(SignalKind::hangup())?, token.clone());
+        let mut hangup = signal(SignalKind::hangup())?;
+        let asked = token.clone();
         tokio::spawn(async move {
             hangup.recv().await;
             begin(asked).await;

@@ -95,7 +95,9 @@ impl Plane {
     /// With further flags, which replace those of envtest.
     pub fn with(flags: &[String]) -> Plane {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let (client, peer, port) = (free_port(), free_port(), free_port());
+        let client = free_port();
+        let peer = free_port();
+        let port = free_port();
         let path = |name: &str| folder.path().join(name).display().to_string();
         let store = format!("http://127.0.0.1:{client}");
         let mut etcd = Command::new(link(folder.path(), "etcd"));
@@ -187,7 +189,8 @@ fn the_flags_of_tls_decide_what_clients_are_offered() {
     }
     let folder = tempfile::tempdir().expect("a temporary folder");
     let certificate = |host: &str| {
-        let (key, mut params) = (rcgen::KeyPair::generate().expect("a key"), rcgen::CertificateParams::default());
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let mut params = rcgen::CertificateParams::default();
         params.distinguished_name.push(rcgen::DnType::CommonName, host);
         let path = folder.path().join(host).display().to_string();
         std::fs::write(format!("{path}.crt"), params.self_signed(&key).expect("a certificate").pem()).expect("a file");

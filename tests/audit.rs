@@ -70,7 +70,8 @@ struct Audit {
 impl Audit {
     fn put(&mut self, pod: &[u8]) -> Result<(), String> {
         let pod: Pod = serde_json::from_slice(pod).expect("a pod");
-        let (name, uid) = (&pod.metadata.name, pod.metadata.uid.to_string());
+        let name = &pod.metadata.name;
+        let uid = pod.metadata.uid.to_string();
         if pod.status["phase"] == "Failed" {
             return Err(format!("an agent refused {name}: {}", pod.status));
         }
@@ -83,7 +84,8 @@ impl Audit {
             return Ok(());
         }
         let room = self.room.get(&node).ok_or_else(|| format!("{name} is on {node}, which is no node"))?;
-        let (load, total) = (load(&pod), self.used.entry(node.clone()).or_default());
+        let load = load(&pod);
+        let total = self.used.entry(node.clone()).or_default();
         for (at, amount) in load.iter().enumerate() {
             total[at] += amount;
             if total[at] > room[at] {

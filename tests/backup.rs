@@ -164,7 +164,8 @@ fn a_snapshot_of_ours_becomes_a_real_etcd() {
     let expected = peers.everything(&ours);
     peers.ctl(&ours, &["snapshot", "save", &at("s.db")]);
     succeeds(kelson(&["snapshot", "save", &at("own.db"), "--endpoints", &ours.url]));
-    let (theirs, own) = (std::fs::read(at("s.db")).expect("saved"), std::fs::read(at("own.db")).expect("saved"));
+    let theirs = std::fs::read(at("s.db")).expect("saved");
+    let own = std::fs::read(at("own.db")).expect("saved");
     assert!(theirs == own, "etcdctl and kelson save the same file");
 
     let status = peers.utl(&["snapshot", "status", &at("s.db"), "-w", "json"]);
@@ -295,7 +296,8 @@ fn write_snapshot(path: &str, revisions: i64) {
     let mut saver = kelson_bolt::schema::Saver::new(writer, Default::default()).expect("begun");
     for revision in 2..revisions {
         let key = format!("key{revision}");
-        let (main, value) = (revision, [7; 300]);
+        let main = revision;
+        let value = [7; 300];
         let kv = kelson_bolt::schema::KeyValue {
             key: key.as_bytes(),
             create_revision: main,
@@ -324,7 +326,8 @@ fn is_private(path: &Path) {
 fn what_is_restored_is_for_its_owner_alone_with_the_log_where_it_shall_be() {
     let (_folder, at) = folder();
     write_snapshot(&at("s.db"), 10);
-    let (data, wal) = (at("data"), at("wal"));
+    let data = at("data");
+    let wal = at("wal");
     let switches = ["--skip-hash-check=true", "--mark-compacted=false", "--initial-memory-map-size", "1024"];
     let restore = ["snapshot", "restore", &at("s.db"), "--name", "m", "--data-dir", &data, "--wal-dir", &wal];
     succeeds(kelson(&[&restore[..], &switches].concat()));

@@ -39,7 +39,8 @@ impl Connection {
 
     /// To the server of `config` with another certificate.
     fn with(config: &Kubeconfig, identity: &Identity) -> Connection {
-        let (client_certificate, client_key) = (identity.certificate.clone().into(), identity.key.clone().into());
+        let client_certificate = identity.certificate.clone().into();
+        let client_key = identity.key.clone().into();
         Connection::new(&Kubeconfig { client_certificate, client_key, ..config.clone() })
     }
 
@@ -172,7 +173,8 @@ fn a_node_gets_no_serving_certificate_of_the_api_server() {
     let config = load(&cluster.kubeconfig);
     let authority = Authority::open(&cluster.folder.path().join("data/pki")).expect("an authority");
     let identity = authority.client("own", "system:node:own", &["system:nodes"]).expect("a certificate");
-    let (admin, node) = (Connection::new(&config), Connection::with(&config, &identity));
+    let admin = Connection::new(&config);
+    let node = Connection::with(&config, &identity);
     let hosts = ["kubernetes.default.svc", "10.96.0.1", "web.default", "127.0.0.1", "own"];
     let kinds = ["InternalDNS", "ExternalIP", "ExternalDNS", "InternalIP", "Hostname"];
     let addresses: Vec<_> =
@@ -214,7 +216,8 @@ fn a_directory_with_one_ca_gets_a_second_one_for_the_front_proxy() {
     let file = |name: &str| read(&pki.join(name));
     let own = Identity { certificate: file("front-proxy-client.crt"), key: file("front-proxy-client.key") };
     assert_eq!(Connection::with(&config, &own).user(), "named-by-proxy");
-    let (admin, proxies) = (Connection::new(&config), file("front-proxy-ca.crt"));
+    let admin = Connection::new(&config);
+    let proxies = file("front-proxy-ca.crt");
     let bundle = admin.until(TRUST, "/data/requestheader-client-ca-file", |bundle| bundle.contains(&proxies));
     assert!(!bundle.contains(authority.certificate()));
     admin.until(TRUST, "/data/client-ca-file", |bundle| bundle == authority.certificate());
@@ -267,7 +270,8 @@ fn write_pair(folder: &Path, name: &str, identity: &Identity) -> [String; 2] {
 #[test]
 fn a_replaced_serving_certificate_is_presented_to_new_connections() {
     let plane = Plane::with(&[]);
-    let (config, authority) = (load(&plane.kubeconfig), authority());
+    let config = load(&plane.kubeconfig);
+    let authority = authority();
     let open = Connection::new(&config);
     assert_eq!(open.user(), "admin");
     let renewed = authority.server(&[], Ipv4Addr::LOCALHOST.into()).expect("a certificate");
@@ -278,7 +282,8 @@ fn a_replaced_serving_certificate_is_presented_to_new_connections() {
 
 #[test]
 fn a_replaced_client_certificate_reaches_kubelets() {
-    let (folder, authority) = (tempfile::tempdir().expect("a temporary folder"), authority());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let authority = authority();
     let [certificate, key] = write_pair(folder.path(), "kubelet", &client(&authority, "first"));
     let clients = folder.path().join("clients.crt");
     std::fs::write(&clients, authority.certificate()).expect("a file");

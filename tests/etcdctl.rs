@@ -204,7 +204,8 @@ impl Story<'_> {
                 let (mut program, input) = self.beside.remove(name).expect("it was started");
                 drop(input);
                 // One event can be printed in several lines.
-                let (mut last, mut looks) = (String::new(), 0);
+                let mut last = String::new();
+                let mut looks = 0;
                 poll::until(&format!("{name} is quiet"), PATIENCE, || {
                     let now = program.output() + &program.errors();
                     looks = if now == last { looks + 1 } else { 0 };
@@ -272,7 +273,8 @@ fn holds(name: &str) {
         let mut differences = Vec::new();
         for (want, got) in steps(&text).iter().zip(steps(&told)) {
             if want.printed != got.printed {
-                let (command, line) = (&want.command, want.line);
+                let command = &want.command;
+                let line = want.line;
                 differences
                     .push(format!("{name}:{line}: {command}\n{:#?}\ninstead of {:#?}", got.printed, want.printed));
             }

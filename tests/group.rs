@@ -84,7 +84,8 @@ impl Group {
     pub fn begin(&mut self, at: usize, state: &str) {
         let cluster = self.named();
         let member = &self.members[at];
-        let (client, peer) = (member.client(), member.peer());
+        let client = member.client();
+        let peer = member.peer();
         let mut command = match &self.network {
             Some(network) => network.command(at, &member.binary),
             None => Command::new(&member.binary),

@@ -51,13 +51,16 @@ fn heartbeats_do_not_fill_the_store() {
         let noise: String =
             rand::rng().sample_iter(Alphanumeric).take(SIZE + LEASES * RENEWALS).map(char::from).collect();
         let renew = |numbers: Range<usize>| {
-            let (client, noise) = (client.clone(), noise.clone());
+            let client = client.clone();
+            let noise = noise.clone();
             runtime.block_on(world::each(numbers.len(), move |offset| {
                 let number = (numbers.start + offset) % (LEASES * RENEWALS);
-                let (client, name) = (client.clone(), format!("node-{}", number % LEASES));
+                let client = client.clone();
+                let name = format!("node-{}", number % LEASES);
                 let patch = json!({"metadata": {"annotations": {"padding": &noise[number..number + SIZE]}}});
                 async move {
-                    let (gvr, kind) = (&Gvr::LEASES, PatchKind::Merge);
+                    let gvr = &Gvr::LEASES;
+                    let kind = PatchKind::Merge;
                     client.patch::<IgnoredAny>(gvr, "default", &name, "", kind, &patch).await.map(drop)
                 }
             }));

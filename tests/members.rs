@@ -44,7 +44,8 @@ impl Members {
         let mut command = Command::new(&self.etcdctl);
         let output = command.args(["--command-timeout=20s", "--endpoints", endpoints]).args(arguments).output();
         let output = output.expect("etcdctl runs");
-        let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let out = String::from_utf8_lossy(&output.stdout);
+        let err = String::from_utf8_lossy(&output.stderr);
         if output.status.success() { Ok(out.trim().to_owned()) } else { Err(format!("{out}{err}")) }
     }
 
@@ -144,7 +145,8 @@ fn a_go_client_works_on_through_a_rolling_restart() {
     }
     drop(input);
     let status = session.ended(PATIENCE);
-    let (printed, errors) = (session.output(), session.errors());
+    let printed = session.output();
+    let errors = session.errors();
     assert!(status.success(), "{status}\n{printed}\n{errors}");
     eprintln!("{printed}");
 }
@@ -292,7 +294,8 @@ fn a_signal_ends_a_member_also_while_it_takes_up_a_state() {
             members.at(&members.endpoints(0..2), &["put", "key", &n.to_string()]);
         }
         members.begin(2, "new");
-        let (program, begun) = (members.members[2].program.as_ref().expect("it was begun"), Instant::now());
+        let program = members.members[2].program.as_ref().expect("it was begun");
+        let begun = Instant::now();
         poll::until("a state or none", PATIENCE, || match program.output() {
             output if output.contains("restarting from the state that another member has sent") => Ok(Ok(())),
             output if begun.elapsed() > Duration::from_secs(10) => Ok(Err(output)),

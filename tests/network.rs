@@ -35,7 +35,8 @@ impl Network {
     /// privileges.
     pub fn new(hosts: usize) -> Option<Network> {
         static MADE: AtomicU32 = AtomicU32::new(0);
-        let (pid, number) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
+        let pid = std::process::id();
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
         let subnet = ((pid + 97 * number) % 250) as u8 + 1;
         let network = Network { tag: format!("kl{}x{number}", pid % 100_000), subnet, hosts };
         match network.make() {
@@ -48,12 +49,15 @@ impl Network {
     }
 
     fn make(&self) -> Result<(), String> {
-        let (tag, bridge) = (&self.tag, format!("{}b", self.tag));
+        let tag = &self.tag;
+        let bridge = format!("{}b", self.tag);
         run(&format!("link add {bridge} type bridge"))?;
         run(&format!("addr add {}/24 dev {bridge}", self.address_of(1)))?;
         run(&format!("link set {bridge} up"))?;
         for host in 0..self.hosts {
-            let (space, near, address) = (self.space(host), format!("{tag}v{host}"), self.address(host));
+            let space = self.space(host);
+            let near = format!("{tag}v{host}");
+            let address = self.address(host);
             run(&format!("netns add {space}"))?;
             run(&format!("link add {near} type veth peer name eth0 netns {space}"))?;
             run(&format!("link set {near} master {bridge} up"))?;
@@ -91,7 +95,8 @@ impl Network {
         // connections.
         let queued = |line: &str| {
             let columns: Vec<&str> = line.split_whitespace().collect();
-            let (state, queues) = (columns.get(3)?, columns.get(4)?);
+            let state = columns.get(3)?;
+            let queues = columns.get(4)?;
             let sent = u64::from_str_radix(queues.split(':').next()?, 16).ok()?;
             (*state != "0A").then_some(sent)
         };

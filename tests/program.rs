@@ -51,7 +51,8 @@ impl Program {
     pub fn start_with_input(name: &str, command: &mut Command) -> (Program, ChildStdin) {
         let streams = interruptible(command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = streams.spawn().unwrap_or_else(|error| panic!("{name}: {error}"));
-        let (output, errors) = (Arc::new(Mutex::new(String::new())), Arc::new(Mutex::new(String::new())));
+        let output = Arc::new(Mutex::new(String::new()));
+        let errors = Arc::new(Mutex::new(String::new()));
         let collectors = vec![
             collect(child.stdout.take().expect("piped"), output.clone()),
             collect(child.stderr.take().expect("piped"), errors.clone()),

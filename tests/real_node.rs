@@ -237,7 +237,8 @@ fn a_machine_joins_and_leaves() {
     let kubectl = machine.kubectl.clone();
     machine.apply("dns.yaml", &machine.run(KELSON, &["node", "dns"]).expect("manifests"));
     let token = machine.run(KELSON, &["node", "token", "--kubeconfig", &machine.path("data/kubeconfig")]);
-    let (credentials, folder) = (machine.path("join.kubeconfig"), machine.path("node"));
+    let credentials = machine.path("join.kubeconfig");
+    let folder = machine.path("node");
     std::fs::write(&credentials, token.expect("a token")).expect("a file");
     let programs = programs().expect("programs").display().to_string();
     let folders = ["--data-dir", &folder, "--program-dir", &programs];

@@ -71,7 +71,8 @@ impl Scene {
     /// Copies the data of a member, which is stopped meanwhile.
     fn save_copy(&mut self, at: usize) {
         self.group.terminate(at);
-        let (data, copy) = (self.group.path(&self.group.members[at].name), self.group.path("copy"));
+        let data = self.group.path(&self.group.members[at].name);
+        let copy = self.group.path("copy");
         assert!(Command::new("cp").arg("-a").args([data, copy]).status().expect("cp runs").success());
         self.restart(at);
     }
@@ -210,7 +211,8 @@ fn a_new_member_serves_no_client_before_it_has_the_data() {
     scene.put(0, "order", "paid");
     scene.group.members.push(Member::on_loopback("b"));
     // The member is added under an address at which it does not listen.
-    let (advertised, listened) = (scene.group.members[1].peer(), Member::on_loopback("b").peer());
+    let advertised = scene.group.members[1].peer();
+    let listened = Member::on_loopback("b").peer();
     let add = MemberAddRequest { peer_ur_ls: vec![advertised], is_learner: false };
     scene.runtime.block_on(ClusterClient::new(scene.channel(0)).member_add(add)).expect("a new member");
     scene.group.flags = vec!["--listen-peer-urls", listened.leak()];

@@ -106,7 +106,9 @@ fn the_data_of_three_members_opens_completely() {
         let url = |member: usize, port: u16| format!("http://127.70.29.{member}:{port}");
         let cluster = (1..=3).map(|at| format!("m{at}={}", url(at, 2380))).collect::<Vec<_>>().join(",");
         let start = |at: usize| {
-            let (name, client, peer) = (format!("m{at}"), url(at, 2379), url(at, 2380));
+            let name = format!("m{at}");
+            let client = url(at, 2379);
+            let peer = url(at, 2380);
             member(&name, &folder.path().join(&name), (&client, &peer), &peer, &cluster)
         };
         let mut members: Vec<Program> = (1..=3).map(start).collect();
@@ -122,7 +124,8 @@ fn a_snapshot_is_restored_completely() {
     let Some(etcdctl) = peer("KELSON_TEST_ETCDCTL", "the snapshots of released stores") else { return };
     for release in RELEASES {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let (snapshot, data) = (snapshot(release, folder.path()), folder.path().join("restored"));
+        let snapshot = snapshot(release, folder.path());
+        let data = folder.path().join("restored");
         let mut restore = Command::new(KELSON);
         restore.args(["snapshot", "restore", "--name", "alone", "--initial-cluster", "alone=http://127.70.29.1:2380"]);
         restore.args(["--initial-advertise-peer-urls", "http://127.70.29.1:2380", "--data-dir"]).arg(&data);

@@ -190,10 +190,12 @@ fn controllers_replace_each_other_under_load() {
         let kept: Vec<_> = before.intersection(&after).collect();
         assert_eq!(kept.len(), 3 + 5 + 5, "only pods of the Deployment were replaced");
         poll::until("the watch has seen the last pod end", START, || {
-            let (added, deleted) = (count(&events.output(), "ADDED"), count(&events.output(), "DELETED"));
+            let added = count(&events.output(), "ADDED");
+            let deleted = count(&events.output(), "DELETED");
             if deleted >= PODS { Ok(()) } else { Err((added, deleted)) }
         });
-        let (added, deleted) = (count(&events.output(), "ADDED"), count(&events.output(), "DELETED"));
+        let added = count(&events.output(), "ADDED");
+        let deleted = count(&events.output(), "DELETED");
         assert_eq!((added - before.len(), deleted), (PODS, PODS), "with the real one: {with_real}");
     }
 }

@@ -66,7 +66,8 @@ impl Server {
     }
 
     fn run(&mut self) {
-        let (client, peer) = (self.url(), format!("http://127.0.0.1:{}", self.ports[1]));
+        let client = self.url();
+        let peer = format!("http://127.0.0.1:{}", self.ports[1]);
         let mut command = match &self.kind {
             Kind::Kelson => {
                 let mut command = Command::new(KELSON);

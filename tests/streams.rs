@@ -111,7 +111,8 @@ fn runs_commands(command: &dyn Fn(&[&str]) -> Command) {
 }
 
 fn copies_files(command: &dyn Fn(&[&str]) -> Command, folder: &std::path::Path) {
-    let (source, target) = (folder.join("source"), folder.join("target"));
+    let source = folder.join("source");
+    let target = folder.join("target");
     std::fs::create_dir_all(source.join("inner")).expect("a folder");
     std::fs::write(source.join("inner/a.txt"), "content\n").expect("a file");
     let path = |path: &std::path::Path| path.display().to_string();

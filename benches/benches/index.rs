@@ -178,7 +178,8 @@ fn measure<M: Map>(criterion: &mut Criterion, keys: usize) {
     drop(all);
     println!("{} of {keys} keys: {:.0} MiB", M::NAME, rss_mib() - before);
     let mut group = criterion.benchmark_group(M::NAME);
-    let (mut next, mut revision) = (0, 1 << 40);
+    let mut next = 0;
+    let mut revision = 1 << 40;
     let mut random = move || {
         next = (next + 7_919_777) % keys;
         next

@@ -94,7 +94,8 @@ impl ConnectionPool {
         let mut pool = ConnectionPool { threads: threads?, connections: Vec::with_capacity(connections) };
         for number in 0..connections {
             let thread = number % pool.threads.len();
-            let (what, opened) = (format!("connecting to {url}"), url.to_owned());
+            let what = format!("connecting to {url}");
+            let opened = url.to_owned();
             let connection = pool.wait(thread, &what, limit, async move { Connection::open(&opened).await })?;
             pool.connections.push((thread, connection));
         }
@@ -182,7 +183,8 @@ impl ConnectionPool {
         let mut tasks = AbortOnDrop(Vec::new());
         for (number, client) in clients.enumerate() {
             let (thread, connection) = self.connections[number % self.connections.len()].clone();
-            let (working, sender) = (work(lanes[thread].clone(), connection, client), sender.clone());
+            let working = work(lanes[thread].clone(), connection, client);
+            let sender = sender.clone();
             let task = self.threads[thread].handle.spawn(async move {
                 // The receiver is gone if the run has ended early.
                 let _ = sender.send(working.await.map(Some));
@@ -190,7 +192,9 @@ impl ConnectionPool {
             tasks.0.push(task.abort_handle());
         }
         for (number, lane) in lanes.iter().enumerate() {
-            let (lane, sender, count) = (lane.clone(), sender.clone(), lanes.len() as u64);
+            let lane = lane.clone();
+            let sender = sender.clone();
+            let count = lanes.len() as u64;
             let task = self.threads[number].handle.spawn(async move {
                 let _ = sender.send(lane.dispatch(number as u64, count).await.map(|()| None));
             });

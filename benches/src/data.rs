@@ -81,7 +81,8 @@ mod tests {
     fn keys_have_one_length_and_their_numbers_order() {
         let (start, end) = range("put");
         for number in [0, 1, 9, 10, 999_999, 100_000_000] {
-            let (this, next) = (key("put", number), key("put", number + 1));
+            let this = key("put", number);
+            let next = key("put", number + 1);
             assert_eq!(this.len(), KEY_LENGTH);
             assert!(this < next && start <= this && next < end, "{number}");
         }

@@ -145,7 +145,8 @@ mod tests {
     fn messages_are_found_wherever_the_parts_end() {
         let body = [frame(&put("one")), frame(&put("")), frame(&put("three"))].concat();
         for step in 1..body.len() {
-            let (mut cutter, mut found) = (MessageSplitter::default(), Vec::new());
+            let mut cutter = MessageSplitter::default();
+            let mut found = Vec::new();
             for part in body.chunks(step) {
                 cutter.push(Bytes::copy_from_slice(part));
                 found.extend(std::iter::from_fn(|| cutter.next()).map(|bytes| PutRequest::decode(bytes).unwrap()));

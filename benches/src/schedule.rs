@@ -85,7 +85,8 @@ mod tests {
     #[test]
     fn a_stall_counts_for_every_request_that_it_held_up() {
         let schedule = Schedule::new(500.0, 5_000);
-        let (mut from_due, mut from_sending) = (histogram().unwrap(), histogram().unwrap());
+        let mut from_due = histogram().unwrap();
+        let mut from_sending = histogram().unwrap();
         let mut now = Duration::ZERO;
         for number in 0..schedule.total() {
             let due = schedule.due(number);

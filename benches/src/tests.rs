@@ -34,7 +34,8 @@ struct Server {
 
 /// Runs the server on a thread until the process ends.
 fn serve(does: fn(u64) -> Does) -> Server {
-    let (requests, gate) = (Arc::new(AtomicU64::new(0)), Arc::new(Notify::new()));
+    let requests = Arc::new(AtomicU64::new(0));
+    let gate = Arc::new(Notify::new());
     let (sender, receiver) = std::sync::mpsc::channel();
     let shared = (requests.clone(), gate.clone());
     std::thread::spawn(move || {

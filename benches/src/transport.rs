@@ -334,7 +334,8 @@ impl State {
                 if !head.has(flag::END_HEADERS) || head.has(flag::PRIORITY) {
                     return Err(wrong("headers as no server of gRPC does"));
                 }
-                let (mut code, mut text) = (None, None);
+                let mut code = None;
+                let mut text = None;
                 let field = |name: &[u8], value: &[u8]| match name {
                     b"grpc-status" => code = std::str::from_utf8(value).ok().and_then(|code| code.parse().ok()),
                     b"grpc-message" => text = Some(percent_decode(value).decode_utf8_lossy().into_owned()),

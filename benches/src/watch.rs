@@ -103,7 +103,8 @@ impl ConnectionPool {
         let mut tasks = AbortOnDrop(Vec::with_capacity(watch.streams));
         for stream in 0..watch.streams {
             let (handle, mut connection) = self.connection(stream);
-            let (seen, sender) = (seen.clone(), sender.clone());
+            let seen = seen.clone();
+            let sender = sender.clone();
             let task = handle.spawn(async move {
                 let created = create(&mut connection, watch).await;
                 let (open, ready) = match created {

@@ -214,7 +214,9 @@ mod tests {
         let expected: Vec<Option<Vec<u8>>> =
             [Some(8), Some(300), None, Some(70_000)].map(|length| length.map(|length| vec![7; length])).into();
         for step in (1..700).chain([16_384, body.len()]) {
-            let (mut decoder, mut values, mut count) = (WatchDecoder::default(), Vec::new(), 0);
+            let mut decoder = WatchDecoder::default();
+            let mut values = Vec::new();
+            let mut count = 0;
             for part in body.chunks(step) {
                 count += decoder.decode(part, |value| values.push(value.map(<[u8]>::to_vec))).unwrap();
             }

@@ -92,7 +92,10 @@ impl Choices<'_> {
     }
 
     fn put(&mut self) -> Put {
-        let (key, prev_kv, ignore_value, ignore_lease) = (self.key(), self.flag(), self.flag(), self.flag());
+        let key = self.key();
+        let prev_kv = self.flag();
+        let ignore_value = self.flag();
+        let ignore_lease = self.flag();
         let value = if ignore_value { Bytes::new() } else { self.value() };
         let lease = if ignore_lease { 0 } else { self.small(4) };
         Put { key, value, lease, prev_kv, ignore_value, ignore_lease }
@@ -145,7 +148,8 @@ impl Choices<'_> {
     fn txn(&mut self, depth: u8) -> Txn {
         let compares = (0..self.below(3)).map(|_| self.compare()).collect();
         let mut ops = || -> Vec<Op> { (0..self.below(4)).map(|_| self.op(depth)).collect() };
-        let (success, failure) = (ops(), ops());
+        let success = ops();
+        let failure = ops();
         Txn { compares, success, failure }
     }
 
@@ -190,7 +194,10 @@ impl Choices<'_> {
             10 => Step::Flush,
             11 => Step::Crash(self.byte()),
             12 => {
-                let (range, back, no_put, no_delete) = (self.range(), self.small(12), self.flag(), self.flag());
+                let range = self.range();
+                let back = self.small(12);
+                let no_put = self.flag();
+                let no_delete = self.flag();
                 Step::Watch { range, back, no_put, no_delete }
             }
             _ => Step::Poll { watcher: usize::from(self.byte()), max_events: usize::from(self.below(4)) + 1 },

@@ -56,7 +56,9 @@ impl Importer {
             }
         }
         let compacted = if compacted > 0 { compacted } else { -1 };
-        let (tree, last, batch) = (Tree::default(), Revision { main: 1, sub: 0 }, Batch::default());
+        let tree = Tree::default();
+        let last = Revision { main: 1, sub: 0 };
+        let batch = Batch::default();
         let digest = crc32fast::Hasher::new();
         Ok(Importer { backend, compacted, tree, last, writes: 0, batch, bytes: 0, digest })
     }

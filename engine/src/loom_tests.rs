@@ -422,7 +422,8 @@ fn loom_a_watcher_ends_while_its_group_is_woken() {
 fn loom_watchers_of_one_range_share_batches() {
     model(2, || {
         let mut writer = Writer::new(8);
-        let (mut watcher, mut neighbour) = (writer.watch(all(), 0), writer.watch(all(), 0));
+        let mut watcher = writer.watch(all(), 0);
+        let mut neighbour = writer.watch(all(), 0);
         let writing = thread::spawn(move || {
             writer.put("k");
             writer.put("k");
@@ -444,7 +445,8 @@ fn loom_nodes_are_freed_after_their_last_reader() {
             tree.publish()
         };
         let seen = |state: &State| state.get(b"key").map(|entry| entry.newest().at.main);
-        let (first, second) = (write(&mut tree, 2), write(&mut tree, 3));
+        let first = write(&mut tree, 2);
+        let second = write(&mut tree, 3);
         let looking = thread::spawn(move || {
             assert_eq!(seen(&second), Some(3));
             drop(second);

@@ -71,7 +71,8 @@ impl SharedState {
             true => sweep::read(&*self.backend, at)?,
             false => Vec::with_capacity(at.len()),
         };
-        let (rest, mut uncached) = (&at[found.len()..], Vec::new());
+        let rest = &at[found.len()..];
+        let mut uncached = Vec::new();
         for neighbours in rest.chunk_by(|one, next| RecordBlock::number(*one) == RecordBlock::number(*next)) {
             match self.record_blocks.get(&*self.backend, neighbours, published)? {
                 Some(block) => found.extend(block.records(neighbours)),

@@ -300,7 +300,8 @@ impl Engine {
 
     /// Whether the comparison is true for all keys of its range.
     fn compare(&self, compare: &Compare) -> Result<bool, Error> {
-        let (mut empty, mut holds) = (true, true);
+        let mut empty = true;
+        let mut holds = true;
         let mut value_revisions = Vec::new();
         self.tree.visit(Span::from(&compare.range), &mut |_, entry| {
             if entry.is_live() {

@@ -7,7 +7,8 @@ use kelson_backup::format::{decrypt, encrypt};
 const HEADER_BYTES: usize = 56;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    let (mut file, mut content) = (Vec::new(), Vec::new());
+    let mut file = Vec::new();
+    let mut content = Vec::new();
     encrypt(data, &mut file, "secret").unwrap();
     decrypt(&file[..], &mut content, "secret").unwrap();
     assert_eq!(content, data);

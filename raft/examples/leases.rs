@@ -101,7 +101,8 @@ async fn each(node: &Node, what: &str, count: i64, command: impl Fn(i64) -> Comm
 
 /// Measures sequential puts for `time`.
 async fn puts(node: &Node, time: Duration) -> String {
-    let (start, mut latencies) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut latencies = Vec::new();
     while start.elapsed() < time {
         let put = Put { key: "/plain".into(), value: "value".into(), ..Put::default() };
         let begin = Instant::now();

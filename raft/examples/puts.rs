@@ -19,7 +19,8 @@ const VALUE: usize = 1024;
 fn main() {
     let seconds = std::env::args().find_map(|arg| arg.parse().ok()).unwrap_or(3.0);
     let number = |name: &str| std::env::args().find_map(|arg| arg.strip_prefix(name)?.parse::<usize>().ok());
-    let (only, keys) = (number("clients="), number("keys="));
+    let only = number("clients=");
+    let keys = number("keys=");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let in_memory = std::env::args().any(|arg| arg == "memory");
     let data = || if in_memory { Data::Memory } else { Data::Dir(dir.path().to_owned()) };
@@ -69,14 +70,17 @@ fn shared_key(number: usize) -> bytes::Bytes {
 }
 
 async fn row(node: &Node, clients: usize, keys: Option<usize>, time: Duration) {
-    let (cpu, syncs, start) = (cpu(), node.status().syncs.count, Instant::now());
+    let cpu = cpu();
+    let syncs = node.status().syncs.count;
+    let start = Instant::now();
     let tasks: Vec<_> =
         (0..clients).map(|client| tokio::spawn(client_loop(node.clone(), client, keys, start + time))).collect();
     let mut latencies = Vec::new();
     for task in tasks {
         latencies.extend(task.await.expect("a client"));
     }
-    let (took, puts) = (start.elapsed().as_secs_f64(), latencies.len());
+    let took = start.elapsed().as_secs_f64();
+    let puts = latencies.len();
     let syncs = node.status().syncs.count - syncs;
     latencies.sort_unstable();
     let at = |share: f64| latencies[((puts - 1) as f64 * share) as usize];

@@ -104,7 +104,8 @@ pub(crate) fn encode_vote(vote: &LocalVote) -> Vec<u8> {
 
 pub(crate) fn decode_vote(record: &Bytes) -> Result<LocalVote, String> {
     let mut body = open(record)?;
-    let (term, node) = (body.u64()?, body.u64()?);
+    let term = body.u64()?;
+    let node = body.u64()?;
     let vote = match body.u8()? {
         0 => LocalVote::new(term, node),
         1 => LocalVote::new_committed(term, node),
@@ -324,7 +325,9 @@ impl Body {
         let mut nodes = BTreeMap::new();
         for _ in 0..self.len()? {
             let id = self.u64()?;
-            let (name, peer_urls, client_urls) = (self.string()?, self.strings()?, self.strings()?);
+            let name = self.string()?;
+            let peer_urls = self.strings()?;
+            let client_urls = self.strings()?;
             let learner = if self.version > FIRST_VERSION { self.u8()? == 1 } else { false };
             let peer = Peer { name, peer_urls, client_urls, learner };
             nodes.insert(id, peer);

@@ -454,7 +454,9 @@ impl Node {
             self.read_index_round().await?;
         }
         let config = &self.inner.config;
-        let (id, name, client_urls) = (config.node_id, config.name.clone(), config.client_urls.clone());
+        let id = config.node_id;
+        let name = config.name.clone();
+        let client_urls = config.client_urls.clone();
         let membership = self.inner.metrics.borrow_watched().membership_config.clone();
         let known = membership.membership().get_node(&id);
         // A member that is alone need not publish its name.
@@ -543,7 +545,8 @@ impl Node {
             let left = until.saturating_duration_since(Instant::now());
             if leader != 0 {
                 // Runs on the node's own thread, which owns the streams.
-                let (transport, link) = (inner.handles.transport.clone(), inner.handles.transport.link(leader));
+                let transport = inner.handles.transport.clone();
+                let link = inner.handles.transport.link(leader);
                 let requested_changes = async move {
                     let body = message::encode_number(id.cast_unsigned());
                     link.call(&transport, Kind::Left, left, |frame| frame.put(&body)).await

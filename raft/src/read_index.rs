@@ -91,7 +91,8 @@ async fn round(raft: &Raft, transport: &Transport) -> Result<(), Error> {
         let left = until.saturating_duration_since(Instant::now());
         let asked = match leader {
             Some(leader) if leader != transport.me && transport.hears_leader() => {
-                let (link, committed) = (transport.link(leader), history::committed(raft));
+                let link = transport.link(leader);
+                let committed = history::committed(raft);
                 let called = tokio::select! {
                     biased;
                     called = link.call(transport, Kind::Read, left, |_| ()) => called,

@@ -226,7 +226,8 @@ async fn start_raft(
     let thresholds = FlushThresholds { entries: config.snapshot_entries, bytes: config.snapshot_bytes };
     let machine = StateMachine::new(engine, leases.clone(), compaction.clone(), thresholds, flush.clone())?;
     let machine = machine.with_forwarder(forwarder.clone());
-    let (applies, applier) = (machine.applies(), machine.applier());
+    let applies = machine.applies();
+    let applier = machine.applier();
     let network = Network {
         transport: transport.clone(),
         log: log.clone(),

@@ -169,7 +169,9 @@ impl SchedulingQueue {
         self.sequence += 1;
         let Some(entry) = self.entries.get_mut(&id) else {
             let rank = (Reverse(priority), timestamp, self.sequence);
-            let (attempts, last_attempt, rejected_by) = (0, 0, FilterSet::default());
+            let attempts = 0;
+            let last_attempt = 0;
+            let rejected_by = FilterSet::default();
             let entry = Entry { class, rank, part: Part::Active, attempts, last_attempt, rejected_by };
             self.entries.insert(id, entry);
             self.active.insert(rank, id);

@@ -154,7 +154,8 @@ impl PlacementWorker {
         let mut pipeline = FilterPipeline::new(state, class);
         scan_nodes(state, class, &mut pipeline, &mut scan);
         self.normalizer.prepare(class, &pipeline.topology, scan.keys());
-        let (max_devices, weights) = (scan.max_devices(), &class.profile.weights);
+        let max_devices = scan.max_devices();
+        let weights = &class.profile.weights;
         let mut best = None;
         let mut best_total = i64::MIN;
         let mut equals = 0;
@@ -333,7 +334,8 @@ mod tests {
 
     #[test]
     fn similar_classes_share_one_ranking_until_they_alternate_for_long() {
-        let (mut cluster, mut worker) = (Cluster::default(), PlacementWorker::new(1));
+        let mut cluster = Cluster::default();
+        let mut worker = PlacementWorker::new(1);
         cluster.upsert_node(&NodeSpec { name: "node".into(), pods: 1000, ..NodeSpec::default() });
         cluster.state.reserve_journal(1000);
         let template = |at: usize| PodTemplate { namespace: at.to_string().into(), ..PodTemplate::default() };

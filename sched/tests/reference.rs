@@ -169,7 +169,8 @@ impl Pair {
         for (name, slice) in &self.naive.gear.slices {
             self.core.set_resource_slice(name, Some(slice.clone()));
         }
-        let (namespace, at) = (pick(rng, &gear::NAMESPACES).into(), rng.random_range(0..6));
+        let namespace = pick(rng, &gear::NAMESPACES).into();
+        let at = rng.random_range(0..6);
         let key: disks::Key = (namespace, format!("claim-{at}").into());
         let claim = rng.random_bool(0.9).then(|| gear::claim(rng, &self.naive.gear.slices));
         self.put_claim(key, claim);
@@ -215,7 +216,8 @@ impl Pair {
 fn equipped(rng: &mut StdRng, roomy: bool, plain: bool) -> Arc<PodTemplate> {
     let mut template = template(rng, roomy);
     if plain {
-        let (namespace, profile) = (template.namespace, template.profile);
+        let namespace = template.namespace;
+        let profile = template.profile;
         template = PodTemplate { namespace, profile, images: vec!["none".into()], ..PodTemplate::default() };
     }
     gear::equip(rng, &mut template);
@@ -281,7 +283,8 @@ fn run(seed: u64, steps: usize) {
             2 => pair.remove(&name),
             3 => {
                 // Bound by another scheduler, with or without enough capacity, on a known or unknown node.
-                let (id, template) = (PodId(pair.next_pod + 1), pick(&mut rng, &pair.templates));
+                let id = PodId(pair.next_pod + 1);
+                let template = pick(&mut rng, &pair.templates);
                 pair.next_pod += 1;
                 pair.core.add_pod(id, &name.as_str().into(), &template, PodState::default());
                 pair.naive.hold(id, &name.as_str().into(), &template);
@@ -300,7 +303,8 @@ fn run(seed: u64, steps: usize) {
                     if let Some(held) = pair.naive.pods.get_mut(id) {
                         held.terminating |= at % 2 == 0;
                         held.started = rng.random_range(0..50);
-                        let (priority, started) = (held.priority, held.started);
+                        let priority = held.priority;
+                        let started = held.started;
                         let tenure = PodState { priority, started, terminating: held.terminating };
                         pair.core.add_pod(*id, &held.node, &held.template, tenure);
                     }

@@ -287,7 +287,9 @@ fn upstream_plugins_find_the_same_nodes_and_scores() {
         askers.into_iter().flat_map(|asker| asker.join().expect("no panic")).collect()
     });
     assert_eq!(answers.len(), snapshots.len());
-    let (mut feasible, mut rejected, mut claims) = (0, 0, [0, 0]);
+    let mut feasible = 0;
+    let mut rejected = 0;
+    let mut claims = [0, 0];
     for (seed, (line, snapshot)) in answers.iter().zip(snapshots).enumerate() {
         let Snapshot { value, answer: mut ours, choice, claims: of_claims } = snapshot;
         let mut theirs: Answer = serde_json::from_str(line).expect("an answer");

@@ -150,8 +150,8 @@ pub fn audit_webhook(values: &FlagValues) -> Result<Option<AuditWebhookConfig>> 
         "blocking-strict" => AuditMode::BlockingStrict,
         other => bail!("invalid audit webhook mode {other}, allowed modes are \"batch,blocking,blocking-strict\""),
     };
-    let (is_throttled, qps) =
-        (values.switch("audit-webhook-batch-throttle-enable"), values.float("audit-webhook-batch-throttle-qps"));
+    let is_throttled = values.switch("audit-webhook-batch-throttle-enable");
+    let qps = values.float("audit-webhook-batch-throttle-qps");
     if is_throttled && qps <= 0.0 {
         bail!("invalid audit batch webhook throttle QPS {qps}, must be a positive number");
     }
@@ -177,7 +177,8 @@ pub fn audit_webhook(values: &FlagValues) -> Result<Option<AuditWebhookConfig>> 
 /// # Errors
 /// If the policy cannot be read.
 pub fn audit(values: &FlagValues) -> Result<Option<AuditConfig>> {
-    let (policy, path) = (values.text("audit-policy-file"), values.text("audit-log-path"));
+    let policy = values.text("audit-policy-file");
+    let path = values.text("audit-log-path");
     if policy.is_empty() || path.is_empty() {
         return Ok(None);
     }

@@ -23,7 +23,8 @@ const GENERATED: [&str; 2] = ["apiserver.crt", "apiserver.key"];
 /// # Errors
 /// If a file cannot be read or written.
 pub fn serving_identity(values: &FlagValues, managed: Option<&Certificates>, config: &Config) -> Result<Identity> {
-    let (address, external) = (config.advertise.ip(), values.text("external-hostname"));
+    let address = config.advertise.ip();
+    let external = values.text("external-hostname");
     match (pair(values, "tls-cert-file", "tls-private-key-file")?, managed) {
         (Some(identity), _) => Ok(identity),
         (None, Some(managed)) => managed.server_identity(address, &external),

@@ -79,7 +79,8 @@ impl CertificateFiles {
     /// If the thread that reads the files panics.
     pub async fn follow(mut self, gateway: Gateway, tls: ServerTls, stop: CancellationToken) -> Result<()> {
         loop {
-            let (gateway, tls) = (gateway.clone(), tls.clone());
+            let gateway = gateway.clone();
+            let tls = tls.clone();
             let poll = async move {
                 tokio::time::sleep(INTERVAL).await;
                 tokio::task::spawn_blocking(move || self.poll(&gateway, &tls)).await

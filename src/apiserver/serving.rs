@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn legacy_suites_never_widen_the_choice() {
-        let (legacy, current) = (LEGACY_SUITES[12], "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256");
+        let legacy = LEGACY_SUITES[12];
+        let current = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
         let both = tls_options(&values(&format!("--tls-cipher-suites={legacy},{current}"))).unwrap();
         assert_eq!((both.cipher_suites, both.is_tls13_only), (vec![current.to_owned()], false));
         assert!(tls_options(&values(&format!("--tls-cipher-suites={legacy}"))).unwrap().is_tls13_only);

@@ -201,7 +201,8 @@ impl Fork {
     /// Returns the document of the fork, and what to say about it.
     async fn run(&self, clusters: &Clusters<'_>) -> Result<(Value, String)> {
         let default = if self.from_kubeconfig.is_some() { self.name.clone() } else { format!("{}-fork", self.name) };
-        let (name, begun) = (self.fork.as_ref().unwrap_or(&default), Instant::now());
+        let name = self.fork.as_ref().unwrap_or(&default);
+        let begun = Instant::now();
         let search = SearchPath::new(self.kubeconfig.as_deref());
         let file = search.destination().filter(|_| !self.no_context);
         for searched in search.files().iter().filter(|_| file.is_some()) {

@@ -156,11 +156,13 @@ struct Reserve {
 /// # Errors
 /// What the region says.
 pub async fn run(options: Cluster) -> Result<()> {
-    let (folder, format) = (options.folder.path()?, options.output.unwrap_or_default());
+    let folder = options.folder.path()?;
+    let format = options.output.unwrap_or_default();
     let group = options.resource_group.as_deref();
     let command = match options.command {
         Command::Create(create) => {
-            let (name, creation) = (create.name.clone(), Creation::read(create)?);
+            let name = create.name.clone();
+            let creation = Creation::read(create)?;
             let work =
                 async |clusters: &Clusters<'_>| report(clusters, &name, &creation.run(clusters).await?, format).await;
             return in_region(&folder, group.unwrap_or(DEFAULT_GROUP), work).await;
@@ -203,7 +205,8 @@ async fn open(folder: &Path, start: RegionStart) -> Result<Option<RegionSession>
 }
 
 async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<OutputFormat>) -> Result<()> {
-    let (client, format) = (&clusters.session.client, output.unwrap_or_default());
+    let client = &clusters.session.client;
+    let format = output.unwrap_or_default();
     let act = async |name: &str, action: &str| during(action, clusters.act(name, action, None)).await;
     let (name, outcome) = match command {
         Command::Create(_) | Command::List => unreachable!("`run` has carried it out"),

@@ -253,7 +253,8 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         }
     };
     parts.clients.start("scheduler", lead(elected, token.clone(), run));
-    let (folder, id) = (settings.folder.clone(), settings.id.clone());
+    let folder = settings.folder.clone();
+    let id = settings.id.clone();
     let logs = logs::collect(client("kelson:logs"), folder, id, Demand::always(), token);
     parts.clients.start("logs", logs);
     Ok(())

@@ -103,19 +103,22 @@ impl Creation {
         } else if !flags.no_context {
             tracing::warn!("no context is added, because neither HOME nor KUBECONFIG names a place");
         }
-        let (document, is_retained) = (file.document()?, flags.retain);
+        let document = file.document()?;
+        let is_retained = flags.retain;
         Ok(Creation { name: flags.name, document, manifests, kubeconfig, replaces_context, is_retained, begun })
     }
 
     /// Creates the cluster. Returns what to say about it.
     pub async fn run(&self, clusters: &Clusters<'_>) -> Result<String> {
-        let (name, stop) = (&self.name, shutdown::token()?);
+        let name = &self.name;
+        let stop = shutdown::token()?;
         let ended = stop.run_until_cancelled(self.create(clusters)).await;
         ended.with_context(|| format!("interrupted; {name} may run in the background: kelson cluster delete {name}"))?
     }
 
     async fn create(&self, clusters: &Clusters<'_>) -> Result<String> {
-        let (name, nodes) = (&self.name, node_count(&self.document));
+        let name = &self.name;
+        let nodes = node_count(&self.document);
         ensure!(clusters.find(name).await?.is_none(), "the cluster {name} already exists");
         eprintln!("starting the control plane and {}", progress::count(nodes, "node"));
         let mut progress = Progress::new("nodes", nodes);

@@ -37,7 +37,9 @@ pub fn write(folder: &Path, url: &str, identity: &Identity) -> Result<()> {
 
 fn script(folder: &Path, url: &str, identity: &Identity) -> String {
     let at = |name: &str| quote_path(&folder.join(name));
-    let (id, secret, tenant) = (&identity.client_id, at(SECRET), &identity.tenant);
+    let id = &identity.client_id;
+    let secret = at(SECRET);
+    let tenant = &identity.tenant;
     let url = quote(url);
     format!(
         "# Leads the Azure CLI of a shell to this region: source it. Other shells keep their configuration.

@@ -198,13 +198,15 @@ impl Host for Machine {
         if free >= ROOM {
             return Ok(());
         }
-        let (free, needed) = (free >> 20, ROOM >> 20);
+        let free = free >> 20;
+        let needed = ROOM >> 20;
         Err(HostError(format!("{} has {free} MiB of free space and a cluster needs {needed}", folder.display())))
     }
 
     async fn start(&self, control_plane: &ControlPlane) -> Result<Kubeconfig, HostError> {
         let running = self.cluster(&control_plane.uid);
-        let (folder, ranges) = (self.folder(&control_plane.uid), self.ranges(&control_plane.uid).subscribe());
+        let folder = self.folder(&control_plane.uid);
+        let ranges = self.ranges(&control_plane.uid).subscribe();
         Ok(start(&folder, &running, control_plane, &self.ports, ranges).await.map_err(failed)?.internal)
     }
 
@@ -295,7 +297,8 @@ impl Host for Machine {
         let Some(control_plane) = &processes.control_plane else {
             return Err(HostError("the control plane was stopped meanwhile".into()));
         };
-        let (region, pods) = (control_plane.location.clone(), control_plane.pod_cidr.clone());
+        let region = control_plane.location.clone();
+        let pods = control_plane.pod_cidr.clone();
         let _starting = processes.node_start.take();
         if nodes.is_empty() && processes.nodes.is_none() {
             return Ok(());

@@ -38,7 +38,8 @@ impl MemberBackups {
             let revision = seed.checkpoint().map_or(Ok(0), import)?;
             anyhow::Ok((seed, revision))
         };
-        let (seed, (syncs, asked)) = (seed.map(plant).transpose()?, mpsc::channel(1));
+        let seed = seed.map(plant).transpose()?;
+        let (syncs, asked) = mpsc::channel(1);
         Ok(MemberBackups { archive: Archive::of(folder), seed, syncs, asked: Mutex::new(is_first.then_some(asked)) })
     }
 
@@ -51,7 +52,9 @@ impl MemberBackups {
     /// Starts the scheduled backups.
     pub fn record(&self, node: &Node, tasks: &mut Tasks) {
         let Some(asked) = self.asked.lock().take() else { return };
-        let (store, node, token) = (Arc::new(LocalStore::new(node.clone(), 0)), node.clone(), tasks.token());
+        let store = Arc::new(LocalStore::new(node.clone(), 0));
+        let node = node.clone();
+        let token = tasks.token();
         let checkpoint: Checkpointer = Box::new(move |path| {
             let node = node.clone();
             Box::pin(async move { Ok(node.checkpoint(path).await?) })

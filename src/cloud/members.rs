@@ -78,7 +78,8 @@ impl Members {
         wanted: &ControlPlane,
         free_port: impl FnMut() -> Result<u16> + Send,
     ) -> Result<Credentials> {
-        let (folder, port) = (self.folder.clone(), self.list.port);
+        let folder = self.folder.clone();
+        let port = self.list.port;
         if self.list.grow(wanted.members, region::now(), free_port)? {
             self.list.save(&self.folder)?;
         }

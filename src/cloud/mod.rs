@@ -119,7 +119,8 @@ async fn serve(options: Cloud) -> Result<()> {
     let stop = shutdown::token()?;
     // The processes of the clusters inherit it.
     umask::set_private();
-    let (vm_image, is_real) = (options.vm_image.image()?, options.vms == "real");
+    let vm_image = options.vm_image.image()?;
+    let is_real = options.vms == "real";
     if is_real {
         vm_image.check(0)?;
     }
@@ -146,11 +147,13 @@ async fn serve(options: Cloud) -> Result<()> {
     let authority = Authority::open(&folder.join("pki")).context("certificates")?;
     let address = listen::reachable(address.ip()).to_string();
     let identity = authority.server(&[&host.to_string(), &address], IpAddr::V4(Ipv4Addr::LOCALHOST))?;
-    let (serving, token) = (region.clone(), tasks.token());
+    let serving = region.clone();
+    let token = tasks.token();
     tasks.start("Resource Manager API", async move {
         kelson_managed::arm::serve(serving, listener, (&identity.certificate, &identity.key), token).await
     });
-    let (running, token) = (region.clone(), tasks.token());
+    let running = region.clone();
+    let token = tasks.token();
     tasks.start("region", async move {
         running.run(begun, token).await;
         Ok::<_, anyhow::Error>(())

@@ -75,7 +75,9 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
         simulator.run(token).await;
         Ok::<_, anyhow::Error>(())
     });
-    let (nodes, path, token) = (handle.clone(), folder.join(logs::CONTAINER_LOG), tasks.token());
+    let nodes = handle.clone();
+    let path = folder.join(logs::CONTAINER_LOG);
+    let token = tasks.token();
     tasks.start(
         "container logs",
         async move { token.run_until_cancelled(write_logs(nodes, path)).await.unwrap_or(Ok(())) },
@@ -85,7 +87,8 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
             tokio::time::sleep(START_POLL).await;
         }
     });
-    let (mut started, mut is_ready) = (std::pin::pin!(started), false);
+    let mut started = std::pin::pin!(started);
+    let mut is_ready = false;
     let ended = loop {
         tokio::select! {
             // The region sends no further line before this one.
@@ -162,7 +165,9 @@ impl Vms {
             options.os_disk_gib = vm.os_disk_gib;
             options.needs_network_plugin = vm.needs_network_plugin;
             let size = self.size(&vm.node.size);
-            let (name, zone, created) = (vm.node.name.clone(), vm.node.zone.clone(), vm.node.created);
+            let name = vm.node.name.clone();
+            let zone = vm.node.zone.clone();
+            let created = vm.node.created;
             let class = Arc::new(class(vm.node));
 
             let applied = match self.created.get(&name) {

@@ -50,7 +50,8 @@ pub fn end_soon_without(region: u32) {
 /// If one still is after [`PATIENCE`].
 pub async fn wait_for_end(folder: &Path) -> Result<()> {
     let named = || format!("cannot lock {}", folder.display());
-    let (lock, deadline) = (File::open(folder).with_context(named)?, Instant::now() + PATIENCE);
+    let lock = File::open(folder).with_context(named)?;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         match lock.try_lock() {
             // A process that is being started has a copy of the descriptor, so closing it would not be enough.

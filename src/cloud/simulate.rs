@@ -65,7 +65,8 @@ fn table(outcome: &Value) -> Table {
     table.load_preset(presets::NOTHING).set_header(["POOL", "VM SIZE", "NODES", "USD A MONTH"]);
     let change = |value: &Value| {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let (now, then) = (text(&value["now"]), text(&value["then"]));
+        let now = text(&value["now"]);
+        let then = text(&value["then"]);
         if now == then { now } else { format!("{now} -> {then}") }
     };
     for pool in outcome["pools"].as_array().into_iter().flatten() {

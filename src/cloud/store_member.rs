@@ -103,7 +103,8 @@ pub async fn join(node: &Node, settings: &Settings) -> Result<()> {
 /// because only one with the longest log can win, until an election has begun.
 async fn campaign(node: &Node, settings: &Settings) -> Result<()> {
     let place = settings.members.iter().position(|member| member.name == settings.name).unwrap_or_default();
-    let (term, mut steps) = (node.status().term, place);
+    let term = node.status().term;
+    let mut steps = place;
     for _ in 0..CAMPAIGNS {
         tokio::time::sleep(CAMPAIGN_STEP * u32::try_from(steps)?).await;
         if node.status().term != term {

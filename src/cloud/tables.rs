@@ -52,7 +52,8 @@ pub fn invoice(invoice: &Value) -> Table {
 pub fn backups(backups: &[Value]) -> Table {
     let mut table = output::table(["NAME", "TIME", "CHANGES UNTIL"]);
     for backup in backups {
-        let (properties, text) = (&backup["properties"], |value: &Value| value.as_str().unwrap_or_default().to_owned());
+        let properties = &backup["properties"];
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let end = if properties["scheduled"] == true { text(&properties["endTime"]) } else { String::new() };
         table.add_row([text(&backup["name"]), text(&properties["time"]), end]);
     }

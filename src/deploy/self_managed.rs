@@ -58,7 +58,8 @@ async fn start_agents(model: &Description, client: Client) -> Result<Tasks> {
         });
         let mut zones = pool.zones.iter().cycle();
         for index in 0..pool.count {
-            let (name, zone) = (format!("k8s-{}-{index}", pool.name), zones.next().map_or("", String::as_str));
+            let name = format!("k8s-{}-{index}", pool.name);
+            let zone = zones.next().map_or("", String::as_str);
             nodes.create_node(&name, size, class.clone(), zone).map_err(|error| anyhow!("{name}: {error}"))?;
         }
     }

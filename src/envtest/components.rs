@@ -67,7 +67,8 @@ impl Components {
             start_task(tasks, "controllers", controllers);
         }
         if self.has_scheduler {
-            let (client, token) = (client("system:kube-scheduler", "kube-scheduler"), tasks.token());
+            let client = client("system:kube-scheduler", "kube-scheduler");
+            let token = tasks.token();
             let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
             start_task(tasks, "scheduler", async move {
                 kelson_scheduler::run(client, kelson_scheduler::Config::default(), metrics, token).await;
@@ -75,7 +76,8 @@ impl Components {
             });
         }
         let Some(config) = self.nodes else { return Ok(()) };
-        let (total, token) = (config.nodes, tasks.token());
+        let total = config.nodes;
+        let token = tasks.token();
         let (simulator, nodes) = Simulator::new(client(SIMULATED_NODES, "kubelet"), config).await?;
         start_task(tasks, "nodesim", async move {
             simulator.run(token).await;

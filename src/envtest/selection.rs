@@ -24,7 +24,8 @@ pub struct Selection {
 impl Selection {
     /// Reads names that are separated by commas. `-NAME` leaves one out, wherever it stands.
     pub fn parse(list: &str) -> Result<Selection> {
-        let (mut added, mut left_out) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut left_out = Vec::new();
         let mut nodes = DEFAULT_NODES;
         for entry in list.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
             if let Some(count) = entry.strip_prefix("nodes=") {

@@ -145,7 +145,8 @@ fn ports(text: &str) -> Result<(u16, u16), String> {
     let (first, last) = if let Some((first, last)) = text.split_once('-') {
         (number(first)?, number(last)?)
     } else if let Some((first, more)) = text.split_once('+') {
-        let (first, more) = (number(first)?, number(more)?);
+        let first = number(first)?;
+        let more = number(more)?;
         (first, first.saturating_add(more))
     } else {
         (number(text)?, number(text)?)

@@ -40,7 +40,8 @@ extern "C" fn reserve() {
     // other thread exists before `main`. The memory is fresh, zero, and never unmapped.
     unsafe {
         mi_option_set_enabled_default(mi_option_large_os_pages, true);
-        let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         let start = libc::mmap(std::ptr::null_mut(), SMALL_PAGES, access, kind | libc::MAP_NORESERVE, -1, 0);
         // Without this memory, or where the system has no huge pages, the allocator does as always.
         if start != libc::MAP_FAILED {

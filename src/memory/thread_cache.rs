@@ -238,8 +238,10 @@ mod tests {
         let mut random = StdRng::seed_from_u64(1);
         let mut blocks: [Option<(*mut u8, Layout)>; 64] = [None; 64];
         for _ in 0..5_000 {
-            let (slot, bits) = (random.random_range(0..blocks.len()), random.random_range(0..18));
-            let (size, mark) = (random.random_range(1..=1_usize << bits), slot as u8 + 1);
+            let slot = random.random_range(0..blocks.len());
+            let bits = random.random_range(0..18);
+            let size = random.random_range(1..=1_usize << bits);
+            let mark = slot as u8 + 1;
             // SAFETY: each block is used with its layout, and not after its release.
             unsafe {
                 let has_only = |block: *mut u8, size, byte| std::slice::from_raw_parts(block, size) == vec![byte; size];
@@ -270,7 +272,8 @@ mod tests {
 
     #[test]
     fn a_full_list_leaves_the_next_one_intact() {
-        let (small, next) = (Layout::new::<[u8; 16]>(), Layout::new::<[u8; 32]>());
+        let small = Layout::new::<[u8; 16]>();
+        let next = Layout::new::<[u8; 32]>();
         // SAFETY: each block is released once, with its layout.
         let work = move || unsafe {
             let mut blocks = [ptr::null_mut(); 600];

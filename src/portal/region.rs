@@ -45,6 +45,7 @@ pub fn new(region: &Arc<Region>, socket: &PortalSocket) -> Result<(Site, String)
         prices: Some(Arc::new(ListPrices)),
         assets: super::assets(),
     });
-    let (user, administrator) = (region.identity().user.clone(), api(true));
+    let user = region.identity().user.clone();
+    let administrator = api(true);
     Site::new(portal, socket, Arc::new(move |portal: &Portal| portal.region_link(&user, administrator.clone())))
 }

@@ -99,7 +99,8 @@ pub fn candidate(client: &Client, lead: &LeaderElection) -> Option<Election> {
 /// Starts the scheduler as one of `tasks`, and returns its metrics. With an election it works only while it leads.
 pub fn start(client: Client, file: Configuration, election: Option<Election>, tasks: &mut Tasks) -> status::Metrics {
     let metrics = Metrics::of(file.profiles.iter().map(|profile| &*profile.core.name));
-    let (counted, token) = (metrics.clone(), tasks.token());
+    let counted = metrics.clone();
+    let token = tasks.token();
     let settings = Config { profiles: file.profiles, waits: file.waits, ..Config::default() };
     tasks.start("scheduler", async move {
         let schedule = |token| async move {

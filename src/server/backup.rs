@@ -91,10 +91,12 @@ pub async fn restore(flags: RestoreFlags, dir: &DataDir) -> Result<()> {
 
 /// `kelson server backups`.
 pub async fn list(location: &BackupLocation, dir: &DataDir, format: OutputFormat) -> Result<()> {
-    let (mut table, mut listed) = (output::table(["NAME", "TIME", "BYTES"]), Vec::new());
+    let mut table = output::table(["NAME", "TIME", "BYTES"]);
+    let mut listed = Vec::new();
     for backup in location.repository(dir)?.list().await? {
         let time = timestamp::from_unix(backup.name.time, 0).map(timestamp::format).unwrap_or_default();
-        let (name, bytes) = (backup.name.to_string(), backup.bytes);
+        let name = backup.name.to_string();
+        let bytes = backup.bytes;
         listed.push(json!({"name": name, "server": backup.name.server, "time": time, "bytes": bytes}));
         table.add_row([name, time, bytes.to_string()]);
     }

@@ -120,7 +120,9 @@ impl ServerFlags {
         disabled.sort();
         disabled.dedup();
         let name = self.name.clone().or(recorded.name).unwrap_or_else(host_name);
-        let (flags, node_name, folder) = (self.node.clone(), name.clone(), data_dir.node());
+        let flags = self.node.clone();
+        let node_name = name.clone();
+        let folder = data_dir.node();
         let node: NodeFactory = Arc::new(move || {
             let worker = flags.clone().worker(Some(&node_name), advertise, folder.clone());
             worker.context("this machine cannot be a node (--no-node runs the server without one)")

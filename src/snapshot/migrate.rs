@@ -99,7 +99,8 @@ async fn ranges(transfer: Transfer, founding: DataImport, config: Config) -> Res
     let Data::Dir(folder) = config.data else { bail!("--data-dir names no directory") };
     let mut spool = Spool::new(&folder)?;
     let mut progress: Option<Progress> = None;
-    let (mut start, mut at) = (Bytes::from_static(b"\0"), 0);
+    let mut start = Bytes::from_static(b"\0");
+    let mut at = 0;
     loop {
         let Page { kvs, more, revision } = transfer.page(start.clone(), at, PAGE).await.context("reading the keys")?;
         if at == 0 {

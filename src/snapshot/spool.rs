@@ -67,7 +67,9 @@ impl Spool {
             record.resize(length(0) + length(1), 0);
             file.read_exact_at(&mut record, place + HEAD as u64)?;
             let (key, value) = record.split_at(length(0));
-            let (create_revision, version, lease) = (number(0), number(1), number(2));
+            let create_revision = number(0);
+            let version = number(1);
+            let lease = number(2);
             visit(&Write { at, tombstone: false, key, value, create_revision, version, lease })?;
         }
         Ok(())

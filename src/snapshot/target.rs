@@ -64,7 +64,8 @@ impl TargetMember {
             kelson_store::identity(&self.name, &members, &self.initial_cluster_token);
         let peer_urls = urls.iter().map(ToString::to_string).collect();
         let folder = self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name)));
-        let (node_id, founders) = (member_id, members);
+        let node_id = member_id;
+        let founders = members;
         let log_dir = self.wal_dir.clone();
         Ok(Config { node_id, cluster_id, peer_urls, founders, log_dir, ..Config::new(&self.name, Data::Dir(folder)) })
     }

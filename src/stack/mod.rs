@@ -221,7 +221,9 @@ fn inside(base: &Path, path: &Path) -> std::io::Result<PathBuf> {
 /// The files at any depth of a folder, sorted. Links are not followed. A folder with hidden entries is refused, because
 /// `.env` and `.git` often hold secrets.
 fn files_in(folder: &Path) -> std::io::Result<Vec<String>> {
-    let (mut files, mut folders, mut seen) = (Vec::new(), vec![PathBuf::new()], 0);
+    let mut files = Vec::new();
+    let mut folders = vec![PathBuf::new()];
+    let mut seen = 0;
     while let Some(inner) = folders.pop() {
         for entry in std::fs::read_dir(folder.join(&inner))? {
             let entry = entry?;

@@ -175,7 +175,8 @@ fn authorities(values: &FlagValues) -> Result<(Option<SigningAuthority>, BTreeMa
         let identity = pair(values, &format!("{prefix}-cert-file"), &format!("{prefix}-key-file"))?;
         Ok(identity.map(|identity| SigningAuthority { certificate_pem: identity.certificate, key_pem: identity.key }))
     };
-    let (shared, mut own) = (read("cluster-signing")?, BTreeMap::new());
+    let shared = read("cluster-signing")?;
+    let mut own = BTreeMap::new();
     for (part, signer) in SIGNERS {
         own.extend(read(&format!("cluster-signing-{part}"))?.map(|authority| (signer.to_string(), authority)));
     }
@@ -194,8 +195,9 @@ fn mask_sizes(values: &FlagValues, is_dual_stack: bool) -> Result<(u8, u8)> {
         let bits = u8::try_from(values.number(flag)).with_context(|| format!("--{flag} is no prefix length"))?;
         Ok(Some(bits).filter(|bits| *bits != 0))
     };
-    let (any, v4, v6) =
-        (read("node-cidr-mask-size")?, read("node-cidr-mask-size-ipv4")?, read("node-cidr-mask-size-ipv6")?);
+    let any = read("node-cidr-mask-size")?;
+    let v4 = read("node-cidr-mask-size-ipv4")?;
+    let v6 = read("node-cidr-mask-size-ipv6")?;
     if any.is_some() {
         ensure!(!is_dual_stack, "usage of --node-cidr-mask-size is not allowed with dual-stack clusters");
         ensure!(

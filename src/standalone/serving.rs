@@ -102,11 +102,15 @@ async fn connection(
     let Ok(Ok((stream, user))) = timeout(limits.header_timeout, tls.accept(stream)).await else { return };
 
     let service = move |request: Request<Body>| -> ResponseFuture {
-        let (access, metrics, pages, user) = (access.clone(), metrics.clone(), pages.clone(), user.clone());
+        let access = access.clone();
+        let metrics = metrics.clone();
+        let pages = pages.clone();
+        let user = user.clone();
         let client = client.clone();
         let (request, _) = request.into_parts();
         Box::pin(async move {
-            let (method, path) = (&request.method, request.uri.path());
+            let method = &request.method;
+            let path = request.uri.path();
             match access.check(user, method, path, &request.headers).await {
                 Ok(()) => match pages.answer(&request) {
                     Some(page) => page.map(full),

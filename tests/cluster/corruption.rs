@@ -21,7 +21,8 @@ fn etcdctl(program: &Path, endpoints: &str, arguments: &[&str]) -> Result<String
     let mut command = Command::new(program);
     let output = command.args(["--command-timeout=20s", "--endpoints", endpoints]).args(arguments).output();
     let output = output.expect("etcdctl runs");
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     if output.status.success() { Ok(out.trim().to_owned()) } else { Err(format!("{out}{err}")) }
 }
 

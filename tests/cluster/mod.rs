@@ -50,8 +50,10 @@ impl Cluster {
     pub fn on_etcd(etcd: &Path, nodes: u32) -> Cluster {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let at = |name: &str| folder.path().join(name).display().to_string();
-        let (client, peer) = (free_port(), free_port());
-        let (client, peer) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
+        let client = free_port();
+        let peer = free_port();
+        let client = format!("http://127.0.0.1:{client}");
+        let peer = format!("http://127.0.0.1:{peer}");
         let mut programs = Vec::new();
         let mut start = |name: &str, program: &Path, arguments: &[&str], sign: &str| {
             let mut started = Program::start(name, Command::new(program).args(arguments));

@@ -23,7 +23,8 @@ fn the_action_installs_a_package_and_creates_a_cluster() {
 
     succeeds(&mut action(&[("INPUT_CLUSTER", "ci"), ("INPUT_NODES", "1"), ("INPUT_ENVTEST", "namespace")]));
     let read = |name: &str| std::fs::read_to_string(user.path(name)).expect("the action wrote it");
-    let (variables, path) = (read("GITHUB_ENV"), read("GITHUB_PATH"));
+    let variables = read("GITHUB_ENV");
+    let path = read("GITHUB_PATH");
     let variables: HashMap<&str, &str> = variables.lines().filter_map(|line| line.split_once('=')).collect();
     assert_eq!(read("GITHUB_OUTPUT"), format!("kubeconfig={}\n", variables["KUBECONFIG"]));
     assert_eq!(variables["KELSON_ENVTEST"], "namespace");

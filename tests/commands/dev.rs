@@ -32,7 +32,8 @@ fn a_closed_terminal_ends_an_ephemeral_cluster_cleanly() {
 
 #[test]
 fn a_restart_with_fewer_nodes_deletes_the_others_and_commands_find_the_cluster() {
-    let (user, runtime) = (User::new(), tokio::runtime::Runtime::new().expect("a runtime"));
+    let user = User::new();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let kubeconfig = user.path("home/.local/share/kelson/kubeconfig");
     let program = start(&user, "--nodes 3");
     let pod = |name: &str, node: &str| {

@@ -23,8 +23,8 @@ fn start_api_server(program: &Path, store: &str, components: &str) -> Program {
 
 #[test]
 fn the_variable_adds_controllers_scheduler_and_nodes() {
-    let (folder, runtime) =
-        (tempfile::tempdir().expect("a folder"), tokio::runtime::Runtime::new().expect("a runtime"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let (store, etcd) = start_etcd(folder.path());
     let program = link(folder.path(), "kube-apiserver");
     let mut refused = start_api_server(&program, &store, "namespaces");

@@ -36,7 +36,8 @@ fn deploy(user: &User) -> Program {
     let begin = || Program::start("kelson deploy", &mut user.kelson(DEPLOY));
     let mut program = begin();
     poll::until("the cluster is ready", 3 * START, || {
-        let (has_ended, output) = (program.try_ended().is_some(), program.output());
+        let has_ended = program.try_ended().is_some();
+        let output = program.output();
         if has_ended {
             // On a busy machine the first connection of a join can time out. The next start goes on from there.
             assert!(output.contains("did not start") && !output.contains("master-0 did not"), "{output}");
@@ -55,7 +56,8 @@ fn stop(mut program: Program) {
 
 #[test]
 fn a_model_becomes_three_servers_with_its_flags() {
-    let (user, runtime) = (User::new(), tokio::runtime::Runtime::new().expect("a runtime"));
+    let user = User::new();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     write_model(&user, 3, &json!({"--no-such-flag": "1"}));
     assert!(user.refusal(DEPLOY).contains("--no-such-flag"));
     write_model(&user, 3, &json!({"--enable-admission-plugins": "AlwaysPullImages"}));
@@ -65,7 +67,8 @@ fn a_model_becomes_three_servers_with_its_flags() {
     assert_eq!(status["servers"].as_array().map(Vec::len), Some(3));
     let spec = json!({"containers": [{"name": "web", "image": "nginx:1"}]});
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "web-"}, "spec": spec});
-    let (last, first) = (admin(&user, 2), admin(&user, 0));
+    let last = admin(&user, 2);
+    let first = admin(&user, 0);
     let created: Value = poll::until("a pod", START, || runtime.block_on(last.create(&Gvr::PODS, "default", &pod)));
     assert_eq!(created["spec"]["containers"][0]["imagePullPolicy"], "Always");
     poll::until("the pod runs on a node of the pool", START, || {
@@ -82,7 +85,8 @@ fn a_model_becomes_three_servers_with_its_flags() {
 
 #[test]
 fn a_backup_restores_objects_and_keys_only_with_the_token() {
-    let (user, runtime) = (User::new(), tokio::runtime::Runtime::new().expect("a runtime"));
+    let user = User::new();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     write_model(&user, 1, &json!({}));
     let program = deploy(&user);
     let server = |line: &str| format!("server {line} --config {}/server.yaml", master(0));

@@ -29,9 +29,11 @@ fn follow(user: &User, name: &str) {
     let mut command = user.command("unshare");
     command.args(isolated).args(["bash", "-euo", "pipefail", "-c", &script]);
     let mut program = Program::start(name, &mut command);
-    let (status, output) = (program.ended(RUN), program.output());
+    let status = program.ended(RUN);
+    let output = program.output();
     assert!(status.success(), "{status}:\n{output}");
-    let (mut printed, shown) = (output.lines(), blocks(&page, "text"));
+    let mut printed = output.lines();
+    let shown = blocks(&page, "text");
     assert!(!shown.is_empty(), "the tutorial shows no output");
     for line in shown {
         let is_same = |printed: &str| printed.split_whitespace().eq(line.split_whitespace());

@@ -255,7 +255,8 @@ impl Audit {
             return Ok(());
         };
         for field in ["/metadata/uid", "/spec/nodeName"] {
-            let (before, now) = (text(last, field), text(pod, field));
+            let before = text(last, field);
+            let now = text(pod, field);
             if !before.is_empty() && before != now {
                 return Err(format!("{path} exists twice: {field} was {before}, then {now}"));
             }

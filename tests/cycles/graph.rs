@@ -50,7 +50,8 @@ pub fn cycles(modules: &[Module]) -> Vec<ImportCycle> {
 }
 
 fn reachable<'a>(edges: &'a Edges, start: &'a PathBuf) -> BTreeSet<&'a PathBuf> {
-    let (mut reached, mut pending) = (BTreeSet::new(), vec![start]);
+    let mut reached = BTreeSet::new();
+    let mut pending = vec![start];
     while let Some(file) = pending.pop() {
         pending.extend(edges.get(file).into_iter().flat_map(BTreeMap::keys).filter(|next| reached.insert(*next)));
     }

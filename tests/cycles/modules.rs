@@ -55,7 +55,9 @@ impl CrateReader<'_> {
     fn read_module(&mut self, id: usize, mut rest: &[Token], folder: &Path) {
         // For each open bracket, whether it is the body of an enum, in which a name is a variant.
         let mut brackets = Vec::new();
-        let (mut previous, mut public, mut in_enum) = (Punctuation(';'), false, false);
+        let mut previous = Punctuation(';');
+        let mut public = false;
+        let mut in_enum = false;
         let mut explicit_file = None;
         while let Some(&first) = rest.first() {
             let length = match rest {
@@ -133,7 +135,9 @@ impl CrateReader<'_> {
 
     /// Reads the tokens between `use` and `;`.
     fn read_use(&mut self, id: usize, tree: &[Token], public: bool) {
-        let (mut path, mut prefixes, mut alias) = (ItemPath::new(), vec![0], None);
+        let mut path = ItemPath::new();
+        let mut prefixes = vec![0];
+        let mut alias = None;
         let mut tokens = tree.iter().chain(&[Punctuation(',')]);
         while let Some(token) = tokens.next() {
             match token {
@@ -170,7 +174,8 @@ impl CrateReader<'_> {
     /// Records the path at the start of `tokens`, and returns its length. A single lowercase word that is not called
     /// is taken for a variable.
     fn read_reference(&mut self, id: usize, tokens: &[Token], previous: Token) -> usize {
-        let (mut path, mut length) = (ItemPath::new(), 0);
+        let mut path = ItemPath::new();
+        let mut length = 0;
         while let Some(Word(segment)) = tokens.get(length) {
             path.push(segment.to_string());
             length += 1;
@@ -212,7 +217,8 @@ fn group_length(tokens: &[Token]) -> usize {
 
 /// Tokens of the item, statement or field at the start of `tokens`.
 fn item_length(tokens: &[Token]) -> usize {
-    let (mut length, mut is_field) = (0, true);
+    let mut length = 0;
+    let mut is_field = true;
     while let Some(token) = tokens.get(length) {
         match token {
             Punctuation('{') => return length + group_length(&tokens[length..]),

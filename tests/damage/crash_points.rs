@@ -94,7 +94,8 @@ fn has_writes_without_peers(member: &Member, acknowledged: usize) -> Result<(), 
 
 #[test]
 fn a_crash_during_the_first_start_writes_and_a_stop_loses_nothing() {
-    let (member, writes) = (Member::alone(), Writes::default());
+    let member = Member::alone();
+    let writes = Writes::default();
     let traced = writes.trace(&member, &["--snapshot-count=12"]);
     writes.put(&member, 70);
     let kinds = ["create log/", "rename state/", "rename log/unfinished", "unlink log/"];
@@ -103,7 +104,8 @@ fn a_crash_during_the_first_start_writes_and_a_stop_loses_nothing() {
 
 #[test]
 fn a_crash_during_recovery_compaction_and_defragmentation_loses_nothing() {
-    let (member, writes) = (Member::alone(), Writes::default());
+    let member = Member::alone();
+    let writes = Writes::default();
     let running = member.start(&["--snapshot-count=12"]).expect("a start");
     writes.put(&member, 25);
     running.kill();
@@ -120,7 +122,8 @@ fn a_crash_during_recovery_compaction_and_defragmentation_loses_nothing() {
 /// With two members each has every acknowledged write, and retains its log.
 #[test]
 fn a_crash_during_the_defragmentation_of_a_retained_log_loses_nothing() {
-    let ([member, other], writes) = (Member::cluster(), Writes::default());
+    let [member, other] = Member::cluster();
+    let writes = Writes::default();
     let [running, other_running] = [member.begin(&[]), other.begin(&[])];
     writes.put(&member, 30);
     running.kill();
@@ -138,7 +141,8 @@ fn a_crash_during_the_defragmentation_of_a_retained_log_loses_nothing() {
 
 #[test]
 fn a_crash_during_a_state_transfer_loses_nothing() {
-    let ([member, one, other], writes) = (Member::cluster(), Writes::default());
+    let [member, one, other] = Member::cluster();
+    let writes = Writes::default();
     let [running, peers @ ..] = [&member, &one, &other].map(|member| member.begin(&["--snapshot-count=1"]));
     writes.put(&one, 5);
     poll::until("the member has the writes", START, || member.count());
@@ -169,7 +173,8 @@ fn a_crash_during_a_state_transfer_loses_nothing() {
 
 #[test]
 fn a_crash_during_a_restore_leaves_all_of_the_snapshot_or_a_directory_for_the_next_restore() {
-    let (member, writes) = (Member::alone(), Writes::default());
+    let member = Member::alone();
+    let writes = Writes::default();
     let running = member.start(&[]).expect("a start");
     writes.put(&member, 10);
     let file = member.path("snapshot").display().to_string();
@@ -196,7 +201,8 @@ fn a_crash_during_a_restore_leaves_all_of_the_snapshot_or_a_directory_for_the_ne
 
 #[test]
 fn a_forced_new_cluster_has_every_write_also_after_a_crash_during_it() {
-    let ([member, other], writes) = (Member::cluster(), Writes::default());
+    let [member, other] = Member::cluster();
+    let writes = Writes::default();
     let running = [member.begin(&[]), other.begin(&[])];
     writes.put(&member, 5);
     drop(running);

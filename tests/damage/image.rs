@@ -25,11 +25,13 @@ impl Image {
 
     /// Like [`Image::of`], but shares the memory of unchanged files with this image.
     pub fn reread(&self, root: &Path) -> Image {
-        let (mut image, mut unread) = (Image::default(), vec![PathBuf::new()]);
+        let mut image = Image::default();
+        let mut unread = vec![PathBuf::new()];
         while let Some(dir) = unread.pop() {
             for file in fs::read_dir(root.join(&dir)).into_iter().flatten() {
                 let file = file.expect("an entry");
-                let (path, metadata) = (dir.join(file.file_name()), file.metadata().expect("metadata"));
+                let path = dir.join(file.file_name());
+                let metadata = file.metadata().expect("metadata");
                 let content = metadata.is_file().then(|| {
                     let bytes = fs::read(file.path()).expect("a file");
                     let known = self.0.get(&path).and_then(|entry| entry.content.clone());

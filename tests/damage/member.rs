@@ -166,7 +166,8 @@ impl Member {
 /// Polls until `look`, which gets the output, finds something. The error is the last line of a program that has ended.
 pub fn unless_ended<T>(program: &mut Program, mut look: impl FnMut(&str) -> Option<T>) -> Result<T, String> {
     poll::until("the member starts or ends", START, || {
-        let (ended, output) = (program.try_ended(), program.output());
+        let ended = program.try_ended();
+        let output = program.output();
         match ended {
             Some(_) => Ok(Err(output.lines().last().unwrap_or_default().to_owned())),
             None => look(&output).map(Ok).ok_or(output),

@@ -115,7 +115,8 @@ fn refuses(member: &Member, flags: &[&str], cause: &str) -> Result<(), String> {
 #[test]
 fn a_refused_start_names_a_remedy_and_changes_no_file() {
     let member = killed_member();
-    let (sound, mut faults) = (Image::of(&member.data()), Vec::new());
+    let sound = Image::of(&member.data());
+    let mut faults = Vec::new();
     for (name, cause, damage) in DAMAGES {
         damage(&member);
         faults.extend(refuses(&member, &[], cause).err().map(|error| format!("{name}: {error}")));
@@ -130,7 +131,8 @@ fn a_refused_start_names_a_remedy_and_changes_no_file() {
 
 #[test]
 fn a_second_process_is_refused_and_changes_no_file() {
-    let (member, second) = (killed_member(), Member::alone());
+    let member = killed_member();
+    let second = Member::alone();
     let lock = fs::File::open(member.data().join("lock")).expect("a file");
     lock.lock().expect("a lock");
     std::os::unix::fs::symlink(member.data(), second.data()).expect("a link");

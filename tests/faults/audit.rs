@@ -208,7 +208,8 @@ fn writes(evidence: &Evidence, found: &mut Vec<String>) {
 fn pairs(evidence: &Evidence, found: &mut Vec<String>) {
     for (revision, (_, changes)) in evidence.record {
         let of = |side: &str| changes.iter().filter(|change| change.key == side).map(|change| change.value).next();
-        let (left, right): (Option<Value>, Option<Value>) = (of("pair/left"), of("pair/right"));
+        let left: Option<Value> = of("pair/left");
+        let right: Option<Value> = of("pair/right");
         if left != right {
             found.push(format!("revision {revision} holds a part of a transaction: {left:?}, {right:?}"));
         }
@@ -269,7 +270,8 @@ mod tests {
         for (revision, changes) in (2..).zip(changes) {
             let at = revision as u64 * SECOND;
             for change in changes.iter().filter(|change| change.value.is_some()) {
-                let (key, value) = (change.key.clone(), change.value);
+                let key = change.key.clone();
+                let value = change.value;
                 observations.sent.push(Sent { key, value, revision });
                 observations.answers.push(Answer {
                     start: at,

@@ -40,14 +40,16 @@ async fn put_all(channel: &Channel, count: usize) {
     let next = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let (mut client, next) = (KvClient::new(channel.clone()), next.clone());
+            let mut client = KvClient::new(channel.clone());
+            let next = next.clone();
             tokio::spawn(async move {
                 loop {
                     let number = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     if number >= count {
                         return;
                     }
-                    let (key, value) = (key(number).into(), value(number).into());
+                    let key = key(number).into();
+                    let value = value(number).into();
                     client.put(PutRequest { key, value, ..Default::default() }).await.expect("a put");
                 }
             })
@@ -103,12 +105,14 @@ fn data_sets_larger_than_memory_are_served() {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let connect = || runtime.block_on(async { Channel::from_shared(place.url()).expect("a URL").connect_lazy() });
-    let (store, channel) = (start(), connect());
+    let store = start();
+    let channel = connect();
     runtime.block_on(put_all(&channel, count));
     runtime.block_on(read_all(&channel, count));
     let filled = peak(&store);
     store.kill();
-    let (store, channel) = (start(), connect());
+    let store = start();
+    let channel = connect();
     runtime.block_on(read_all(&channel, count));
     let again = peak(&store);
     eprintln!("{mib} MiB of values: at most {filled} MiB of memory, {again} MiB after a restart");

@@ -44,7 +44,8 @@ fn a_forwarded_write_that_has_timed_out_is_not_proposed_when_the_link_heals() {
         }
         leader(&members).await.expect("a leader")
     });
-    let (follower, network) = ((leader + 1) % 3, group.network.as_ref().expect("made above"));
+    let follower = (leader + 1) % 3;
+    let network = group.network.as_ref().expect("made above");
     network.cut(follower, leader);
     runtime.block_on(async {
         let request = PutRequest { key: "key".into(), value: vec![b'x'; 2].into(), ..Default::default() };

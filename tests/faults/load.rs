@@ -102,7 +102,9 @@ pub struct Lost;
 
 impl Oracle {
     pub fn new(urls: Vec<String>, life: watch::Receiver<Life>) -> Arc<Oracle> {
-        let (clock, observations, watched) = (Instant::now(), Mutex::default(), Mutex::default());
+        let clock = Instant::now();
+        let observations = Mutex::default();
+        let watched = Mutex::default();
         Arc::new(Oracle { clock, urls, life, observations, watched })
     }
 
@@ -150,7 +152,8 @@ impl Oracle {
     }
 
     fn answered(&self, start: u64, header: Option<ResponseHeader>, wrote: bool) -> (u64, i64) {
-        let (end, revision) = (self.now(), header.expect("every answer has a header").revision);
+        let end = self.now();
+        let revision = header.expect("every answer has a header").revision;
         self.observations().answers.push(Answer { start, end, revision, wrote });
         (end, revision)
     }
@@ -383,7 +386,8 @@ pub async fn leases(oracle: &Oracle, random: &mut StdRng, channel: Channel) -> L
         oracle.observations().leases.insert(id, Lease { renewed: start, ..Lease::default() });
         // On a busy machine the lease may expire before it is used.
         let early = || oracle.now() < promised(oracle.observations().leases[&id].renewed);
-        let (key, value) = (format!("lease/{id:016x}"), oracle.value());
+        let key = format!("lease/{id:016x}");
+        let value = oracle.value();
         let sent = oracle.now();
         let answer = match kv.put(put(&key, value, id)).await {
             Err(status) if status.code() == Code::NotFound => {

@@ -145,7 +145,8 @@ async fn everything(channel: Channel) -> (i64, BTreeMap<String, Held>) {
     let answer = KvClient::new(channel).range(request).await.expect("a range").into_inner();
     let held = answer.kvs.into_iter().map(|kv| {
         let key = String::from_utf8(kv.key.to_vec()).expect("keys are text");
-        let (value, lease) = (load::number(&kv.value), kv.lease);
+        let value = load::number(&kv.value);
+        let lease = kv.lease;
         (key, Held { value, create: kv.create_revision, modified: kv.mod_revision, version: kv.version, lease })
     });
     (answer.header.expect("a header").revision, held.collect())

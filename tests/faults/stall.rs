@@ -39,7 +39,8 @@ fn a_client_that_stands_still_holds_up_nobody() {
     let channel = runtime.block_on(async { Channel::from_shared(place.url()).expect("a URL").connect_lazy() });
     let mut client = KvClient::new(channel.clone());
     let mut put = |number: usize| {
-        let (key, value) = (format!("key{:02}", number % KEYS), vec![b'0'; VALUE]);
+        let key = format!("key{:02}", number % KEYS);
+        let value = vec![b'0'; VALUE];
         let call = client.put(PutRequest { key: key.into(), value: value.into(), ..Default::default() });
         let answer = runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), call).await });
         answer.expect("a put is answered beside a client that stands still").expect("a put");

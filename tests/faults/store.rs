@@ -34,7 +34,8 @@ impl Place {
 
     /// Builds the command that serves the data directory `data` at this address.
     pub fn command_on(&self, data: &Path) -> Command {
-        let (clients, peers) = (self.url(), format!("http://127.0.0.1:{}", self.ports[1]));
+        let clients = self.url();
+        let peers = format!("http://127.0.0.1:{}", self.ports[1]);
         let mut command = Command::new(KELSON);
         command.arg("store").arg("--data-dir").arg(data);
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);

@@ -129,7 +129,8 @@ pub async fn watcher(
 
 /// All events from revision `from` to `upto`, as a new watcher receives them.
 pub async fn history(channel: Channel, from: i64, upto: i64) -> BTreeMap<i64, Vec<Change>> {
-    let (mut history, progress) = (BTreeMap::new(), tokio::sync::Notify::new());
+    let mut history = BTreeMap::new();
+    let progress = tokio::sync::Notify::new();
     let following = follow(channel, "", from, |revision, changes| {
         progress.notify_one();
         assert!(history.insert(revision, changes).is_none(), "revision {revision} came twice");

@@ -98,7 +98,8 @@ fn a_cluster_serves_the_objects_of_aks_and_rotates_its_secrets() {
             Some(exchange(token)).filter(|status| *status != 200).map_or(Ok(()), Err)
         })
     };
-    let (good, other) = (token(AUDIENCE), token("other"));
+    let good = token(AUDIENCE);
+    let other = token("other");
     assert_eq!(exchange(&good), 401, "there is no federated credential yet");
     let trust = json!({"issuer": cluster["properties"]["oidcIssuerProfile"]["issuerURL"], "subject": "system:serviceaccount:default:web"});
     api.call(Method::PUT, &format!("{IDENTITY}/federatedIdentityCredentials/web"), json!({"properties": trust}));
@@ -134,7 +135,8 @@ fn with_entra_id_a_token_has_the_rights_of_its_role_assignments() {
         let form = format!("grant_type=password&username=admin@kelson.local&password={secret}&scope={scope}");
         let request = Request::post("/adfs/oauth2/token").body(form.into()).expect("a request");
         let token = api.runtime.block_on(send(&api.transport, request)).1["access_token"].as_str().map(String::from);
-        let (server, certificate_authority) = (local.server.clone(), local.certificate_authority.clone());
+        let server = local.server.clone();
+        let certificate_authority = local.certificate_authority.clone();
         let config =
             Kubeconfig { server, certificate_authority, token: token.expect("a token"), ..Kubeconfig::default() };
         Client::new(Arc::new(api.runtime.block_on(async { Https::new(&config).expect("a transport") })), "test")

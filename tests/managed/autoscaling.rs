@@ -26,7 +26,8 @@ fn nodes_come_for_pending_pods_and_go_again() {
     }});
     assert_eq!(api.call(Method::PUT, &path_of("c1"), body).0, 201);
     assert_eq!(api.settled(&path_of("c1"))["properties"]["provisioningState"], "Succeeded");
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     let deployment = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
         "spec": {"replicas": 4, "selector": {"matchLabels": {"app": "web"}}, "template": {
@@ -86,7 +87,8 @@ fn workload(kind: &str, name: &str, mut container: Value) -> Value {
 fn a_pool_gets_the_nodes_that_its_pods_can_use_and_no_others() {
     let region = Region::start(&[]);
     create_scaled(&region, json!({"count": 0, "minCount": 0, "maxCount": 5, "availabilityZones": ["1", "2", "3"]}));
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     let create =
         |gvr: &Gvr, body: Value| runtime.block_on(client.create::<Value>(gvr, "default", &body)).expect("created");
     let list = |gvr: &Gvr, labels: &str, fields: &str| {
@@ -130,7 +132,8 @@ fn a_pool_gets_the_nodes_that_its_pods_can_use_and_no_others() {
 fn a_scale_down_drains_the_node_that_may_go_and_releases_abandoned_ones() {
     let region = Region::start(&[]);
     create_scaled(&region, json!({"count": 2, "minCount": 2, "maxCount": 2}));
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     let list = |gvr: &Gvr, labels: &str| {
         let params = ListParams { label_selector: labels.into(), ..ListParams::default() };
         runtime.block_on(client.list::<Value>(gvr, "", &params)).map(|list| list.items).unwrap_or_default()
@@ -185,7 +188,8 @@ fn a_spot_vm_can_be_evicted_and_others_cannot() {
     assert_eq!((status, &answer["error"]["code"]), (409, &json!("OperationNotAllowed")));
     let ((status, answer), evicted) = evict("spot1");
     assert_eq!(status, 204, "{answer}");
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     poll::until("the node is gone", CHANGE, || {
         match runtime.block_on(client.get::<Value>(&Gvr::NODES, "", &evicted)) {
             Err(error) if error.is_not_found() => Ok(()),

@@ -101,7 +101,8 @@ impl Load {
         version: &str,
         disturb: impl FnOnce(Region, &dyn Fn() -> usize) -> Region,
     ) -> Region {
-        let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+        let runtime = Runtime::new().expect("a runtime");
+        let client = region.client("c1");
         let observer = Observer::start(client.clone());
         let api = region.api();
         let mut cluster = api.get(&path_of("c1"));
@@ -151,7 +152,8 @@ impl Observer {
         let stopped = stop.clone();
         let thread = std::thread::spawn(move || {
             let runtime = Runtime::new().expect("a runtime");
-            let (mut looks, mut lowest) = (0, u64::MAX);
+            let mut looks = 0;
+            let mut lowest = u64::MAX;
             while !stopped.load(Ordering::Relaxed) {
                 if let Some(available) = available(&runtime, &client) {
                     looks += 1;

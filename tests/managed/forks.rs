@@ -9,20 +9,24 @@ use crate::poll;
 
 #[test]
 fn a_cluster_is_forked_restored_to_a_time_and_woken_by_a_client() {
-    let (region, runtime) = (Region::start(&[]), Runtime::new().expect("a runtime"));
+    let region = Region::start(&[]);
+    let runtime = Runtime::new().expect("a runtime");
     let add = |cluster: &str, name: &str| {
-        let (client, object) = (region.client(cluster), json!({"metadata": {"name": name, "labels": {"own": ""}}}));
+        let client = region.client(cluster);
+        let object = json!({"metadata": {"name": name, "labels": {"own": ""}}});
         runtime.block_on(client.create::<Value>(&Gvr::CONFIG_MAPS, "default", &object)).expect("a ConfigMap");
     };
     let names = |cluster: &str| -> Vec<Value> {
-        let (client, own) = (region.client(cluster), ListParams { label_selector: "own".into(), ..Default::default() });
+        let client = region.client(cluster);
+        let own = ListParams { label_selector: "own".into(), ..Default::default() };
         // A wake can take longer than the client waits for its TLS handshake.
         let list = || runtime.block_on(client.list::<Value>(&Gvr::CONFIG_MAPS, "default", &own));
         let list = poll::until("a list", CHANGE, list);
         list.items.iter().map(|object| object["metadata"]["name"].clone()).collect()
     };
     region.run(&["create", "c", "--nodes", "1"]);
-    let (api, policy) = (region.api(), format!("{}/backupPolicies/default", path_of("c")));
+    let api = region.api();
+    let policy = format!("{}/backupPolicies/default", path_of("c"));
     let latest = || api.get(&policy)["properties"]["latestRestoreTime"].as_str().map(String::from).ok_or("none");
     // The first checkpoint is made in the background. The next change is only in its journal.
     poll::until("the first backup", CHANGE, latest);

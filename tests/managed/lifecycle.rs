@@ -62,7 +62,8 @@ fn clusters_share_nothing() {
     let field = |config: &str, name: &str| {
         config.lines().find_map(|line| Some(line.trim().strip_prefix(name)?.trim().to_owned())).expect("the field")
     };
-    let (one, two) = (read("one"), read("two"));
+    let one = read("one");
+    let two = read("two");
     for name in ["certificate-authority-data:", "server:", "client-key-data:"] {
         assert_ne!(field(&one, name), field(&two, name), "{name}");
     }

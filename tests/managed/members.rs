@@ -53,7 +53,8 @@ fn a_paid_control_plane_survives_the_end_of_each_member() {
     let region = Region::start(&[]);
     create(&region, "Standard");
     assert_eq!(region.children("cloud-control-plane").len(), 3);
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     let mut expected = Vec::new();
     for victim in region.children("cloud-control-plane") {
         // SAFETY: kill(2) does not access memory. The process is a child of the region that was started here.
@@ -92,7 +93,8 @@ fn exists(error: String) -> Result<(), String> {
 fn the_tier_of_a_running_cluster_changes_both_ways_and_keeps_its_data() {
     let region = Region::start(&[]);
     create(&region, "Free");
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     let api = region.api();
     let mut expected = Vec::new();
     for (round, (tier, members)) in [("Standard", 3), ("Free", 1), ("Premium", 3)].into_iter().enumerate() {
@@ -115,7 +117,8 @@ fn the_tier_of_a_running_cluster_changes_both_ways_and_keeps_its_data() {
         if state == "Succeeded" { Ok(()) } else { Err(state) }
     });
     assert!(failures <= 3, "{failures} requests failed; each member may cost the one that it was answering");
-    let (orphans, region) = (region.children("cloud-control-plane"), region.crash());
+    let orphans = region.children("cloud-control-plane");
+    let region = region.crash();
     poll::until("the data outlive a crash", CHANGE, || {
         let listed = runtime.block_on(client.list::<Value>(&Gvr::CONFIG_MAPS, "default", &ListParams::default()));
         listed.map(drop).map_err(|error| error.to_string())

@@ -97,7 +97,8 @@ impl Region {
             ..Kubeconfig::default()
         };
         let runtime = Runtime::new().expect("a runtime");
-        let (id, secret) = (text("client_id"), text("secret"));
+        let id = text("client_id");
+        let secret = text("secret");
         let form = format!("grant_type=client_credentials&client_id={id}&client_secret={secret}");
         let login = Request::post("/adfs/oauth2/token").body(form.into()).expect("a request");
         let https = |config: &Kubeconfig| Https::new(config).expect("a transport");

@@ -46,7 +46,8 @@ fn begin_upgrade(api: &Api, version: &str) {
 fn an_upgrade_survives_a_crash_and_keeps_the_pods() {
     let region = Region::start(&[]);
     region.run(&["create", "c1", "--node-count", "3", "--kubernetes-version", "1.34"]);
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     deploy(&runtime, &client, 30);
     begin_upgrade(&region.api(), "1.35.0");
     poll::until("the first node is new", CHANGE, || {
@@ -68,7 +69,8 @@ fn an_upgrade_survives_a_crash_and_keeps_the_pods() {
 fn an_upgrade_can_be_paused_taken_back_and_resumed() {
     let region = Region::start(&[]);
     region.run(&["create", "c1", "--node-count", "4", "--kubernetes-version", "1.34.4"]);
-    let (runtime, client) = (Runtime::new().expect("a runtime"), region.client("c1"));
+    let runtime = Runtime::new().expect("a runtime");
+    let client = region.client("c1");
     let api = region.api();
     // A soak time leaves room for the pause after the first node.
     let settings = json!({"properties": {"upgradeSettings": {"nodeSoakDurationInMinutes": 1}}});

@@ -17,8 +17,8 @@ async fn a_command_prints_new_links_to_a_portal_with_tls() {
         std::fs::write(&path, content).expect("a file");
         path.display().to_string()
     };
-    let (certificate, key) =
-        (file("tls.crt", identity.cert.pem()), file("tls.key", identity.signing_key.serialize_pem()));
+    let certificate = file("tls.crt", identity.cert.pem());
+    let key = file("tls.key", identity.signing_key.serialize_pem());
     let flags = [
         "--portal-listen",
         "127.0.0.1:0",

@@ -72,7 +72,8 @@ fn members_of_a_release_are_replaced_one_by_one_under_writes() {
     group.start_all();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let members = runtime.block_on(async { group.connect() });
-    let (stop, counts) = (Arc::new(AtomicBool::new(false)), MEMBERS.map(|_| Arc::new(AtomicU64::new(0))));
+    let stop = Arc::new(AtomicBool::new(false));
+    let counts = MEMBERS.map(|_| Arc::new(AtomicU64::new(0)));
     let clients: Vec<_> = (0..MEMBERS.len())
         .map(|at| runtime.spawn(count_up(members[at].clone(), MEMBERS[at], counts[at].clone(), stop.clone())))
         .collect();
@@ -145,7 +146,8 @@ fn a_rollout_goes_on_in_place_and_no_pod_restarts() {
     let still = "app=still";
     let mut program = start_dev_of(KELSON.as_ref(), folder.path(), 3, &[]);
     program.wait_until_ready(START);
-    let (new, others) = (pods(&kubectl, "app=web"), pods(&kubectl, still));
+    let new = pods(&kubectl, "app=web");
+    let others = pods(&kubectl, still);
     kubectl.ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
     let after = pods(&kubectl, "app=web");
     assert!(after.iter().all(|pod| pod.ends_with(" 0")), "{after:?}");

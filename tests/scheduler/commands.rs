@@ -54,7 +54,8 @@ fn configuration_files_are_read_strictly() {
 #[test]
 fn the_scheduler_tells_what_it_did_and_why() {
     let world = World::start();
-    let (client, runtime) = (&world.client, &world.runtime);
+    let client = &world.client;
+    let runtime = &world.runtime;
     runtime.block_on(world::create_nodes(client, 3, "1"));
     let taint = json!({"spec": {"taints": [{"key": "broken", "effect": "NoSchedule"}]}});
     let patched = client.patch::<IgnoredAny>(&Gvr::NODES, "", "node-2", "", PatchKind::Merge, &taint);

@@ -111,7 +111,8 @@ fn killing_the_scheduler_loses_and_doubles_nothing() {
     let moments: Vec<usize> = (0..kills).map(|kill| (kill * amid + random.random_range(0..amid)) / kills).collect();
 
     let world = World::start();
-    let (client, runtime) = (world.client.clone(), &world.runtime);
+    let client = world.client.clone();
+    let runtime = &world.runtime;
     runtime.block_on(world::create_nodes(&client, pods / PODS_PER_NODE, "2"));
     let (count, mut bound) = watch::channel(0);
     let watching = runtime.spawn(Reflector::all(client.clone(), Gvr::PODS).run(Cache::<Pod>::new(), {

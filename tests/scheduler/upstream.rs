@@ -198,7 +198,8 @@ fn burst(upstream: &Upstream, scheduler: &mut Program) {
     let began = Instant::now();
     let client = upstream.client.clone();
     upstream.runtime.block_on(world::each(PODS, |number| {
-        let (client, pod) = (client.clone(), pod(&format!("burst-{number}"), json!({}), json!({})));
+        let client = client.clone();
+        let pod = pod(&format!("burst-{number}"), json!({}), json!({}));
         async move { client.create::<IgnoredAny>(&Gvr::PODS, "default", &pod).await.map(|_| ()) }
     }));
     let created = began.elapsed();

@@ -65,7 +65,8 @@ impl Machine {
         let flags = ["--join", url, "--token", token];
         let mut program = self.begin(&flags);
         poll::until("the server joins", 2 * START, || {
-            let (has_ended, output) = (program.try_ended().is_some(), program.output());
+            let has_ended = program.try_ended().is_some();
+            let output = program.output();
             if has_ended {
                 assert!(!output.contains("`kelson server list`"), "an election has ended the join: {output}");
                 program = self.begin(&flags);

@@ -72,7 +72,8 @@ fn rotate(machine: &Machine, kind: &str) {
 }
 
 fn refused_joins_name_the_remedy_and_leave_nothing(first: &Machine, token: &str) {
-    let (other, url) = (Machine::new("other"), first.url());
+    let other = Machine::new("other");
+    let url = first.url();
     let (pin, _) = token.split_once("::").expect("two parts");
     let refused = |token: &str, flags: &[&str], remedy: &str| {
         other.expect_refusal(&[&["--join", &url, "--token", token], flags].concat(), remedy);
@@ -131,7 +132,8 @@ fn three_servers_join_rotate_their_keys_and_replace_their_leader() {
     let runtime = Runtime::new().expect("a runtime");
     let mut machines = Vec::from(["first", "second", "third"].map(Machine::new));
     machines[0].start(&["--disable=dns,load-balancer,local-storage"]);
-    let (url, token) = (machines[0].url(), machines[0].admin(&["token"]).expect("a token"));
+    let url = machines[0].url();
+    let token = machines[0].admin(&["token"]).expect("a token");
     refused_joins_name_the_remedy_and_leave_nothing(&machines[0], &token);
     only_administrators_manage_the_servers(&runtime, &machines[0]);
     let secret = json!({"metadata": {"name": "password"}, "stringData": {"key": PASSWORD}});
@@ -153,7 +155,8 @@ fn three_servers_join_rotate_their_keys_and_replace_their_leader() {
     expect_code(&runtime, &before, "/api/v1/namespaces", 401);
     let current = machines[0].kubeconfig();
     poll::until("aggregated API servers trust only the new CA", START, || {
-        let (client, name) = (client(&current), "extension-apiserver-authentication");
+        let client = client(&current);
+        let name = "extension-apiserver-authentication";
         let published = runtime.block_on(client.get::<Value>(&Gvr::CONFIG_MAPS, "kube-system", name));
         let bundle = published.map(|map| map["data"]["client-ca-file"].as_str().map(|text| text.as_bytes().to_vec()));
         if matches!(&bundle, Ok(Some(pem)) if *pem == current.certificate_authority) { Ok(()) } else { Err(bundle) }

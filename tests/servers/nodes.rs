@@ -60,7 +60,8 @@ fn until_written(write: impl Fn() -> Result<(), ApiError>) {
 }
 
 pub fn no_machine_takes_the_place_of_a_node(runtime: &Runtime, server: &Machine, token: &Kubeconfig) {
-    let (kubelet, other) = (join(runtime, token, "a", "first"), join(runtime, token, "b", "second"));
+    let kubelet = join(runtime, token, "a", "first");
+    let other = join(runtime, token, "b", "second");
     claim(runtime, token, "a", "second", 409);
     claim(runtime, &other, "a", "first", 403);
     let own = node("a", "192.0.2.1", &json!({}));

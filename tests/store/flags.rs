@@ -131,7 +131,9 @@ fn wrong_settings_end_as_they_end_an_etcd() {
         for program in std::iter::once(&ours).chain(&real) {
             let (status, said) = ends(program, case);
             if status != Some(case.status) || !said.contains(case.says) {
-                let (arguments, file, variables) = (case.arguments, case.file, case.variables);
+                let arguments = case.arguments;
+                let file = case.file;
+                let variables = case.variables;
                 differ.push(format!(
                     "{} {arguments:?} {variables:?} {file:?} ended with {status:?}, not {} and {:?}:\n{said}",
                     program.display(),

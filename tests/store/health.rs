@@ -44,7 +44,8 @@ fn learner(program: &Path) -> String {
     let mut cluster = Several::start(program, &["a"], &[]);
     let mut told = answers("a voter that leads alone", &cluster.members[0].client);
     cluster.add_learner("b");
-    let (voter, learner) = (cluster.members[0].client.clone(), cluster.members[1].client.clone());
+    let voter = cluster.members[0].client.clone();
+    let learner = cluster.members[1].client.clone();
     until(&learner, "/health", "\"true\"");
     told.push_str(&answers("a learner", &learner));
 

@@ -10,8 +10,9 @@ use crate::cluster::peer;
 fn every_listener_answers_what_it_is_for() {
     let more = ["--listen-metrics-urls", "http://127.0.0.1:0,http://[::1]:0"];
     let mut member = Member::ours(&[ANYWHERE, &more].concat());
-    let (client, metrics, peers) =
-        (member.client(), member.address("serving metrics"), member.address("serving peer traffic"));
+    let client = member.client();
+    let metrics = member.address("serving metrics");
+    let peers = member.address("serving peer traffic");
     for (address, path, status, holds) in [
         (&client, "/health", 200, "\"health\":\"true\""),
         (&client, "/v3/kv/none", 404, "Not Found"),
@@ -37,9 +38,10 @@ fn every_listener_answers_what_it_is_for() {
 fn http_and_https_share_a_port() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let authority = Authority::new("any");
-    let (ca, server) =
-        (authority.write(&folder.path().join("ca.pem")), authority.identity(folder.path(), "server", &[]));
-    let (cert, key) = (server.cert(), server.key());
+    let ca = authority.write(&folder.path().join("ca.pem"));
+    let server = authority.identity(folder.path(), "server", &[]);
+    let cert = server.cert();
+    let key = server.key();
     let urls =
         ["--listen-client-urls", "http://127.0.0.1:0,https://127.0.0.1:0", "--cert-file", &cert, "--key-file", &key];
     let mut member = Member::ours(&[ANYWHERE, &urls].concat());

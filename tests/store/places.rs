@@ -128,7 +128,9 @@ fn the_flags_of_a_kubeadm_manifest_start_a_member() {
     let server = authority.identity(&pki.join("server"), "node", &[]);
     authority.identity(&pki.join("peer"), "node", &[]);
     let ca = authority.write(&pki.join("ca.crt"));
-    let (client, peers, metrics) = (free_port().to_string(), free_port().to_string(), free_port().to_string());
+    let client = free_port().to_string();
+    let peers = free_port().to_string();
+    let metrics = free_port().to_string();
     let arguments = fixture(
         "kubeadm.txt",
         &[
@@ -146,7 +148,8 @@ fn the_flags_of_a_kubeadm_manifest_start_a_member() {
     assert_eq!(get(&format!("127.0.0.1:{metrics}"), "/readyz").0, 200);
     if let Some(program) = peer("KELSON_TEST_ETCDCTL", "etcdctl on kubeadm's etcd") {
         let endpoint = format!("https://127.0.0.1:{client}");
-        let (cert, key) = (server.cert(), server.key());
+        let cert = server.cert();
+        let key = server.key();
         works(&program, &["--endpoints", &endpoint, "--cacert", &ca, "--cert", &cert, "--key", &key]);
     }
 }
@@ -154,7 +157,8 @@ fn the_flags_of_a_kubeadm_manifest_start_a_member() {
 #[test]
 fn the_environment_of_a_chart_starts_a_member() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let (client, peers) = (free_port().to_string(), free_port().to_string());
+    let client = free_port().to_string();
+    let peers = free_port().to_string();
     let data = folder.path().join("data").display().to_string();
     let variables = fixture("chart.txt", &[("{client}", &client), ("{peer}", &peers), ("{data}", &data)]);
     let ours = link(folder.path());

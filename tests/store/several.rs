@@ -76,7 +76,9 @@ impl Several {
     fn begin(&mut self, at: usize, state: &str) {
         let all: Vec<_> = self.members.iter().map(|one| format!("{}=http://{}", one.name, one.peer)).collect();
         let one = &mut self.members[at];
-        let (client, peer, all) = (format!("http://{}", one.client), format!("http://{}", one.peer), all.join(","));
+        let client = format!("http://{}", one.client);
+        let peer = format!("http://{}", one.peer);
+        let all = all.join(",");
         let mut arguments = vec!["--name", &one.name, "--data-dir", &one.name, "--initial-cluster", &all];
         arguments.extend(["--initial-cluster-state", state]);
         arguments.extend(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
@@ -119,7 +121,8 @@ impl One {
 pub fn post(address: &str, path: &str, body: &Value) -> Value {
     let mut stream = TcpStream::connect(address).expect("a connection");
     stream.set_read_timeout(Some(Duration::from_secs(START))).expect("a timeout");
-    let (body, head) = (body.to_string(), format!("POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close"));
+    let body = body.to_string();
+    let head = format!("POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close");
     write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
     let mut text = String::new();
     stream.read_to_string(&mut text).expect("an answer");

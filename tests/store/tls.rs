@@ -35,13 +35,16 @@ fn clients_show_certificates_and_new_files_reach_the_next_connection() {
     let Some(program) = peer("KELSON_TEST_ETCDCTL", "etcdctl over TLS") else { return };
     let folder = tempfile::tempdir().expect("a temporary folder");
     let at = |name: &str| folder.path().join(name);
-    let (first, second) = (Authority::new("first"), Authority::new("second"));
-    let (first_ca, second_ca) = (first.write(&at("first.pem")), second.write(&at("second.pem")));
+    let first = Authority::new("first");
+    let second = Authority::new("second");
+    let first_ca = first.write(&at("first.pem"));
+    let second_ca = second.write(&at("second.pem"));
     let trusted = first.write(&at("trusted.pem"));
     let server = first.identity(&at("server"), "server", &[]);
     let client = first.identity(&at("client"), "alice", &[]);
     let stranger = second.identity(&at("stranger"), "mallory", &[]);
-    let (cert, key) = (server.cert(), server.key());
+    let cert = server.cert();
+    let key = server.key();
     let urls = ["--listen-client-urls", "https://127.0.0.1:0", "--client-cert-auth", "--trusted-ca-file", &trusted];
     let mut member = Member::ours(&[ANYWHERE, &urls, &["--cert-file", &cert, "--key-file", &key]].concat());
     let address = member.address(SECURE);
@@ -78,7 +81,8 @@ fn only_certificates_for_an_allowed_host_come_in() {
     let server = authority.identity(&at("server"), "server", &[]);
     let allowed = authority.identity(&at("allowed"), "a", &["one.example.com"]);
     let other = authority.identity(&at("other"), "b", &["two.example.com"]);
-    let (cert, key) = (server.cert(), server.key());
+    let cert = server.cert();
+    let key = server.key();
     let tls = ["--cert-file", &cert, "--key-file", &key, "--trusted-ca-file", &trusted];
     let only = ["--listen-client-urls", "https://127.0.0.1:0", "--client-cert-allowed-hostname", "x,one.example.com"];
     let bounds = ["--tls-max-version", "TLS1.2", "--cipher-suites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"];
@@ -118,7 +122,9 @@ fn a_client_may_show_what_openssl_makes_by_default() {
     let authority = Authority::new("authority");
     let server = authority.identity(&at("server"), "server", &[]);
     let client = certificates::version_1(&at("client"));
-    let (cert, key, trusted) = (server.cert(), server.key(), client.cert());
+    let cert = server.cert();
+    let key = server.key();
+    let trusted = client.cert();
     let tls = ["--cert-file", &cert, "--key-file", &key, "--trusted-ca-file", &trusted, "--client-cert-auth"];
     let mut member = Member::ours(&[ANYWHERE, &tls, &["--listen-client-urls", "https://127.0.0.1:0"]].concat());
     let address = member.address(SECURE);
@@ -142,7 +148,8 @@ fn members_say_why_they_do_not_meet() {
         .enumerate()
         .map(|(at, url)| {
             let name = format!("m{at}");
-            let (cert, key) = (files.cert(), files.key());
+            let cert = files.cert();
+            let key = files.key();
             let arguments = [
                 ["--name", &name],
                 ["--data-dir", &name],

@@ -63,7 +63,8 @@ impl Cluster {
         let folder = tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(settings.folder);
         let folder = folder.with_context(|| format!("a directory in {}; see --dir", settings.folder.display()))?;
         let is_dev = matches!(control_plane, ControlPlane::Dev(_));
-        let (port, certificates) = (free_port()?, folder.path().join(if is_dev { "pki" } else { "certificates" }));
+        let port = free_port()?;
+        let certificates = folder.path().join(if is_dev { "pki" } else { "certificates" });
         let kubeconfig = (settings.credentials)(&certificates, port)?;
         let mut cluster = Cluster { processes: Vec::new(), kubeconfig, folder };
         let has_own_nodes = is_dev && !settings.node_connections;
@@ -123,7 +124,8 @@ impl Cluster {
     }
 
     async fn until_ready(&mut self) -> Result<()> {
-        let (client, began) = (ApiClient::new(&self.kubeconfig)?, Instant::now());
+        let client = ApiClient::new(&self.kubeconfig)?;
+        let began = Instant::now();
         while let Err(error) = client.text("/readyz").await {
             self.usage()?;
             ensure!(began.elapsed() < START_TIMEOUT, "the API server is not ready in time: {error:#}");

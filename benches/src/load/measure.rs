@@ -50,7 +50,10 @@ impl RunLimits<'_> {
 
 /// Waits until a new cluster has so many nodes that take pods, and its controllers work.
 pub async fn until_started(name: &str, cluster: &mut Cluster, test: &LoadTest, nodes: u32) -> Result<()> {
-    let (client, mut most, mut grown, mut shown) = (test.client.unmeasured(), 0, Instant::now(), Instant::now());
+    let client = test.client.unmeasured();
+    let mut most = 0;
+    let mut grown = Instant::now();
+    let mut shown = Instant::now();
     loop {
         cluster.usage()?;
         let ready = test.nodes.lock().ready.len();
@@ -105,7 +108,8 @@ impl Sampler<'_> {
 
     /// Samples until a process ends. `state` is the text of a line of progress.
     async fn run(&mut self, test: &LoadTest, progress: &ProgressBar, state: impl Fn() -> String) -> Result<Infallible> {
-        let (mut shown, mut used) = (Instant::now(), 0.0);
+        let mut shown = Instant::now();
+        let mut used = 0.0;
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let running = test.pods.lock().running;
@@ -141,10 +145,15 @@ pub async fn run(
         Sampler { cluster, began: Instant::now(), first: Vec::new(), processes: Vec::new(), samples: Vec::new() };
     sampler.sample(0)?;
     let progress = ProgressBar::new(test.shape.pods());
-    let (began, current) = (Instant::now(), Mutex::new(Phase::Create));
+    let began = Instant::now();
+    let current = Mutex::new(Phase::Create);
     let state = || {
-        let (phase, running, nodes) = (*current.lock(), test.pods.lock().running, test.nodes.lock());
-        let (seconds, ready, failed) = (began.elapsed().as_secs(), nodes.ready.len(), nodes.failed.len());
+        let phase = *current.lock();
+        let running = test.pods.lock().running;
+        let nodes = test.nodes.lock();
+        let seconds = began.elapsed().as_secs();
+        let ready = nodes.ready.len();
+        let failed = nodes.failed.len();
         format!("{phase:?} at {seconds} s: {running} pods run, {ready} nodes are Ready, {failed} became NotReady")
     };
     let all_phases = async {
@@ -175,7 +184,8 @@ pub async fn run(
     let pages = before.zip(metrics().await?);
     let served_by = |labels: &[&str]| -> BTreeMap<String, ServerLatency> {
         let Some((before, after)) = &pages else { return BTreeMap::new() };
-        let (before, after) = (VerbBuckets::parse(before, labels), VerbBuckets::parse(after, labels));
+        let before = VerbBuckets::parse(before, labels);
+        let after = VerbBuckets::parse(after, labels);
         let latency = |(kind, requests, seconds): (&str, u64, f64)| {
             (kind.to_owned(), ServerLatency { requests, p99_within_ms: seconds * 1e3 })
         };

@@ -76,7 +76,8 @@ impl LoadTest {
         let params = ListParams { label_selector: format!("{RUN_LABEL}={}", manifests.run), ..ListParams::default() };
         let client = ApiClient::new(kubeconfig)?.unmeasured();
         let reflector = Reflector { params, ..Reflector::all(client.clone(), Gvr::PODS) };
-        let (mut watch, observer) = (JoinSet::new(), pods.clone());
+        let mut watch = JoinSet::new();
+        let observer = pods.clone();
         watch.spawn(reflector.run(Cache::new(), move |deltas| {
             let (mut observer, now, wall) = (observer.lock(), Instant::now(), SystemTime::now());
             deltas.iter().for_each(|delta| observer.observe(delta, now, wall));
@@ -115,7 +116,8 @@ impl LoadTest {
 
     /// Changes all workloads at the rate, waits for their pods, and lists the pods of each namespace.
     pub async fn run(&self, phase: Phase) -> Result<()> {
-        let (began, mut pods) = (tokio::time::Instant::now(), 0);
+        let began = tokio::time::Instant::now();
+        let mut pods = 0;
         let change = |workload| {
             let due = began + Duration::from_secs(1) * pods / self.rate;
             pods += phase.changed_pods(workload);
@@ -159,7 +161,8 @@ impl LoadTest {
 
     /// Waits until every workload has exactly the pods of the phase.
     async fn settle(&self, phase: Phase) -> Result<()> {
-        let (mut changes, mut changed) = (0, Instant::now());
+        let mut changes = 0;
+        let mut changed = Instant::now();
         loop {
             {
                 let pods = self.pods.lock();
@@ -168,8 +171,8 @@ impl LoadTest {
                 if pods.changes != changes {
                     (changes, changed) = (pods.changes, Instant::now());
                 } else if changed.elapsed() > STALL_TIMEOUT {
-                    let (PodCounts { existing, running, .. }, goal) =
-                        (pods.counts(&open.name), phase.goal(open).running);
+                    let PodCounts { existing, running, .. } = pods.counts(&open.name);
+                    let goal = phase.goal(open).running;
                     bail!(
                         "no pod has changed for {} s: the {:?} {} has {existing} pods of {goal}, and {running} run; \
                          check that the nodes have room for --pods-per-node and can pull --image",

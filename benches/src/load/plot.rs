@@ -30,7 +30,9 @@ pub fn svg(report: &LoadReport) -> String {
     let most = |figure: Figure| report.sides.iter().flat_map(|side| &side.samples).map(figure).fold(0.0, f64::max);
     let panels: Vec<_> = PANELS.into_iter().filter(|(_, figure)| most(*figure) > 0.0).collect();
     let mut svg = Svg::new(LEFT + WIDTH + 30.0, GAP + panels.len() as f64 * (HEIGHT + GAP) - 20.0);
-    let (nodes, pods, rate) = (report.nodes, report.pods, report.pods_per_second);
+    let nodes = report.nodes;
+    let pods = report.pods;
+    let rate = report.pods_per_second;
     svg.line(format_args!(
         r#"<text x="{LEFT}" y="20" font-size="14">{nodes} nodes, {pods} pods, {rate} per second</text>"#
     ));
@@ -42,8 +44,8 @@ pub fn svg(report: &LoadReport) -> String {
     for (at, (title, figure)) in panels.into_iter().enumerate() {
         let frame = Frame { left: LEFT, top: GAP + at as f64 * (HEIGHT + GAP), width: WIDTH, height: HEIGHT };
         let end = axis_end(most(figure));
-        let (x, y) =
-            (|seconds: f64| LEFT + WIDTH * seconds / duration, |value: f64| frame.top + HEIGHT * (1.0 - value / end));
+        let x = |seconds: f64| LEFT + WIDTH * seconds / duration;
+        let y = |value: f64| frame.top + HEIGHT * (1.0 - value / end);
         svg.line(format_args!(r#"<text x="{LEFT}" y="{}">{title}</text>"#, frame.top - 8.0));
         for part in (0..=STEPS).map(|step| f64::from(step) / f64::from(STEPS)) {
             frame.mark_left(&mut svg, y(part * end), format_args!("{:.0}", part * end));

@@ -144,8 +144,10 @@ mod tests {
     #[test]
     fn a_watch_that_lags_does_not_shorten_the_start() {
         for (lag, seconds) in [(0, 2), (10, 11)] {
-            let (mut observer, now) = (PodObserver::new().unwrap(), Instant::now());
-            let (wall, start) = (timestamp::parse(CREATED).unwrap() + Duration::from_secs(lag), Duration::from_secs(2));
+            let mut observer = PodObserver::new().unwrap();
+            let now = Instant::now();
+            let wall = timestamp::parse(CREATED).unwrap() + Duration::from_secs(lag);
+            let start = Duration::from_secs(2);
             observer.observe(&Delta { old: None, new: pod("1", "Pending") }, now, wall);
             observer.observe(&Delta { old: pod("1", "Pending"), new: pod("1", "Running") }, now + start, wall + start);
             observer.observe(&Delta { old: pod("1", "Running"), new: pod("1", "Running") }, now + start, wall + start);

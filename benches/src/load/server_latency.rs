@@ -69,7 +69,8 @@ mod tests {
             let labels = format!(r#"resource="{resource}",scope="{scope}",subresource="{subresource}",verb="LIST""#);
             format!("{SERIES}{labels},le=\"1\"}} {fast}\n{SERIES}{labels},le=\"60\"}} {all}\n")
         });
-        let (before, after) = (VerbBuckets::default(), VerbBuckets::parse(&lines.concat(), &CALL_LABELS));
+        let before = VerbBuckets::default();
+        let after = VerbBuckets::parse(&lines.concat(), &CALL_LABELS);
         let calls: Vec<_> = after.since(&before).collect();
         assert_eq!(calls, [("LIST pods cluster", 1, 60.0), ("LIST pods namespace", 500, 1.0)]);
     }

@@ -85,7 +85,8 @@ const ALWAYS: usize = 4;
 /// Ratios of our figures to a peer's: more than 1 means that ours are better, whatever the figure.
 pub fn ratios(ours: &Figures, peer: &Figures) -> Vec<(&'static str, Option<f64>)> {
     let ratio = |name, better| {
-        let (ours, peer) = (ours.get(name)?, peer.get(name)?);
+        let ours = ours.get(name)?;
+        let peer = peer.get(name)?;
         let (over, under) = if better == Better::Higher { (ours, peer) } else { (peer, ours) };
         (under > 0.0).then_some(over / under)
     };

@@ -33,7 +33,8 @@ struct Axis {
 impl Axis {
     /// Wide enough for all of `ratios`, and for one at least from a half to two.
     fn around(ratios: impl Iterator<Item = f64>) -> Axis {
-        let (mut least, mut most) = (0.5_f64, 2.0_f64);
+        let mut least = 0.5_f64;
+        let mut most = 2.0_f64;
         for ratio in ratios.filter(|ratio| ratio.is_finite() && *ratio > 0.0) {
             (least, most) = (least.min(ratio), most.max(ratio));
         }
@@ -62,7 +63,8 @@ pub fn svg(report: &Report) -> String {
     let axis = Axis::around(groups.iter().flat_map(|(_, bars)| bars.iter().map(|(ratio, _)| *ratio)));
     let bars: usize = groups.iter().map(|(_, bars)| bars.len()).sum();
     let bottom = TOP + bars as f64 * BAR + groups.len() as f64 * GAP;
-    let (width, height) = (LABELS + WIDTH + RIGHT, bottom + BOTTOM);
+    let width = LABELS + WIDTH + RIGHT;
+    let height = bottom + BOTTOM;
 
     let mut svg = Svg::new(width, height);
     let sides: Vec<_> = report.sides.iter().map(|(name, version)| escape(&format!("{name} {version}"))).collect();
@@ -76,7 +78,8 @@ pub fn svg(report: &Report) -> String {
         svg.line(format_args!(r#"<text x="{}" y="39">{word}</text>"#, x + 15.0));
     }
     for mark in MARKS.iter().filter(|mark| (axis.least..=axis.most).contains(*mark)) {
-        let (x, one) = (axis.at(*mark), *mark == 1.0);
+        let x = axis.at(*mark);
+        let one = *mark == 1.0;
         let (colour, thick) = if one { ("#333", 1.5) } else { ("#ddd", 1.0) };
         svg.line(format_args!(
             r#"<line x1="{x:.1}" y1="{}" x2="{x:.1}" y2="{bottom}" stroke="{colour}" stroke-width="{thick}"/>"#,
@@ -93,8 +96,10 @@ pub fn svg(report: &Report) -> String {
             escape(name)
         ));
         for (ratio, colour) in bars {
-            let (one, end) = (axis.at(1.0), axis.at(*ratio));
-            let (left, long) = (one.min(end), (one - end).abs().max(1.0));
+            let one = axis.at(1.0);
+            let end = axis.at(*ratio);
+            let left = one.min(end);
+            let long = (one - end).abs().max(1.0);
             svg.line(format_args!(
                 r#"<rect x="{left:.1}" y="{y:.1}" width="{long:.1}" height="{}" fill="{colour}"/>"#,
                 BAR - 2.0
@@ -140,7 +145,8 @@ mod tests {
 
     #[test]
     fn what_is_worse_is_drawn_to_the_left_and_as_far() {
-        let (better, worse) = (svg(&report([40.0, 10.0])), svg(&report([10.0, 40.0])));
+        let better = svg(&report([40.0, 10.0]));
+        let worse = svg(&report([10.0, 40.0]));
         let ([right], [left]) = (&*bars(&better), &*bars(&worse)) else { panic!("one bar each") };
         let one = |svg: &str| bars(svg)[0].0;
         assert!((right.1 - left.1).abs() < 0.2, "four times is as far as a quarter");

@@ -50,7 +50,8 @@ impl Frame {
 
     /// Names a place on the axis on the left, with a line across.
     pub fn mark_left(&self, svg: &mut Svg, y: f64, text: Arguments<'_>) {
-        let (from, to) = (self.left, self.left + self.width);
+        let from = self.left;
+        let to = self.left + self.width;
         svg.line(format_args!(r##"<line x1="{from}" y1="{y:.1}" x2="{to}" y2="{y:.1}" stroke="#ddd"/>"##));
         svg.line(format_args!(r#"<text x="{}" y="{:.1}" text-anchor="end">{text}</text>"#, from - 6.0, y + 4.0));
     }

@@ -18,7 +18,8 @@ impl Axis {
     fn over(values: impl Iterator<Item = f64> + Clone) -> Axis {
         let least = values.clone().fold(f64::INFINITY, f64::min).max(1e-3);
         let most = values.fold(least, f64::max);
-        let (from, to) = (least.log10().floor(), most.log10().ceil());
+        let from = least.log10().floor();
+        let to = most.log10().ceil();
         Axis { from, to: if to > from { to } else { from + 1.0 } }
     }
 
@@ -44,7 +45,8 @@ pub fn svg(report: &Report) -> String {
         r#"<text x="{left}" y="20" font-size="14">Scheduler core: microseconds per pod over nodes</text>"#
     ));
     for mark in nodes.marks() {
-        let (at, bottom) = (x(mark), top + height);
+        let at = x(mark);
+        let bottom = top + height;
         svg.line(format_args!(r##"<line x1="{at:.1}" y1="{top}" x2="{at:.1}" y2="{bottom}" stroke="#ddd"/>"##));
         FRAME.mark_below(&mut svg, at, format_args!("{mark}"));
     }
@@ -53,12 +55,14 @@ pub fn svg(report: &Report) -> String {
         let colour = COLOURS[at % COLOURS.len()];
         polyline(&mut svg, rows.iter().map(|row| (x(row.nodes as f64), y(row.us_per_pod))), colour);
         for row in &rows {
-            let (cx, cy) = (x(row.nodes as f64), y(row.us_per_pod));
+            let cx = x(row.nodes as f64);
+            let cy = y(row.us_per_pod);
             svg.line(format_args!(r#"<circle cx="{cx:.1}" cy="{cy:.1}" r="3" fill="{colour}"/>"#));
             let above = cy - 6.0;
             svg.line(format_args!(r#"<text x="{cx:.1}" y="{above:.1}" font-size="9">{:.2}</text>"#, row.us_per_pod));
         }
-        let (legend, down) = (left + width + 16.0, top + 10.0 + at as f64 * 18.0);
+        let legend = left + width + 16.0;
+        let down = top + 10.0 + at as f64 * 18.0;
         let threads = if rows[0].threads == 1 { String::new() } else { format!(", {} threads", rows[0].threads) };
         svg.line(format_args!(r#"<rect x="{legend}" y="{}" width="10" height="10" fill="{colour}"/>"#, down - 9.0));
         svg.line(format_args!(r#"<text x="{}" y="{down}">{}{threads}</text>"#, legend + 16.0, rows[0].workload));

@@ -171,7 +171,8 @@ impl Run<'_> {
 
     /// Runs a load whose every request is to be answered.
     fn load(&mut self, what: &str, pace: Pacing, sources: Sources) -> Result<(Outcome, Sources)> {
-        let (load, total) = (self.usual(pace), pace.operations());
+        let load = self.usual(pace);
+        let total = pace.operations();
         self.next += total;
         let run = self.pool.run(load, sources, &mut self.tick(what, total));
         let (outcome, sources) = run.with_context(|| format!("{what} (see --deadline and --scale)"))?;

@@ -59,7 +59,8 @@ impl AuthCommand {
             2 => AuthCommand::Disable,
             3 => AuthCommand::Authenticate { user: input.text()?, prefix: input.text()?, revision: input.unsigned()? },
             4 => {
-                let (name, hash) = (input.text()?, input.blob()?);
+                let name = input.text()?;
+                let hash = input.blob()?;
                 let [no_password] = input.flags()?;
                 AuthCommand::UserAdd { name, hash, no_password }
             }

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn damage_lasts_and_other_failures_end() {
-        let (mut health, now) = (Health::default(), Instant::now());
+        let mut health = Health::default();
+        let now = Instant::now();
         health.record("No space left on device", now);
         assert!(!health.expire(now + REPORTED / 2) && health.failure().is_some());
         assert!(health.expire(now + REPORTED) && health.failure().is_none());

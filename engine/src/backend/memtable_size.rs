@@ -69,7 +69,8 @@ impl MemtableSizing {
         }
         let took = self.checked.replace(now).map_or(Duration::ZERO, |before| now.saturating_duration_since(before));
         self.fast_intervals = if took < FAST_INTERVAL { self.fast_intervals.saturating_add(1) } else { 0 };
-        let (store_bytes, is_tiny) = (store_bytes(), self.current == MemtableSize::TINY);
+        let store_bytes = store_bytes();
+        let is_tiny = self.current == MemtableSize::TINY;
         self.may_be_tiny &= store_bytes < TINY_STORE_BYTES && !(is_tiny && self.fast_intervals >= FAST_INTERVALS);
         self.until_check = if self.may_be_tiny { TINY_CHECK_INTERVAL_BYTES } else { CHECK_INTERVAL_BYTES };
         let wanted = match store_bytes {
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn the_size_follows_the_store_which_is_measured_at_the_start_and_then_rarely() {
-        let (mut sizing, now) = (MemtableSizing::default(), Instant::now());
+        let mut sizing = MemtableSizing::default();
+        let now = Instant::now();
         assert_eq!(sizing.record(1, now, || LARGE_STORE_BYTES), Some(MemtableSize::LARGE));
         assert_eq!(sizing.record(CHECK_INTERVAL_BYTES - 1, now, || unreachable!("it is too early")), None);
         assert_eq!(sizing.record(1, now, || LARGE_STORE_BYTES), None);
@@ -96,7 +98,8 @@ mod tests {
 
     /// The size in MiB after each look, given the milliseconds since the last one and the MiB of the store.
     fn sizes<const N: usize>(looks: [(u64, u64); N]) -> [usize; N] {
-        let (mut sizing, mut now) = (MemtableSizing::default(), Instant::now());
+        let mut sizing = MemtableSizing::default();
+        let mut now = Instant::now();
         looks.map(|(millis, store)| {
             now += Duration::from_millis(millis);
             sizing.record(CHECK_INTERVAL_BYTES, now, || store << 20);
@@ -107,7 +110,8 @@ mod tests {
     #[test]
     fn a_slow_and_tiny_store_has_tiny_memtables_until_it_grows_or_is_written_fast() {
         assert_eq!(sizes([(0, 0), (500, 1), (1000, 2), (500, 31), (5000, 32), (5000, 1)]), [4, 4, 1, 1, 4, 4]);
-        let (slow, fast) = ((2000, 1), (10, 1));
+        let slow = (2000, 1);
+        let fast = (10, 1);
         let looks = [fast, slow, fast, fast, fast, slow, fast, fast, fast, fast, slow];
         assert_eq!(sizes(looks), [4, 1, 1, 1, 1, 1, 1, 1, 1, 4, 4]);
     }

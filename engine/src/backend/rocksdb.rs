@@ -93,7 +93,8 @@ impl RocksBackend {
     /// # Errors
     /// [`Error::Storage`] with the directory: no permission, in use by another process, or corrupted.
     pub fn open(path: impl AsRef<Path>) -> Result<RocksBackend, Error> {
-        let (mut options, pace) = (database_options(), WritePace::new());
+        let mut options = database_options();
+        let pace = WritePace::new();
         pace.apply_to(&mut options);
         RocksBackend::open_with(path.as_ref(), options, Some(pace))
     }
@@ -209,7 +210,8 @@ impl RocksBackend {
     }
 
     fn resize_memtables(&self, size: MemtableSize) -> Result<(), Error> {
-        let (bytes, count) = (size.bytes.to_string(), size.count().to_string());
+        let bytes = size.bytes.to_string();
+        let count = size.count().to_string();
         let options = [("write_buffer_size", &bytes[..]), ("max_write_buffer_number", &count[..])];
         let resized = self.db.set_options_cf(self.family(Space::Revisions)?, &options);
         resized.map_err(|error| Error::Storage(error.into_string()))
@@ -278,7 +280,8 @@ impl RocksBackend {
     fn flush_by_polling(&self, families: &[&ColumnFamily], error: &rocksdb::Error) -> Result<(), Error> {
         let mut options = FlushOptions::default();
         options.set_wait(false);
-        let (deadline, mut is_scheduled) = (Instant::now() + FLUSH_TIMEOUT, false);
+        let deadline = Instant::now() + FLUSH_TIMEOUT;
+        let mut is_scheduled = false;
         while Instant::now() < deadline && !self.interrupted.load(Ordering::Acquire) {
             self.check_writable()?;
             // RocksDB refuses while all memtables are full.
@@ -639,7 +642,8 @@ mod tests {
     fn memtables_can_be_enlarged_while_the_database_is_open() {
         let dir = tempfile::tempdir().unwrap();
         let backend = RocksBackend::open(dir.path()).unwrap();
-        let (family, value) = (backend.family(Space::Revisions).unwrap(), "x".repeat(MemtableSize::SMALL.bytes / 4));
+        let family = backend.family(Space::Revisions).unwrap();
+        let value = "x".repeat(MemtableSize::SMALL.bytes / 4);
         let entries_after_six_writes = || {
             for key in ["a", "b", "c", "d", "e", "f"] {
                 backend.write(batch(&[(Space::Revisions, key, Some(&value))])).unwrap();
@@ -781,7 +785,8 @@ mod tests {
         assert_eq!(engine.flush().unwrap(), engine.applied());
         apply(&mut engine, Command::Compact { revision: 1500 });
         apply(&mut engine, Command::Put(Put { key: "last".into(), ..Put::default() }));
-        let (hash, applied) = (engine.state_hash().unwrap(), engine.applied());
+        let hash = engine.state_hash().unwrap();
+        let applied = engine.applied();
         drop(engine);
         let mut engine = open();
         assert_eq!((engine.state_hash().unwrap(), engine.applied()), (hash, applied));

@@ -52,7 +52,8 @@ pub fn check_tails(dir: &Path) -> Result<(), String> {
 /// the type of a recycled file.
 fn find_unknown_type(path: &Path) -> io::Result<Option<u64>> {
     let mut file = File::open(path)?;
-    let (mut block, mut start) = (Vec::new(), 0);
+    let mut block = Vec::new();
+    let mut start = 0;
     loop {
         block.clear();
         if file.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? == 0 {

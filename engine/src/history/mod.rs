@@ -108,7 +108,8 @@ impl Deref for Entry<'_> {
 
 impl<'a> Entry<'a> {
     fn new(newest: Version, info: Option<WriteInfo>, older: Option<OlderVersions>) -> Self {
-        let (has_info, info) = (info.is_some(), info.unwrap_or_default());
+        let has_info = info.is_some();
+        let info = info.unwrap_or_default();
         Entry { newest, info, has_info, older, _index: PhantomData }
     }
 
@@ -230,7 +231,8 @@ mod tests {
         }
 
         fn trim(&self, revision: i64, dropped: &mut Vec<Revision>) -> bool {
-            let (dead, versions) = (self.is().dead(revision), self.is().versions());
+            let dead = self.is().dead(revision);
+            let versions = self.is().versions();
             dropped.extend((0..dead).map(|index| self.is().version(index).at));
             if dead > 0 && dead < versions {
                 free(self.0.forget(versions - 1 - dead, 0));

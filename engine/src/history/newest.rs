@@ -98,7 +98,8 @@ impl NewestVersion {
     /// this, for a leaf of the unpublished state `state`.
     pub fn forget(&self, left: usize, state: u64) -> Option<OlderVersions> {
         let entry = self.read(i64::MAX);
-        let (older, all) = (entry.older?, entry.versions() - 1);
+        let older = entry.older?;
+        let all = entry.versions() - 1;
         let trimmed = (left > 0).then(|| older.copy(all - left, all, state));
         self.older.store(OlderVersions::into_raw(trimmed), Release);
         Some(older)

@@ -121,7 +121,8 @@ impl OlderVersions {
 
     /// Number of writes for which `before` returns `true`. They all precede the others.
     pub(super) fn partition(self, before: impl Fn(Revision) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         // Most searches end at the last write.
         let mut middle = high.saturating_sub(1);
         while low < high {

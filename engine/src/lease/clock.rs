@@ -89,14 +89,16 @@ impl Default for LeaseClock {
 impl LeaseClock {
     /// `checkpoint_ms` is the time between two checkpoints of one lease. Shorter leases need no checkpoints.
     pub fn new(checkpoint_ms: u64) -> LeaseClock {
-        let (queue, checkpoints) = (BinaryHeap::new(), BinaryHeap::new());
+        let queue = BinaryHeap::new();
+        let checkpoints = BinaryHeap::new();
         LeaseClock { leases: FxHashMap::default(), queue, checkpoints, checkpoint_ms, tickets: 0 }
     }
 
     /// Replaces all leases. Each starts with the remaining time of its last checkpoint, or its full TTL.
     pub fn sync(&mut self, leases: impl IntoIterator<Item = LeaseTime>, now_ms: u64) {
         *self = LeaseClock::new(self.checkpoint_ms);
-        let (mut queue, mut checkpoints) = (Vec::new(), Vec::new());
+        let mut queue = Vec::new();
+        let mut checkpoints = Vec::new();
         for lease in leases {
             let (deadline, entry) = self.start(lease, now_ms);
             let at_ms = deadline.at_ms;
@@ -195,7 +197,8 @@ impl LeaseClock {
     /// early). `take` returns whether it has proposed them; they must be applied in this order. Otherwise they are
     /// offered again after a few seconds.
     pub fn checkpoint(&mut self, now_ms: u64, limit: usize, take: impl FnOnce(Vec<(i64, i64)>) -> bool) {
-        let (mut offer, mut before) = (Vec::new(), Vec::new());
+        let mut offer = Vec::new();
+        let mut before = Vec::new();
         for _ in 0..MAX_VISITS {
             if offer.len() == limit {
                 break;

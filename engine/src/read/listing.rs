@@ -92,7 +92,9 @@ impl Listing {
         let count = snapshot.tree.count(span, at);
         let limit_keys = usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX);
         let length = limit_keys.min(count as usize);
-        let (mut rows, mut total, mut unknown) = (Vec::with_capacity(length), 0, Vec::new());
+        let mut rows = Vec::with_capacity(length);
+        let mut total = 0;
+        let mut unknown = Vec::new();
         let max_unknown = (length / UNKNOWN_SHARE).max(FETCH_CHUNK);
         snapshot.tree.visit(span, &mut |key, entry| {
             let Some(visible) = entry.visible(at) else { return true };

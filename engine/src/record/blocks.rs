@@ -43,7 +43,9 @@ impl RecordBlock {
     fn read(backend: &dyn Backend, number: i64, most: usize) -> Result<Option<RecordBlock>, Error> {
         let [start, end] =
             [number, number + 1].map(|number| Revision { main: number * BLOCK_REVISIONS, sub: 0 }.to_bytes());
-        let (mut ends, mut bytes, mut fits) = (Vec::new(), Vec::new(), true);
+        let mut ends = Vec::new();
+        let mut bytes = Vec::new();
+        let mut fits = true;
         backend.scan(Space::Revisions, &start, Some(&end), &mut |key, record| {
             let at = Revision::from_bytes(key).ok_or_else(|| Error::Storage("damaged revision key".into()))?;
             let end = u32::try_from(bytes.len() + record.len()).ok().filter(|_| ends.len() < most);

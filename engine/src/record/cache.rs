@@ -196,7 +196,8 @@ mod tests {
 
     #[test]
     fn it_grows_only_when_reads_miss_it_and_then_holds_what_they_read() {
-        let (cache, value) = (Cache::new(4 * FIRST_BYTES), record(1000));
+        let cache = Cache::new(4 * FIRST_BYTES);
+        let value = record(1000);
         (1..=20_000).for_each(|main| cache.insert(at(main), value.clone()));
         assert!(cache.used() <= FIRST_BYTES && slots(&cache).count() < cache.max_slots);
         let misses = || {

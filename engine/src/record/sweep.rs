@@ -28,7 +28,8 @@ pub(crate) fn is_scattered(at: &[Revision]) -> bool {
 pub(crate) fn read(backend: &dyn Backend, at: &[Revision]) -> Result<Vec<Option<Bytes>>, Error> {
     let mut found = Vec::with_capacity(at.len());
     let Some(first) = at.first() else { return Ok(found) };
-    let (mut buffer, mut allowance) = (BytesMut::new(), SKIP_ALLOWANCE);
+    let mut buffer = BytesMut::new();
+    let mut allowance = SKIP_ALLOWANCE;
     backend.scan(Space::Revisions, &first.to_bytes(), None, &mut |key, record| {
         let here = Revision::from_bytes(key).ok_or_else(|| Error::Storage("damaged revision key".into()))?;
         let cost = record.len() + RECORD_OVERHEAD;
@@ -67,7 +68,8 @@ mod tests {
 
     #[test]
     fn a_sweep_finds_what_lookups_find_and_ends_before_a_long_gap() {
-        let (backend, mut batch) = (MemoryBackend::new(), Batch::default());
+        let backend = MemoryBackend::new();
+        let mut batch = Batch::default();
         for main in (1..60).filter(|main| main % 7 != 0) {
             let length = if main == 50 { 2 * SKIP_ALLOWANCE } else { main as usize * 100 };
             batch.put(Space::Revisions, &at(main).to_bytes(), vec![main as u8; length].into());

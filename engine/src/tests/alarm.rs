@@ -53,7 +53,8 @@ fn refusals(kind: AlarmKind) -> Vec<Option<Error>> {
 
 #[test]
 fn no_space_refuses_additions_and_corrupt_refuses_changes() {
-    let (full, bad) = (Some(Error::NoSpace), Some(Error::Corrupt));
+    let full = Some(Error::NoSpace);
+    let bad = Some(Error::Corrupt);
     assert_eq!(refusals(AlarmKind::NoSpace), [full.clone(), full.clone(), full, None, None, None, None, None].to_vec());
     let mut corrupt = vec![bad; 7];
     corrupt.push(None);

@@ -125,7 +125,8 @@ fn every_writing_command_is_checked_when_it_is_applied() {
 #[test]
 fn a_lease_is_bound_to_all_of_its_keys() {
     let mut store = guarded();
-    let (alice, root) = (known(&store, "alice"), known(&store, "root"));
+    let alice = known(&store, "alice");
+    let root = known(&store, "root");
     store.apply(Command::LeaseGrant { id: 7, ttl: 60 });
     ask(&mut store, &alice, Command::Put(Put { lease: 7, ..put("a", "1") })).unwrap();
     ask(&mut store, &root, Command::Put(Put { lease: 7, ..put("z", "1") })).unwrap();
@@ -289,7 +290,8 @@ fn a_restart_finds_users_roles_and_revision() {
     ] {
         change(&mut store, step).unwrap();
     }
-    let (auth, hash) = (store.engine.reader().auth(), store.engine.state_hash().unwrap());
+    let auth = store.engine.reader().auth();
+    let hash = store.engine.state_hash().unwrap();
     assert!(auth.user("key").unwrap().hash.is_empty());
     drop(store);
     let again = Engine::open(backend).unwrap();

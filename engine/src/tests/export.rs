@@ -46,11 +46,13 @@ struct Exported {
 
 fn exported(reader: &Reader, mut between: impl FnMut()) -> Exported {
     let read = |export: &crate::Export| -> Result<Exported, Error> {
-        let (mut writes, mut leases) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut leases = Vec::new();
         between();
         export.writes::<Error>(|write| {
             let Write { at, tombstone, key, value, create_revision, version, lease } = *write;
-            let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            let key = Bytes::copy_from_slice(key);
+            let value = Bytes::copy_from_slice(value);
             writes.push(Owned { at, tombstone, key, value, create_revision, version, lease });
             Ok(())
         })?;
@@ -58,8 +60,10 @@ fn exported(reader: &Reader, mut between: impl FnMut()) -> Exported {
             leases.push(lease);
             Ok(())
         })?;
-        let (alarms, auth) = (export.alarms()?.to_vec(), export.auth()?);
-        let (revision, compacted) = (export.revision(), export.compacted_revision());
+        let alarms = export.alarms()?.to_vec();
+        let auth = export.auth()?;
+        let revision = export.revision();
+        let compacted = export.compacted_revision();
         Ok(Exported { revision, compacted, applied: export.applied(), writes, leases, alarms, auth })
     };
     reader.export(read).unwrap()
@@ -256,7 +260,8 @@ fn step() -> impl Strategy<Value = Command> {
         1 => (1..3_i64).prop_map(|id| Command::LeaseRevoke { id }),
         1 => (1..40_i64).prop_map(|revision| Command::Compact { revision }),
         2 => (key(), key()).prop_map(|(one, other)| {
-            let (one, other) = (Op::Put(put(one, "t")), delete_range(other));
+            let one = Op::Put(put(one, "t"));
+            let other = delete_range(other);
             Command::Txn(txn(vec![], vec![one, other], vec![]))
         }),
     ]

@@ -84,7 +84,8 @@ fn idle_watchers_of_distinct_keys_need_little_memory_and_are_not_woken() {
     // A write only wakes matching watchers, and allocates as much as without watchers.
     let mut alone = Store::new();
     let write = |store: &mut Store| during(|| store.put("key-000000007", "v")).0.times;
-    let (beside, without) = (write(&mut store), write(&mut alone));
+    let beside = write(&mut store);
+    let without = write(&mut alone);
     assert_eq!(bell.rings(), 1);
     assert!(beside <= without + 4, "{beside} allocations, {without} alone");
     assert_eq!(poll(&mut watchers[7], &bell).unwrap().len(), 1);

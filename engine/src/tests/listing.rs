@@ -144,12 +144,14 @@ fn listings_are_complete_during_compactions() {
     let stop = std::sync::atomic::AtomicBool::new(false);
     (0..100).for_each(|number| _ = store.put(&key(number), "0"));
     std::thread::scope(|scope| {
-        let (reader, stop) = (store.engine.reader(), &stop);
+        let reader = store.engine.reader();
+        let stop = &stop;
         let reads = scope.spawn(move || {
             let mut reads = 0;
             while !stop.load(Ordering::Relaxed) || reads == 0 {
                 let listing = reader.listing(&request(all()), 0, &size).unwrap().unwrap();
-                let (mut keys, mut newest) = (0, 0);
+                let mut keys = 0;
+                let mut newest = 0;
                 listing
                     .read(&mut |head, _| {
                         (keys, newest) = (keys + 1, newest.max(head.mod_revision));

@@ -17,7 +17,8 @@ pub(super) struct Observed {
 
 impl Default for Observed {
     fn default() -> Observed {
-        let (writes_left, lookups) = (AtomicUsize::new(usize::MAX), AtomicUsize::new(0));
+        let writes_left = AtomicUsize::new(usize::MAX);
+        let lookups = AtomicUsize::new(0);
         Observed { inner: MemoryBackend::new(), writes_left, lookups }
     }
 }

@@ -16,9 +16,11 @@ fn a_read_sees_one_revision_and_time_never_goes_back() {
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..2)
             .map(|_| {
-                let (reader, stop) = (store.engine.reader(), &stop);
+                let reader = store.engine.reader();
+                let stop = &stop;
                 scope.spawn(move || {
-                    let (mut last, mut reads) = (0, 0);
+                    let mut last = 0;
+                    let mut reads = 0;
                     while !stop.load(Ordering::Relaxed) || reads == 0 {
                         let (revision, response) = reader.range(&request(all())).unwrap();
                         assert!(revision >= last, "time went back");

@@ -14,7 +14,8 @@ proptest! {
     /// Two members that apply the same log in different batches and compact at different times have equal states.
     #[test]
     fn replaying_a_log_gives_the_same_hash(commands in vec(a_command(), 1..60), cuts in vec(any::<bool>(), 60)) {
-        let (mut one, mut other) = (Store::new().engine, Store::new().engine);
+        let mut one = Store::new().engine;
+        let mut other = Store::new().engine;
         let mut from = 0;
         for index in 0..commands.len() {
             one.apply(position(index as u64 + 1), &commands[index..=index], &[]).unwrap();

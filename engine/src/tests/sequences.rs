@@ -26,8 +26,8 @@ fn a_put() -> impl Strategy<Value = Put> {
     let flag = || prop::bool::weighted(0.15);
     (key(), "[x-z]{0,3}", lease, any::<bool>(), flag(), flag()).prop_map(
         |(key, value, lease, prev_kv, ignore_value, ignore_lease)| {
-            let (value, lease) =
-                (if ignore_value { Bytes::new() } else { value.into() }, if ignore_lease { 0 } else { lease });
+            let value = if ignore_value { Bytes::new() } else { value.into() };
+            let lease = if ignore_lease { 0 } else { lease };
             Put { key, value, lease, prev_kv, ignore_value, ignore_lease }
         },
     )

@@ -137,7 +137,8 @@ fn check_listing(reader: &Reader, request: &RangeRequest, expected: &Result<(i64
             return false;
         }
     };
-    let (mut kvs, mut size) = (Vec::new(), 0);
+    let mut kvs = Vec::new();
+    let mut size = 0;
     let read = listing.read(&mut |head, value| {
         size += head.key.len() + value.len();
         kvs.push(KeyValue {

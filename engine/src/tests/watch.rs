@@ -232,7 +232,8 @@ fn only_matching_watchers_are_woken() {
     let mut store = Store::new();
     let reader = store.engine.reader();
     let idle = |range: KeyRange| {
-        let (mut watcher, bell) = (reader.watch(spec(range, 0)), Arc::new(Bell::default()));
+        let mut watcher = reader.watch(spec(range, 0));
+        let bell = Arc::new(Bell::default());
         assert!(matches!(bell.with(|cx| watcher.poll(cx, 9)), WatchPoll::Idle { .. }));
         (watcher, bell)
     };
@@ -339,7 +340,8 @@ fn history_that_is_compacted_while_it_is_read_never_leaves_a_gap() {
         store.put("k", "v");
     }
     std::thread::scope(|scope| {
-        let (reader, stop) = (store.engine.reader(), &stop);
+        let reader = store.engine.reader();
+        let stop = &stop;
         let watching = scope.spawn(move || {
             let mut ends = 0;
             while !stop.load(Ordering::Relaxed) || ends == 0 {

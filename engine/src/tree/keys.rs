@@ -61,7 +61,8 @@ impl<'a> Parts<'a> {
     /// Replaces `removed` keys at an index by the key with the suffix `added`.
     fn splice(&self, index: usize, removed: usize, added: Option<&[u8]>) -> Keys {
         let after = index + removed;
-        let (from, until) = (self.from(index), self.from(after));
+        let from = self.from(index);
+        let until = self.from(after);
         let length = added.map_or(0, <[u8]>::len);
         let count = self.heads.len() - removed + usize::from(added.is_some());
         let size =
@@ -166,7 +167,8 @@ impl Keys {
         let count = |holds: fn(&i32, &i32) -> bool| {
             parts.heads.iter().map(|other| u32::from(holds(&i32::from_ne_bytes(*other), &head))).sum::<u32>() as usize
         };
-        let (mut low, mut high) = (count(i32::lt), count(i32::le));
+        let mut low = count(i32::lt);
+        let mut high = count(i32::le);
         while low < high {
             let middle = (low + high) / 2;
             match parts.suffix(middle).cmp(suffix) {

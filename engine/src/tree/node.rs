@@ -79,7 +79,8 @@ impl Leaf {
         dropped: &mut impl Extend<Revision>,
     ) -> (usize, Option<OlderVersions>) {
         let entry = self.entry(index, i64::MAX);
-        let (dead, versions) = (entry.dead(revision), entry.versions());
+        let dead = entry.dead(revision);
+        let versions = entry.versions();
         dropped.extend(entry.oldest(dead).map(|version| version.at));
         if dead == versions {
             self.keys.remove(index);
@@ -263,7 +264,8 @@ pub(super) struct Difference {
 impl Difference {
     /// The difference that a write makes.
     fn of(written: &Written, at: Revision, had_entry: bool) -> Difference {
-        let (lived, lives) = (i64::from(written.before.is_some()), i64::from(written.create != 0));
+        let lived = i64::from(written.before.is_some());
+        let lives = i64::from(written.create != 0);
         // The replaced write is garbage, unless it was a tombstone, which already counted. The new write is garbage if
         // it is a tombstone.
         let garbage = if had_entry { lived } else { 0 } + 1 - lives;
@@ -375,7 +377,8 @@ pub(super) fn trim(
 fn merge(nodes: &mut Nodes, branch: &mut Branch, index: usize) {
     let left = if index > 0 { index - 1 } else { index };
     let Some(right) = branch.children.get(left + 1) else { return };
-    let (first, second) = (&branch.children[left].node, &right.node);
+    let first = &branch.children[left].node;
+    let second = &right.node;
     if first.len() + second.len() > FANOUT * 3 / 4
         || first.keys().key_bytes() + second.keys().key_bytes() > MAX_KEY_BYTES / 2
     {

@@ -47,7 +47,8 @@ fn write(tree: &mut Tree, model: &mut Model, key: &[u8], at: Revision, put: bool
     let writes = model.entry(key.to_vec()).or_default();
     let before = writes.last().map_or(WriteInfo::default(), |(_, known)| *known);
     // The values depend on the revision, so that a mixture of two writes is detected.
-    let (lease, length) = (at.main * 3, at.main as u32 * 5 + at.sub);
+    let lease = at.main * 3;
+    let length = at.main as u32 * 5 + at.sub;
     let create = if before.create == 0 { at.main } else { before.create };
     let known =
         if put { WriteInfo { create, version: before.version + 1, lease, length } } else { WriteInfo::default() };
@@ -170,7 +171,8 @@ proptest! {
         let mut tree = Tree::default();
         let mut model = Model::new();
         let mut held: Vec<Kept> = Vec::new();
-        let (mut revision, mut compacted) = (1, 0);
+        let mut revision = 1;
+        let mut compacted = 0;
         for step in steps {
             match step {
                 Step::Put(number) | Step::Twice(number) => {
@@ -325,7 +327,8 @@ proptest! {
 
 #[test]
 fn a_held_state_keeps_only_its_own_nodes() {
-    let (before, arrays) = (nodes::ALIVE.get(), history::ALIVE.get());
+    let before = nodes::ALIVE.get();
+    let arrays = history::ALIVE.get();
     let mut tree = Tree::default();
     let write = |tree: &mut Tree, main: i64| {
         let at = Revision { main, sub: 0 };

@@ -32,7 +32,8 @@ fn walk(root: &Node, keys: &[&[u8]]) -> usize {
     let nodes = &mut nodes[..keys.len()];
     loop {
         nodes.iter().for_each(|node| node.keys().prefetch());
-        let (mut leaves, mut newest) = (0, [None; GROUP]);
+        let mut leaves = 0;
+        let mut newest = [None; GROUP];
         for ((node, key), newest) in zip(zip(&mut *nodes, keys), &mut newest) {
             match node {
                 Node::Branch(branch) => *node = &branch.children[branch.child(key)].node,

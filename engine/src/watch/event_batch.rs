@@ -214,7 +214,8 @@ mod tests {
 
     #[test]
     fn only_watchers_in_the_gap_before_a_batch_reuse_it() {
-        let (recent, batch_cache) = (RecentBatches::default(), BatchCache::new(1 << 20));
+        let recent = RecentBatches::default();
+        let batch_cache = BatchCache::new(1 << 20);
         let batch = events(7..=9, 1);
         recent.add(&spec(), 5, 12, &batch, &batch_cache);
         let found = |spec: &WatchSpec, cursor, limit| recent.find(spec, cursor, limit).map(|(_, upto)| upto);

@@ -144,7 +144,8 @@ impl Watcher {
                 if let Err(error) = self.resolve_previous(&events) {
                     return WatchPoll::Failed(error);
                 }
-                let (events, upto) = (Events::new(events), self.cursor - 1);
+                let events = Events::new(events);
+                let upto = self.cursor - 1;
                 if let Some(recent) = self.member.recent() {
                     recent.add(&self.spec, floor, upto, &events, &self.shared.batch_cache);
                 }
@@ -208,7 +209,9 @@ impl Watcher {
         let start = Revision { main: self.cursor, sub: 0 }.to_bytes();
         let end = Revision { main: revision + 1, sub: 0 }.to_bytes();
         let mut events = Vec::new();
-        let (mut records, mut bytes, mut last) = (0, 0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
+        let mut last = 0;
         let mut stopped = None;
         let backend = Arc::clone(&self.shared.backend);
         backend.scan(Space::Revisions, &start, Some(&end), &mut |key, value| {

@@ -33,7 +33,8 @@ fn eviction_message(pod: &Pod, scarce: Scarce, available: i64) -> String {
         kibibytes(available)
     );
     for index in pod.plan.init_count..pod.plan.main_end {
-        let (plan, used) = (&pod.plan.containers[index], pod.usage(index).memory_bytes);
+        let plan = &pod.plan.containers[index];
+        let used = pod.usage(index).memory_bytes;
         let request = plan.resources.request("memory").unwrap_or("0");
         if used > kelson_wire::kube::quantity::units(request).unwrap_or(0) {
             message.push_str(&format!(
@@ -81,7 +82,8 @@ impl Agents {
             return;
         }
         let available = node.allocatable().memory + MEMORY_THRESHOLD - node.health.memory_used;
-        let (no_memory, is_full) = (available < MEMORY_THRESHOLD, node.health.is_full());
+        let no_memory = available < MEMORY_THRESHOLD;
+        let is_full = node.health.is_full();
         let changed = [node.health.memory.observe(no_memory, now), node.health.disk.observe(is_full, now)];
         let is_under_pressure = node.health.memory.is_reported() || node.health.disk.is_reported();
         if changed.contains(&true) {
@@ -129,7 +131,8 @@ impl Agents {
         if node.health.chaos == chaos {
             return;
         }
-        let (name, before) = (node.name.clone(), std::mem::replace(&mut node.health.chaos, chaos.clone()));
+        let name = node.name.clone();
+        let before = std::mem::replace(&mut node.health.chaos, chaos.clone());
         let mode = match &chaos {
             Chaos::Lost => Some(Mode::Partitioned),
             Chaos::Reboot(_) => Some(Mode::Crashed),

@@ -103,7 +103,8 @@ impl Agents {
         if !known {
             if let Some(failure) = admission::check(&object.spec, &plan, node, &self.settings) {
                 *self.counts.rejections.entry(failure.reason.clone()).or_default() += 1;
-                let (reason, message) = (failure.reason.clone(), failure.message.clone());
+                let reason = failure.reason.clone();
+                let message = failure.message.clone();
                 pod.reject(&failure.reason, failure.message, now);
                 tracing::warn!(pod = %key, node = %node.name, reason, "pod refused");
                 let about = EventObject { key: &key, uid: &pod.uid, container: "", node: &node.name };

@@ -53,7 +53,9 @@ pub(super) async fn authorize(
     if caller.groups.iter().any(|group| group == PRIVILEGED) {
         return Ok(());
     }
-    let (user, verb, subresources) = (&caller.name, verb(method), subresources(&segments(uri)));
+    let user = &caller.name;
+    let verb = verb(method);
+    let subresources = subresources(&segments(uri));
     let node = node_of(shared, uri);
     for subresource in subresources {
         let attributes =

@@ -159,7 +159,8 @@ pub(super) fn exec(
     let (mut running, key) = find(shared, path)
         .map_err(|message| (StatusCode::NOT_FOUND, format!("unable to upgrade connection: {message}")))?;
     let (response, upgrade) = accept()?;
-    let (shared, all) = (shared.clone(), files.clone());
+    let shared = shared.clone();
+    let all = files.clone();
     tokio::spawn(async move {
         let Some(client) = ExecClient::open(upgrade, &options).await else { return };
         running.1 = all.tokens.get(&shared, &key.0, &running.0).await;
@@ -229,7 +230,8 @@ impl ExecClient {
         };
         tokio::time::timeout(CREATION_TIMEOUT, collect).await.ok()??;
         let error = streams.remove("error")?;
-        let (mut senders, mut open) = (Vec::new(), Vec::new());
+        let mut senders = Vec::new();
+        let mut open = Vec::new();
         let mut output = |stream: Option<Stream>| {
             let Stream { reader, writer, .. } = stream?;
             open.push(reader);
@@ -244,7 +246,8 @@ impl ExecClient {
             }));
             Some(sender)
         };
-        let (stdout, stderr) = (output(streams.remove("stdout")), output(streams.remove("stderr")));
+        let stdout = output(streams.remove("stdout"));
+        let stderr = output(streams.remove("stderr"));
         let interrupts = Arc::new(Interrupts::default());
         let input = match streams.remove("stdin") {
             Some(stdin) => Input::client(read_input(stdin, stdout.clone().filter(|_| options.tty), interrupts.clone())),

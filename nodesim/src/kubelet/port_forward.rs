@@ -95,7 +95,8 @@ pub(super) fn port_forward(
         Server { pod: name.into(), images: images.collect(), ..Server::default() }
     };
     let (response, upgrade) = accept()?;
-    let (client, namespace) = (shared.client.clone(), namespace.to_string());
+    let client = shared.client.clone();
+    let namespace = namespace.to_string();
     tokio::spawn(async move {
         let Some((session, mut incoming)) = upgrade.session().await else { return };
         // If the object cannot be read, all ports are open.

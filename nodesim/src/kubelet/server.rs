@@ -157,7 +157,8 @@ fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &R
     if request.method() != Method::GET {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
     }
-    let (query, node) = (request.uri().query().unwrap_or(""), selected_node(request));
+    let query = request.uri().query().unwrap_or("");
+    let node = selected_node(request);
     match parts.as_slice() {
         ["healthz"] | ["healthz", "ping"] => plain(StatusCode::OK, "ok"),
         ["containerLogs", namespace, pod, container] => {

@@ -40,11 +40,14 @@ pub(super) fn kubelet(shared: &SimulatorState, wanted: Option<&str>) -> String {
 
 /// The usage of running containers. Their CPU time is the present usage over the time since their start.
 pub(super) fn containers(shared: &SimulatorState, wanted: Option<&str>) -> String {
-    let (mut cpu_text, mut memory_text) = (String::new(), String::new());
-    let (mut cpu, mut memory) = (TextWriter::new(&mut cpu_text), TextWriter::new(&mut memory_text));
+    let mut cpu_text = String::new();
+    let mut memory_text = String::new();
+    let mut cpu = TextWriter::new(&mut cpu_text);
+    let mut memory = TextWriter::new(&mut memory_text);
     cpu.describe(CPU, Kind::Counter, "CPU time of a container in seconds.");
     memory.describe(MEMORY, Kind::Gauge, "Memory of a container in bytes.");
-    let (core, now) = (shared.core.lock(), shared.clock.now());
+    let core = shared.core.lock();
+    let now = shared.clock.now();
     let pods = core.agents.pods().filter(|(_, node)| wanted.is_none_or(|wanted| *node.name == *wanted));
     for (pod, node) in pods.take(MAX_LISTED) {
         let ObjectKey { namespace, name } = pod.object_key();

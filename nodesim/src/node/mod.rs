@@ -384,9 +384,10 @@ impl Node {
                 "lastTransitionTime": format_time(since.unwrap_or(self.booted)),
             })
         };
-        let (memory, disk) = (self.health.memory, self.health.disk);
-        let (no_memory, enough_memory) =
-            ("kubelet has insufficient memory available", "kubelet has sufficient memory available");
+        let memory = self.health.memory;
+        let disk = self.health.disk;
+        let no_memory = "kubelet has insufficient memory available";
+        let enough_memory = "kubelet has sufficient memory available";
         let pids = "kubelet has sufficient PID available";
         let ready = "kubelet is posting ready status";
         json!([

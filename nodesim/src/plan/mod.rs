@@ -381,8 +381,8 @@ mod tests {
         };
         let timings = Timings::default();
         let mut plans = Plans::default();
-        let (first, second) =
-            (plans.intern(Plan::of(&pod("a"), &timings)), plans.intern(Plan::of(&pod("b"), &timings)));
+        let first = plans.intern(Plan::of(&pod("a"), &timings));
+        let second = plans.intern(Plan::of(&pod("b"), &timings));
         assert!(Arc::ptr_eq(&first, &second) && plans.len() == 1);
         plans.release(first);
         assert_eq!(plans.len(), 1);

@@ -119,7 +119,8 @@ impl EnvPlan {
             let kinds = [(SourceKind::ConfigMap, &source.config_map_ref), (SourceKind::Secret, &source.secret_ref)];
             for (kind, reference) in kinds {
                 let Some(reference) = reference else { continue };
-                let (object, prefix) = (index_of(kind, &reference.name), source.prefix.as_str().into());
+                let object = index_of(kind, &reference.name);
+                let prefix = source.prefix.as_str().into();
                 from.push(EnvFrom { object, prefix, optional: reference.optional });
             }
         }

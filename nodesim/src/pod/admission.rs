@@ -41,7 +41,9 @@ pub(crate) fn check(spec: &PodSpec, plan: &Plan, node: &Node, settings: &Cluster
         );
         rejected(&format!("OutOf{resource}"), text)
     };
-    let (has, used, requested) = (node.allocatable(), node.used, plan.requests);
+    let has = node.allocatable();
+    let used = node.used;
+    let requested = plan.requests;
     if node.pods >= node.class.max_pods {
         return insufficient("pods", 1, i64::from(node.pods), i64::from(node.class.max_pods));
     }

@@ -268,7 +268,8 @@ impl Pod {
             self.dirty.get_or_insert(context.now);
         }
         for index in 0..known {
-            let (before, after) = (&old.containers[index], &self.plan.containers[index]);
+            let before = &old.containers[index];
+            let after = &self.plan.containers[index];
             let new_image = before.image != after.image;
             let new_probes = before.probes != after.probes;
             let container = &mut self.containers[index];

@@ -157,7 +157,9 @@ mod tests {
     #[test]
     fn missing_objects_keep_the_pod_waiting() {
         let volumes = volumes(json!([{"name": "config", "configMap": {"name": "settings"}}, {"name": "tmp"}]));
-        let (mut sources, pod, node) = (Sources::default(), Arc::from("n/web"), node());
+        let mut sources = Sources::default();
+        let pod = Arc::from("n/web");
+        let node = node();
         assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(MountError::Waiting));
         sources.synced(SourceKind::ConfigMap);
         let message = "MountVolume.SetUp failed for volume \"config\" : configmap \"settings\" not found";
@@ -171,7 +173,9 @@ mod tests {
     fn an_inline_volume_waits_for_its_driver_and_is_asked_for_again_after_a_failure() {
         let volumes =
             volumes(json!([{"name": "other", "csi": {"driver": "e"}}, {"name": "v", "csi": {"driver": "d"}}]));
-        let (mut sources, pod, uid) = (Sources::default(), Arc::from("n/web"), Arc::from("u"));
+        let mut sources = Sources::default();
+        let pod = Arc::from("n/web");
+        let uid = Arc::from("u");
         assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Ok(()));
         sources.inline.driver = Some("d".into());
         assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(MountError::Waiting));
@@ -191,7 +195,9 @@ mod tests {
     #[test]
     fn persistent_volumes_must_be_bound_and_attached() {
         let volumes = volumes(json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data-0"}}]));
-        let (mut sources, pod, mut node) = (Sources::default(), Arc::from("n/db-0"), node());
+        let mut sources = Sources::default();
+        let pod = Arc::from("n/db-0");
+        let mut node = node();
         for kind in [SourceKind::Claim, SourceKind::Volume, SourceKind::Driver] {
             sources.synced(kind);
         }

@@ -21,7 +21,8 @@ pub(crate) enum Resize {
 
 /// Returns why a node cannot accept changed requests.
 fn refusal(node: &Node, old: &Plan, new: &Plan) -> Option<Resize> {
-    let (all, used) = (node.allocatable(), node.used.minus(old.requests));
+    let all = node.allocatable();
+    let used = node.used.minus(old.requests);
     let amounts = [
         ("cpu", old.requests.cpu, new.requests.cpu, used.cpu, all.cpu),
         ("memory", old.requests.memory, new.requests.memory, used.memory, all.memory),

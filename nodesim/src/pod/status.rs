@@ -191,7 +191,8 @@ impl Pod {
 
 fn condition(pod: &Pod, at: usize) -> Condition {
     let (value, since) = pod.conditions[at];
-    let (mut reason, mut message) = (None, None);
+    let mut reason = None;
+    let mut message = None;
     if at >= 1 {
         match pod.phase {
             Phase::Succeeded => reason = Some("PodCompleted"),

@@ -204,7 +204,8 @@ fn small(nodes: usize) -> Config {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_register_pods_run_and_go_with_one_write_each() {
     let cluster = Cluster::start(Server::default(), small(20)).await;
-    let (server, handle) = (cluster.server.clone(), cluster.handle.clone());
+    let server = cluster.server.clone();
+    let handle = cluster.handle.clone();
     until("all nodes ready", || handle.progress().ready == 20).await;
     until("leases renewed", || server.count("PUT leases") >= 40).await;
     assert_eq!((server.count("POST nodes"), server.count("PATCH nodes"), server.count("POST leases")), (20, 0, 20));
@@ -241,7 +242,8 @@ async fn nodes_register_pods_run_and_go_with_one_write_each() {
     let server = cluster.stop().await;
     server.0.lock().watchers.clear();
     let cluster = Cluster::start(server, small(20)).await;
-    let (server, handle) = (cluster.server.clone(), cluster.handle.clone());
+    let server = cluster.server.clone();
+    let handle = cluster.handle.clone();
     until("pods adopted", || handle.progress().pods_running == 200).await;
     until("leases renewed again", || server.count("GET leases") == 20 && handle.progress().ready == 20).await;
     assert_eq!((server.count("POST nodes"), server.count("PATCH pods")), (20, 200));
@@ -261,7 +263,8 @@ async fn nodes_register_pods_run_and_go_with_one_write_each() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn vms_come_go_and_fail_on_request() {
     let cluster = Cluster::start(Server::default(), small(2)).await;
-    let (server, handle) = (cluster.server.clone(), cluster.handle.clone());
+    let server = cluster.server.clone();
+    let handle = cluster.handle.clone();
     until("both ready", || handle.progress().ready == 2).await;
     let request = |name: &str, size: &str| VmRequest {
         name: name.into(),
@@ -378,7 +381,8 @@ async fn logs_are_served_to_clients_of_the_cluster_only() {
     assert!(error.contains("server key"), "{error}");
 
     let cluster = Cluster::start(Server::default(), Config { kubelet: Some(kubelet), ..small(1) }).await;
-    let (server, handle) = (cluster.server.clone(), cluster.handle.clone());
+    let server = cluster.server.clone();
+    let handle = cluster.handle.clone();
     until("ready", || handle.progress().ready == 1).await;
     let node = server.get("/api/v1/nodes/node-00000").unwrap();
     let port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64().unwrap();
@@ -424,7 +428,8 @@ async fn logs_are_served_to_clients_of_the_cluster_only() {
 #[tokio::test]
 async fn every_line_of_every_run_is_collected_once() {
     let cluster = Cluster::start(Server::default(), small(1)).await;
-    let (server, handle) = (cluster.server.clone(), cluster.handle.clone());
+    let server = cluster.server.clone();
+    let handle = cluster.handle.clone();
     until("ready", || handle.progress().ready == 1).await;
     let mut collector = LogCollector::new(0);
     let command = json!(["sh", "-c", "for i in 1 2 3; do echo line $i; sleep 0.1; done; exit 1"]);
@@ -475,7 +480,8 @@ impl Transport for AcceptAll {
 async fn agents_alone_renew_every_lease_in_each_interval() {
     let nodes = super::gateway::size("NODESIM_AGENTS", 3_000);
     let measured = nodes > 3_000;
-    let (begun, spent) = (Instant::now(), super::gateway::cpu());
+    let begun = Instant::now();
+    let spent = super::gateway::cpu();
     let lease = if measured { 10_000 } else { 1_000 };
     let config = Config { nodes, timings: Timings { lease, ..Timings::instant_ish() }, ..Config::default() };
     let (simulator, handle) = Simulator::new(Client::new(Arc::new(AcceptAll), "test"), config).await.unwrap();
@@ -483,7 +489,8 @@ async fn agents_alone_renew_every_lease_in_each_interval() {
     let running = tokio::spawn(simulator.run(stop.clone()));
     until("ready", || handle.progress().ready == nodes).await;
     eprintln!("{nodes} agents registered after {:?}, {:.2} CPU-s", begun.elapsed(), super::gateway::cpu() - spent);
-    let (begun, spent) = (Instant::now(), super::gateway::cpu());
+    let begun = Instant::now();
+    let spent = super::gateway::cpu();
     let renewals = || super::gateway::metric(&handle, "nodesim_lease_renewals_total");
     let before = renewals();
     until("three intervals renewed", || renewals() - before >= 3 * nodes as u64).await;

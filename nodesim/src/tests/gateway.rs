@@ -203,9 +203,11 @@ pub(crate) fn size(name: &str, default: usize) -> usize {
 /// `NODESIM_NODES` and `NODESIM_PODS` set the size. The test then prints the cost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_nodes_and_pods_come_up_and_survive_a_restart() {
-    let (nodes, pods) = (size("NODESIM_NODES", 200), size("NODESIM_PODS", 1_000));
+    let nodes = size("NODESIM_NODES", 200);
+    let pods = size("NODESIM_PODS", 1_000);
     let cluster = Cluster::new().await;
-    let (begun, spent) = (Instant::now(), cpu());
+    let begun = Instant::now();
+    let spent = cpu();
     // On a busy machine the start of pods can take seconds.
     let timings = Timings { report: 60_000, ..Timings::instant_ish() };
     let config = Config { nodes, timings, ..Config::default() };
@@ -214,13 +216,15 @@ async fn many_nodes_and_pods_come_up_and_survive_a_restart() {
     eprintln!("{nodes} nodes ready after {:?}, {:.2} CPU-s", begun.elapsed(), cpu() - spent);
     if nodes > 200 {
         let renewals = metric(&handle, "nodesim_lease_renewals_total");
-        let (begun, spent) = (Instant::now(), cpu());
+        let begun = Instant::now();
+        let spent = cpu();
         poll::idle(Duration::from_secs(20)).await;
         let renewals = (metric(&handle, "nodesim_lease_renewals_total") - renewals) as f64;
         let elapsed = begun.elapsed().as_secs_f64();
         eprintln!("idle: {:.0} renewals/s, {:.3} of a core", renewals / elapsed, (cpu() - spent) / elapsed);
     }
-    let (begun, spent) = (Instant::now(), cpu());
+    let begun = Instant::now();
+    let spent = cpu();
     for batch in (0..pods).collect::<Vec<_>>().chunks(100) {
         let creates = batch.iter().map(|index| {
             let node = format!("node-{:05}", index % nodes);

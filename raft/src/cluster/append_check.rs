@@ -81,7 +81,8 @@ mod tests {
             let entries = ids.iter().map(|id| LogEntry { log_id: *id, payload: EntryPayload::Blank }).collect();
             is_well_formed(&Append { vote, prev_log_id, entries, leader_commit: None }, 1)
         };
-        let (leader, previous) = (LocalVote::new_committed(3, 2), Some(id(2, 1, 4)));
+        let leader = LocalVote::new_committed(3, 2);
+        let previous = Some(id(2, 1, 4));
         assert!(is_fine(leader, previous, &[id(2, 1, 5), id(3, 2, 6)]));
         assert!(is_fine(leader, None, &[id(0, 2, 0), id(3, 2, 1)]));
         assert!(!is_fine(leader, previous, &[id(2, 1, 5), id(3, 2, 7)]));

@@ -87,7 +87,9 @@ impl DataStatus {
         if body.end().is_ok() {
             return Ok(None);
         }
-        let (flags, snapshot, incarnation) = (body.u8()?, body.u64()?, body.u64()?);
+        let flags = body.u8()?;
+        let snapshot = body.u64()?;
+        let incarnation = body.u64()?;
         let is_set = |bit: u8| flags >> bit & 1 == 1;
         let snapshot = is_set(2).then_some(snapshot);
         Ok(Some(DataStatus { is_new: is_set(0), knows_other: is_set(1), snapshot, incarnation }))
@@ -119,7 +121,8 @@ pub(crate) struct Bootstrap {
 impl Bootstrap {
     /// Reads the state of a data directory that already has an identity.
     pub(crate) fn open(parts: &NodeStorage, identity: Identity, engine: &Engine) -> io::Result<Bootstrap> {
-        let (disk, path) = (parts.disk.clone(), parts.path());
+        let disk = parts.disk.clone();
+        let path = parts.path();
         // The checksum is part of the replicated state, so members that are added later have it too.
         let snapshot = engine.imported().map_err(io::Error::other)?.unwrap_or(0);
         let marked = disk.meta(Meta::Identity)?.is_some_and(|record| codec::is_new(&record));
@@ -188,7 +191,8 @@ impl Bootstrap {
         if !self.is_new() {
             return Ok(());
         }
-        let (disk, record) = (self.disk.clone(), mark(self.identity, false));
+        let disk = self.disk.clone();
+        let record = mark(self.identity, false);
         blocking(move || disk.write(&[record], true)).await??;
         #[cfg(feature = "sim")]
         self.disk.settle(true).await?;

@@ -14,13 +14,16 @@ type Members = BTreeMap<u64, (Peer, bool)>;
 
 /// Runs until the node ends. Wakes up for a new vote or membership, not for entries.
 pub(crate) async fn run(raft: Raft) {
-    let (me, mut metrics) = (*raft.node_id(), raft.server_metrics());
-    let (mut leader, mut campaign) = (None, None);
+    let me = *raft.node_id();
+    let mut metrics = raft.server_metrics();
+    let mut leader = None;
+    let mut campaign = None;
     let mut members = members_of(metrics.borrow_watched().committed_membership_config.membership());
     loop {
         // A copy, because the guard blocks raft.
         let now = metrics.borrow_watched().clone();
-        let (vote, term) = (now.vote.leader_id, now.vote.leader_id.term);
+        let vote = now.vote.leader_id;
+        let term = now.vote.leader_id.term;
         // The vote in the metrics is the one on disk, which can be older than the other fields.
         let elected = (now.vote.committed && term > 0 && now.current_leader == Some(vote.node_id)).then_some(vote);
         match (std::mem::replace(&mut leader, elected), elected) {
@@ -78,7 +81,8 @@ mod tests {
     #[test]
     fn each_change_of_the_members_is_named_once() {
         let member = |url: &str, votes| (Peer { peer_urls: vec![url.to_owned()], ..Peer::default() }, votes);
-        let (voter, learner) = (member("a", true), member("a", false));
+        let voter = member("a", true);
+        let learner = member("a", false);
         let old = Members::from([(1, voter.clone()), (2, voter.clone()), (3, learner.clone()), (4, voter.clone())]);
         let new = Members::from([(1, voter.clone()), (3, voter), (4, member("b", true)), (5, learner)]);
         let named: Vec<_> = changes(&old, &new).into_iter().map(|(change, id, _)| format!("{change} {id}")).collect();

@@ -61,7 +61,8 @@ pub(crate) struct Reconfigurator {
 impl Reconfigurator {
     /// Runs until the node stops.
     pub(crate) async fn run(self, mut asked: mpsc::Receiver<ChangeRequest>) {
-        let (mut server, mut checked) = (self.raft.server_metrics(), Instant::now());
+        let mut server = self.raft.server_metrics();
+        let mut checked = Instant::now();
         loop {
             let next_check = async {
                 sole_member::wait_for_others(&mut server).await;

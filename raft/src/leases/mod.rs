@@ -247,7 +247,8 @@ impl LeaseRevoker {
 
     async fn expire(&self) {
         let ExpirySettings { every, checkpoints, .. } = self.expiry;
-        let (mut pause, mut noted) = (every, Instant::now());
+        let mut pause = every;
+        let mut noted = Instant::now();
         loop {
             let is_regular = pause == every;
             match is_regular {

@@ -117,7 +117,8 @@ impl Appends {
             newest: parking_lot::Mutex::default(),
         });
         let writer = task::spawn(write(digest, input, into, window.clone(), flow.clone(), rate));
-        let (since, stall) = (Instant::now(), transport.timing.stall);
+        let since = Instant::now();
+        let stall = transport.timing.stall;
         Ok(Appends {
             frames,
             writer,
@@ -236,7 +237,8 @@ async fn write<S, W>(
         }
         let mut frame = Frame::new(APPEND);
         message::put_append(&mut frame, &append);
-        let (size, lacks) = (frame.len() as u64, lacks(&append));
+        let size = frame.len() as u64;
+        let lacks = lacks(&append);
         window.sent.fetch_add(1, Ordering::SeqCst);
         window.changed.notify_one();
         // The reader of the stream notices the error too.

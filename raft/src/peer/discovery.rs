@@ -66,8 +66,11 @@ fn decode(body: bytes::Bytes) -> Result<ClusterInfo, String> {
     let cluster = body.u64()?;
     let mut members = Vec::new();
     for _ in 0..body.len()? {
-        let (id, name, peer_urls) = (body.u64()?, body.string()?, body.strings()?);
-        let (client_urls, is_learner) = (body.strings()?, body.u8()? == 1);
+        let id = body.u64()?;
+        let name = body.string()?;
+        let peer_urls = body.strings()?;
+        let client_urls = body.strings()?;
+        let is_learner = body.u8()? == 1;
         members.push(Member { id, name, peer_urls, client_urls, is_learner });
     }
     Ok(ClusterInfo { cluster, members })

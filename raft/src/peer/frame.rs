@@ -309,7 +309,8 @@ mod tests {
         let (mut near, far) = tokio::io::duplex(4 * SHORT);
         let mut frames = Frames::new(far);
         frames.agree(Agreed { version: RECEIPTS, caller: 1 });
-        let (arrivals, flow) = (frames.arrivals(), Flow::new(RECEIPTS));
+        let arrivals = frames.arrivals();
+        let flow = Flow::new(RECEIPTS);
         let bodies = [SHORT, 10, 3 * SHORT + 1, SHORT + 7, 9 * SHORT]
             .map(|length| Bytes::from_iter((0..length).map(|at| (at % 251) as u8)));
         let sending = async {

@@ -134,7 +134,9 @@ where
 
 fn read(body: bytes::Bytes) -> Result<(u8, u8, Handshake, Option<DataStatus>), String> {
     let mut body = Body::of(body);
-    let (oldest, newest, purpose) = (body.u8()?, body.u8()?, body.u8()?);
+    let oldest = body.u8()?;
+    let newest = body.u8()?;
+    let purpose = body.u8()?;
     let purpose = Purpose::of(purpose).ok_or_else(|| format!("unknown purpose {purpose}"))?;
     let handshake = Handshake { purpose, cluster: body.u64()?, from: body.u64()?, to: body.u64()? };
     Ok((oldest, newest, handshake, DataStatus::decode(&mut body)?))

@@ -149,7 +149,8 @@ impl Link {
         length: usize,
         body: impl FnOnce(&mut Frame),
     ) -> Result<Bytes, CallError> {
-        let (begun, own) = (Instant::now(), StreamSlot::default());
+        let begun = Instant::now();
+        let own = StreamSlot::default();
         let slot = if length > SHARED { &own } else { &self.batches };
         let live = self.reach(transport, slot, limit).await?;
         let left = || limit.saturating_sub(begun.elapsed());

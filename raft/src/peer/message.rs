@@ -65,7 +65,8 @@ fn put_vote(out: &mut Vec<u8>, vote: &LocalVote) {
 }
 
 fn vote(body: &mut Body) -> Parsed<LocalVote> {
-    let (term, node) = (body.u64()?, body.u64()?);
+    let term = body.u64()?;
+    let node = body.u64()?;
     Ok(if body.u8()? == 1 { LocalVote::new_committed(term, node) } else { LocalVote::new(term, node) })
 }
 
@@ -102,7 +103,8 @@ pub(crate) fn put_append(frame: &mut Frame, append: &Append) {
 pub(crate) fn append(body: Bytes) -> Parsed<Append> {
     let mut body = Body::of(body);
     let vote = vote(&mut body)?;
-    let (prev_log_id, leader_commit) = (maybe(&mut body)?, maybe(&mut body)?);
+    let prev_log_id = maybe(&mut body)?;
+    let leader_commit = maybe(&mut body)?;
     let count = body.len()?;
     let mut entries = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
@@ -209,7 +211,8 @@ pub(crate) fn encode_vote_answer(answer: &VoteResponse<Types>) -> Vec<u8> {
 
 pub(crate) fn vote_answer(body: Bytes) -> Parsed<VoteResponse<Types>> {
     let mut body = Body::of(body);
-    let (vote, last) = (vote(&mut body)?, maybe(&mut body)?);
+    let vote = vote(&mut body)?;
+    let last = maybe(&mut body)?;
     Ok(VoteResponse::new(vote, last, body.u8()? == 1))
 }
 
@@ -245,7 +248,8 @@ pub(crate) fn encode_transfer(request: &TransferLeaderRequest<Types>) -> Vec<u8>
 
 pub(crate) fn transfer(body: Bytes) -> Parsed<TransferLeaderRequest<Types>> {
     let mut body = Body::of(body);
-    let (vote, last) = (vote(&mut body)?, maybe(&mut body)?);
+    let vote = vote(&mut body)?;
+    let last = maybe(&mut body)?;
     Ok(TransferLeaderRequest::new(vote, body.u64()?, last))
 }
 

@@ -155,7 +155,8 @@ impl RaftNetworkV2<Types> for PeerClient {
             // Raft delays the first append after an error. Without that delay a member that is down would be dialled
             // thousands of times per second.
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
-            let (target, previous) = (self.target, first.prev_log_id);
+            let target = self.target;
+            let previous = first.prev_log_id;
             let input = stream::iter([first]).chain(input);
             let Network { transport, log, rate, .. } = &self.network;
             let opened = Appends::open(transport, target, (log, previous), input, *rate).await;

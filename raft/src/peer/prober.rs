@@ -27,7 +27,8 @@ pub(crate) async fn run(transport: Arc<Transport>, traffic: Arc<Traffic>) {
     loop {
         let answers = probe(&transport).await;
         for (member, answer) in &answers {
-            let (peer, before) = (traffic.peer(*member), answered.get(member).copied());
+            let peer = traffic.peer(*member);
+            let before = answered.get(member).copied();
             match answer {
                 // Without an open stream the duration includes dialling.
                 Ok(round_trip) => peer.answered((before == Some(true)).then_some(*round_trip)),

@@ -170,7 +170,9 @@ impl PeerServer {
                 let answer = self.handles.raft.vote(self.vote_request(body).map_err(wrong)?).await;
                 #[cfg(feature = "sim")]
                 if let Ok(VoteResponse { vote, vote_granted: true, .. }) = &answer {
-                    let (term, node, granted) = (vote.leader_id.term, vote.leader_id.node_id, vote.committed);
+                    let term = vote.leader_id.term;
+                    let node = vote.leader_id.node_id;
+                    let granted = vote.committed;
                     crate::sim::voted(crate::sim::Ballot { term, node, granted });
                 }
                 answer.map(|answer| message::encode_vote_answer(&answer)).map_err(|error| stopped(&error))

@@ -236,7 +236,8 @@ mod tests {
 
     #[tokio::test]
     async fn bursts_of_one_connection_stay_on_its_thread_and_start_no_timer() {
-        let (mut batch_delay, queue) = (BatchDelay::new().unwrap(), Queue::new(4, 1000));
+        let mut batch_delay = BatchDelay::new().unwrap();
+        let queue = Queue::new(4, 1000);
         after(&mut batch_delay, &[(20, 200, 25_000), (5, 200, 500), (5, 200, 500)].repeat(20));
         assert!(batch_delay.has_many(MAX_DELAY, batch_delay.mean_interval) && batch_delay.is_calm());
         queue.note_exclusive();

@@ -81,7 +81,9 @@ enum KnownLeader {
 impl Forwarder {
     pub(crate) fn new(incarnation: u64, transport: Arc<Transport>, queue: Arc<Queue>) -> Self {
         queue.set_timeout(transport.timing.request);
-        let (metrics, state, places) = (OnceLock::new(), Mutex::default(), Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
+        let metrics = OnceLock::new();
+        let state = Mutex::default();
+        let places = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         Forwarder {
             me: transport.me,
             incarnation,

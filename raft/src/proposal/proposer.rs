@@ -102,7 +102,9 @@ pub(crate) async fn run(
             Some(Err(error)) => return forwarder.transport().end(Error::storage(error).with_remedy()),
             None => sole_commits.catch_up().await,
         }
-        let (refused, returns, bound) = (batch.clone(), forwarder.clone(), !terms.is_empty());
+        let refused = batch.clone();
+        let returns = forwarder.clone();
+        let bound = !terms.is_empty();
         let answer = Callback::new(move |result| answer(result, replies, (&refused, &terms[..]), &returns));
         // After an error the replies are dropped, and their callers get [`Error::Stopped`].
         let proposed = match bound {
@@ -157,7 +159,8 @@ fn collect(first: QueuedCommand, queue: &Queue, limits: Limits, term: u64) -> Co
     let places = (queue.len() + 1).min(limits.commands);
     let mut collected =
         Collected { commands: Vec::with_capacity(places), replies: Vec::with_capacity(places), ..Collected::default() };
-    let (mut next, now) = (Some(first), Instant::now());
+    let mut next = Some(first);
+    let now = Instant::now();
     while let Some(waiting) = next {
         let is_bound_elsewhere = waiting.term != 0 && waiting.term != term;
         if is_bound_elsewhere || waiting.reply.is_expired(now) {
@@ -196,7 +199,8 @@ fn answer(
         // The leadership was lost or is being transferred. The entry is not in any log.
         Err(ClientWriteError::ForwardToLeader(_)) => forwarder.refused(batch, replies, terms),
         Err(error) => {
-            let (error, mut inboxes) = (refusal(&error), Inboxes::default());
+            let error = refusal(&error);
+            let mut inboxes = Inboxes::default();
             for reply in replies {
                 reply.send(Err(error.clone()), &mut inboxes);
             }

@@ -186,7 +186,8 @@ impl SoleCommits {
 
     /// raft refuses entries while it transfers the leadership, even if the successor was removed meanwhile.
     fn stop_if_refused(&self) -> Callback<ClientWriteResult<Types>> {
-        let (transport, is_refused) = (self.transport.clone(), self.is_refused.clone());
+        let transport = self.transport.clone();
+        let is_refused = self.is_refused.clone();
         Callback::new(move |result: ClientWriteResult<Types>| {
             if let Err(error) = result {
                 let why = format!("raft has refused committed entries ({error}): start it again, no write is lost");
@@ -203,7 +204,8 @@ impl SoleCommits {
             return;
         }
         self.report().await;
-        let (mut metrics, mut is_refused) = (self.raft.metrics(), self.is_refused.subscribe());
+        let mut metrics = self.raft.metrics();
+        let mut is_refused = self.is_refused.subscribe();
         while metrics.borrow_watched().last_applied.is_none_or(|applied| applied.index < newest) {
             tokio::select! {
                 biased;

@@ -279,7 +279,8 @@ mod tests {
             executor
         });
         assert_eq!(Arc::strong_count(&kept), 1);
-        let (executor, of_late) = (executor.unwrap(), kept.clone());
+        let executor = executor.unwrap();
+        let of_late = kept.clone();
         let late = executor.spawn(async move { drop(of_late) });
         assert_eq!((late.now_or_never(), Arc::strong_count(&kept)), (Some(Err(JoinError::Aborted)), 1));
     }
@@ -301,7 +302,8 @@ mod tests {
     /// Starts a node's thread. Its only task reports on each notification on which thread it runs.
     fn start_reporting(sender: mpsc::Sender<ThreadId>) -> (Executor, Arc<Notify>, thread::JoinHandle<()>) {
         let (started, executor) = mpsc::channel();
-        let (ask, asked) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let ask = Arc::new(Notify::new());
+        let asked = Arc::new(Notify::new());
         let first = {
             let ask = ask.clone();
             async move {
@@ -324,7 +326,8 @@ mod tests {
     fn tasks_run_where_the_turn_is_and_by_themselves_when_it_is_given_back() {
         let (sender, reports) = mpsc::channel();
         let (executor, ask, own) = start_reporting(sender);
-        let (here, there) = (thread::current().id(), own.thread().id());
+        let here = thread::current().id();
+        let there = own.thread().id();
         // The node's own thread may still be running tasks.
         let driver = loop {
             if let Some(driver) = executor.try_drive() {

@@ -56,7 +56,8 @@ impl SimDisk {
     /// The same disk for the next process. The end of a process loses no written data.
     pub(super) fn left(&self) -> SimDisk {
         let durable = self.durable.lock();
-        let (content, unsynced) = (durable.content.clone(), durable.unsynced.clone());
+        let content = durable.content.clone();
+        let unsynced = durable.unsynced.clone();
         let durable = Mutex::new(Durable { content, unsynced, ..Durable::default() });
         SimDisk { live: MemoryDisk::with_content(self.live.content()), durable, pace: self.pace.clone() }
     }

@@ -111,7 +111,8 @@ impl StateMachine {
             forwarder: None,
             applies: Arc::default(),
         };
-        let (applier, snapshot) = (Arc::new(Mutex::new(applier)), Arc::new(Mutex::new(snapshot)));
+        let applier = Arc::new(Mutex::new(applier));
+        let snapshot = Arc::new(Mutex::new(snapshot));
         Ok(StateMachine { applier, reported: last, snapshot })
     }
 

@@ -18,9 +18,11 @@ const LEADER: u8 = 3;
 
 /// Runs until the node ends. Wakes up for a new leader or membership, not for entries.
 pub(crate) async fn run(raft: Raft, traffic: Arc<Traffic>, heartbeat: Duration) {
-    let (mut metrics, mut last) = (raft.server_metrics(), None);
+    let mut metrics = raft.server_metrics();
+    let mut last = None;
     let heartbeats = Arc::new(Heartbeats::new(heartbeat, traffic.late_heartbeats.clone()));
-    let (mut recorder, mut was_alone) = (Some(heartbeats.clone()), false);
+    let mut recorder = Some(heartbeats.clone());
+    let mut was_alone = false;
     loop {
         let (leader, is_alone) = {
             let now = metrics.borrow_watched();

@@ -327,7 +327,8 @@ mod tests {
             let stats = traffic.snapshot().remove(0);
             (stats.states_coming, stats.states_failed)
         };
-        let (first, second) = (peer.receive_snapshot(), peer.receive_snapshot());
+        let first = peer.receive_snapshot();
+        let second = peer.receive_snapshot();
         first.done();
         assert_eq!(now(), (1, 0));
         drop(second);

@@ -46,7 +46,8 @@ pub(super) fn copy(checkpoint: &Path, state: &Path) -> io::Result<()> {
     dir::create(state)?;
     for file in fs::read_dir(checkpoint)? {
         let file = file?;
-        let (from, to) = (file.path(), state.join(file.file_name()));
+        let from = file.path();
+        let to = state.join(file.file_name());
         let is_table = from.extension().is_some_and(|end| end == "sst");
         if !is_table || fs::hard_link(&from, &to).is_err() {
             fs::copy(&from, &to)?;

@@ -121,7 +121,8 @@ impl DataImport {
         let parts = self.parts.as_ref().ok_or(Error::Stopped)?;
         let peers = founders(&self.config);
         // Any member will do, but it must be the same one in the log of every founder.
-        let (node, term) = (peers.keys().next().copied().unwrap_or(self.config.node_id), 1);
+        let node = peers.keys().next().copied().unwrap_or(self.config.node_id);
+        let term = 1;
         let applied = Applied { term, node, index: IMPORTED };
         let id = log_id(applied);
         let membership = Membership::new(vec![peers.keys().copied().collect()], peers);

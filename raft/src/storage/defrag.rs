@@ -51,7 +51,8 @@ impl Defrag {
     ) -> Result<(), Error> {
         // The lock moves to the thread, so that a cancelled call does not admit the next job.
         let turn = self.turn.clone().lock_owned().await;
-        let (state, log) = (self.state.clone(), self.log.clone());
+        let state = self.state.clone();
+        let log = self.log.clone();
         let (done, end) = oneshot::channel();
         let whole = move || {
             let result = work(&state, &log);

@@ -147,7 +147,8 @@ impl DataDir {
     /// continues.
     #[cfg(feature = "rocksdb")]
     pub(crate) fn adopt_received(&self) -> Result<bool, Error> {
-        let (incoming, received) = (self.path.join(INCOMING), self.has_received());
+        let incoming = self.path.join(INCOMING);
+        let received = self.has_received();
         let adopted = match (incoming.exists(), received) {
             (false, _) => Ok(()),
             (true, false) => fs::remove_dir_all(&incoming),

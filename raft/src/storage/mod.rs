@@ -64,7 +64,8 @@ impl NodeStorage {
 
     /// A task that keeps the mark of the log's end current, and logs the failures of the state and their end.
     pub(crate) fn monitor(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (disk, backend) = (self.disk.clone(), self.backend.clone());
+        let disk = self.disk.clone();
+        let backend = self.backend.clone();
         async move {
             let mut logged: Option<String> = None;
             loop {

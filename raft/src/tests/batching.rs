@@ -10,9 +10,11 @@ use crate::{Config, Error};
 
 #[tokio::test]
 async fn many_waiting_commands_share_few_entries_and_syncs() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
-    let (entries, syncs) = (node.status().index, disk.syncs());
+    let entries = node.status().index;
+    let syncs = disk.syncs();
     disk.hold();
     // One entry fills the pipeline. Later commands wait.
     let mut puts = vec![tokio::spawn({
@@ -39,7 +41,8 @@ async fn many_waiting_commands_share_few_entries_and_syncs() {
 
 #[tokio::test]
 async fn an_entry_keeps_to_its_bounds() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let bounded = Config { max_batch_commands: 10, max_batch_bytes: 5_000, ..config() };
     let node = open(bounded, &disk, &backend).await.unwrap();
     let before = node.status().index;
@@ -55,7 +58,8 @@ async fn an_entry_keeps_to_its_bounds() {
 
 #[tokio::test]
 async fn a_full_queue_refuses_and_recovers() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(Config { max_inflight: 8, ..config() }, &disk, &backend).await.unwrap();
     disk.hold();
     let waiting: Vec<_> = (0..200)
@@ -78,7 +82,8 @@ async fn a_full_queue_refuses_and_recovers() {
 
 #[tokio::test]
 async fn a_refusal_of_one_command_leaves_its_neighbours_alone() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     let (good, bad, lease) = tokio::join!(
         node.propose(put("key", "value")),

@@ -173,7 +173,8 @@ async fn a_member_that_is_restored_alone_ends_whether_it_led_or_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_are_restored_together_are_a_cluster_and_one_of_another_snapshot_is_not_let_in() {
-    let (one, other) = (Node::open(config()).await.unwrap(), Node::open(config()).await.unwrap());
+    let one = Node::open(config()).await.unwrap();
+    let other = Node::open(config()).await.unwrap();
     write(&one, "key", "value").await;
     write(&other, "key", "another value").await;
     let mut cluster = Cluster::found(&[], |config| Config {

@@ -125,7 +125,8 @@ async fn a_member_that_is_down_is_dialled_at_a_bounded_rate() {
     let leader = cluster.leader(&THREE).await;
     write(&cluster.node(leader), "before", "1").await;
     cluster.stop(followers(leader)[0]).await.unwrap();
-    let (begun, dialled) = (Instant::now(), cluster.net.dialled.load(Ordering::Relaxed));
+    let begun = Instant::now();
+    let dialled = cluster.net.dialled.load(Ordering::Relaxed);
     let heartbeats = || u64::try_from(begun.elapsed().as_millis()).unwrap() / 20;
     while heartbeats() < 50 {
         write(&cluster.node(leader), "during", "2").await;
@@ -297,7 +298,8 @@ async fn a_member_that_was_down_when_it_was_removed_learns_that_from_a_new_leade
 async fn a_removed_member_does_not_return_by_publishing_its_name() {
     let cluster = Cluster::found(&THREE, |config| config).await;
     let leader = cluster.leader(&THREE).await;
-    let (lead, other) = (cluster.node(leader), cluster.node(followers(leader)[0]));
+    let lead = cluster.node(leader);
+    let other = cluster.node(followers(leader)[0]);
     for _ in 0..10 {
         lead.change_members(Change::Add { id: 9, peer_urls: vec![url(9)], learner: true }).await.unwrap();
         let publish = Change::Publish { id: 9, name: "nine".into(), client_urls: Vec::new() };

@@ -58,7 +58,8 @@ async fn load(node: Node, client: usize, from: u64, acknowledged: Acknowledged, 
 
 async fn crash_and_check(plan: Plan) {
     let settings = Config { snapshot_entries: plan.snapshot_entries, log_tail_bytes: plan.log_tail_bytes, ..config() };
-    let (mut disk, mut backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::with_crashes()));
+    let mut disk = Arc::new(TestDisk::default());
+    let mut backend = Arc::new(MemoryBackend::with_crashes());
     let acknowledged = Acknowledged::default();
     for life in 0..plan.crashes as u64 {
         let node = open(settings.clone(), &disk, &backend).await.unwrap();

@@ -22,12 +22,14 @@ fn copy(from: &Reader, importer: &mut Importer) -> i64 {
 
 #[tokio::test]
 async fn a_founded_node_serves_and_restarts() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let first = open(config(), &disk, &backend).await.unwrap();
     for number in 0..20 {
         write(&first, format!("key{number}"), "value").await;
     }
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let parts = NodeStorage::of(disk.clone(), backend.clone());
     let founding = DataImport::of(config(), parts);
     let mut importer = founding.importer(0).unwrap();
@@ -79,11 +81,13 @@ fn a_directory_with_something_in_it_is_left_alone() {
 #[test]
 fn a_log_elsewhere_belongs_to_the_founding() {
     let parent = tempfile::tempdir().unwrap();
-    let (path, log) = (parent.path().join("data"), parent.path().join("log"));
+    let path = parent.path().join("data");
+    let log = parent.path().join("log");
     std::fs::create_dir_all(path.join("member")).unwrap();
     let found = || DataDir::begin_import(&path, Some(&log), Some("member"));
     let begun = found().unwrap();
-    let (ours, theirs) = (log.join("0000000000000001.log"), log.join("0000000000000000-0000000000000000.wal"));
+    let ours = log.join("0000000000000001.log");
+    let theirs = log.join("0000000000000000-0000000000000000.wal");
     std::fs::create_dir(&log).unwrap();
     std::fs::write(&ours, "x").unwrap();
     std::fs::write(&theirs, "x").unwrap();

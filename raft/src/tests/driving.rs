@@ -43,7 +43,8 @@ async fn a_single_command_runs_on_its_callers_thread() {
 async fn commands_that_a_caller_leaves_behind_do_not_wait_for_its_runtime() {
     let node = Node::open(crate::Config { max_batch_commands: 1, ..config() }).await.unwrap();
     let revision = write(&node, "first", "0").await;
-    let (driver, inbox) = (drive(&node), Arc::new(Inbox::default()));
+    let driver = drive(&node);
+    let inbox = Arc::new(Inbox::default());
     (0..3).for_each(|number| node.submit(put("key", "value"), &inbox, number).unwrap());
     driver.run(&inbox);
     drop(driver);
@@ -82,7 +83,8 @@ async fn commands_are_answered_once_whichever_thread_runs_the_node() {
     let revision = write(&node, "first", "0").await;
     let runtime = tokio::runtime::Handle::current();
     let caller = |caller: u64| {
-        let (node, runtime) = (node.clone(), runtime.clone());
+        let node = node.clone();
+        let runtime = runtime.clone();
         move || {
             let inbox = Arc::new(Inbox::default());
             let mut revisions = Vec::new();

@@ -9,7 +9,8 @@ use crate::Error;
 
 #[tokio::test]
 async fn no_answer_and_nothing_to_read_before_the_sync() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     write(&node, "before", "1").await;
     disk.hold();
@@ -31,7 +32,8 @@ async fn no_answer_and_nothing_to_read_before_the_sync() {
 
 #[tokio::test]
 async fn a_failed_sync_is_never_acknowledged_and_stops_the_node() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     write(&node, "good", "1").await;
     disk.break_down();
@@ -52,7 +54,8 @@ async fn a_failed_sync_is_never_acknowledged_and_stops_the_node() {
 
 #[tokio::test]
 async fn a_corrupted_entry_stops_the_start_and_is_named() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     for i in 0..5 {
         write(&node, format!("key{i}"), "value").await;
@@ -67,7 +70,8 @@ async fn a_corrupted_entry_stops_the_start_and_is_named() {
 
 #[tokio::test]
 async fn a_forced_new_cluster_continues_a_state_that_is_ahead_of_its_log() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     write(&node, "logged", "1").await;
     let behind = Arc::new(disk.crashed(0));
@@ -82,7 +86,8 @@ async fn a_forced_new_cluster_continues_a_state_that_is_ahead_of_its_log() {
 
 #[tokio::test]
 async fn a_log_with_another_history_than_the_state_is_refused() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     let other = Arc::new(disk.crashed(0));
     write(&node, "key", "value").await;
@@ -96,7 +101,8 @@ async fn a_log_with_another_history_than_the_state_is_refused() {
 
 #[tokio::test]
 async fn one_log_serves_any_older_state() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     for i in 0..200 {
         write(&node, format!("key{}", i % 17), format!("value{i}")).await;

@@ -51,7 +51,8 @@ async fn a_lease_ends_when_its_time_is_up_and_not_before() {
 #[tokio::test]
 async fn a_restart_gives_short_leases_their_full_time_again() {
     let (config, clock) = with_clock();
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config.clone(), &disk, &backend).await.unwrap();
     grant(&node, 1, 10).await;
     clock.turn_to(9_000);
@@ -70,7 +71,8 @@ fn noted(node: &Node, id: i64) -> i64 {
 #[tokio::test]
 async fn a_restart_gives_long_leases_what_is_noted_and_never_less() {
     let (config, clock) = with_clock();
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config.clone(), &disk, &backend).await.unwrap();
     for id in 1..=3 {
         grant(&node, id, 3600).await;
@@ -83,7 +85,8 @@ async fn a_restart_gives_long_leases_what_is_noted_and_never_less() {
     clock.turn_to(1_200_000);
     assert_eq!(left(&node, 1).await, Some(2400));
     // As after a kill: the last flushed state and the synced log.
-    let (crashed_disk, crashed_backend) = (Arc::new(disk.crashed(0)), Arc::new(MemoryBackend::new()));
+    let crashed_disk = Arc::new(disk.crashed(0));
+    let crashed_backend = Arc::new(MemoryBackend::new());
     node.shutdown().await.unwrap();
 
     let node = open(config.clone(), &crashed_disk, &crashed_backend).await.unwrap();
@@ -102,7 +105,8 @@ async fn a_restart_gives_long_leases_what_is_noted_and_never_less() {
 #[tokio::test]
 async fn a_renewal_is_not_promised_before_the_checkpoint_is_taken_back() {
     let (config, clock) = with_clock();
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config, &disk, &backend).await.unwrap();
     grant(&node, 1, 3600).await;
     clock.turn_to(500_000);

@@ -46,7 +46,8 @@ fn at(node: &Node, revision: i64) -> Result<Vec<KeyValue>, String> {
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
-        let (path, target) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
+        let path = entry.as_ref().unwrap().path();
+        let target = to.join(entry.unwrap().file_name());
         if path.is_dir() { copy(&path, &target) } else { _ = fs::copy(path, target).unwrap() }
     }
 }
@@ -55,7 +56,8 @@ fn copy(from: &Path, to: &Path) {
 /// starts, and a log with the last entries.
 async fn prepare(into: &Path) -> Acknowledged {
     let dir = tempfile::tempdir().unwrap();
-    let (mut number, mut middle) = (0, 0);
+    let mut number = 0;
+    let mut middle = 0;
     for life in 0..2 {
         let node = Node::open(in_dir(dir.path())).await.unwrap();
         more(&node, life, &mut number).await;
@@ -182,7 +184,8 @@ fn one_wrong_bit_anywhere_loses_nothing_silently() {
             // Half of the positions are near the end, where a crash may leave a torn record.
             let last = if *kind == LOG { used(&dir.join(file)) } else { bytes.len() };
             let from = if rng.random() { last.saturating_sub(200) } else { 0 };
-            let (at, bit) = (rng.random_range(from..last), rng.random_range(0..8));
+            let at = rng.random_range(from..last);
+            let bit = rng.random_range(0..8);
             bytes[at] ^= 1 << bit;
             fs::write(dir.join(file), bytes).unwrap();
             let what = format!("KELSON_TEST_SEED={seed}: bit {bit} of byte {at} of {last} in {}", file.display());

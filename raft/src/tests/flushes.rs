@@ -53,7 +53,8 @@ impl Backend for GatedBackend {
 /// openraft drops the request for a flush while another one runs.
 #[tokio::test]
 async fn the_log_is_still_purged_after_a_slow_flush_without_new_entries() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(GatedBackend::default()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(GatedBackend::default());
     let config = Config { snapshot_entries: 1, ..config() };
     let node = Node::open_parts(config, NodeStorage::of(disk.clone(), backend.clone())).await.unwrap();
     write(&node, "a", "1").await;

@@ -29,7 +29,8 @@ async fn a_new_node_leads_at_once_and_reports_its_ids() {
 
 #[tokio::test]
 async fn a_members_addresses_are_replaced_for_good() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let urls = |port: u16| vec![format!("http://127.0.0.1:{port}")];
     let founded = Config { peer_urls: urls(2380), ..config() };
     let node = open(founded.clone(), &disk, &backend).await.unwrap();
@@ -48,7 +49,8 @@ async fn a_members_addresses_are_replaced_for_good() {
 
 #[tokio::test]
 async fn a_restart_keeps_everything_and_begins_a_new_term() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let mut revisions = Vec::new();
     let mut terms = Vec::new();
     for life in 0..3 {
@@ -66,7 +68,8 @@ async fn a_restart_keeps_everything_and_begins_a_new_term() {
 
 #[tokio::test]
 async fn the_log_is_dropped_as_far_as_the_state_is_flushed() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::with_crashes()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::with_crashes());
     let settings = Config { snapshot_bytes: 20_000, ..config() };
     let node = open(settings.clone(), &disk, &backend).await.unwrap();
     for i in 0..200 {
@@ -83,7 +86,8 @@ async fn the_log_is_dropped_as_far_as_the_state_is_flushed() {
 
 #[tokio::test]
 async fn a_compaction_finishes_without_further_writes_even_across_a_restart() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     let puts = (0..6_000).map(|i| node.propose(put(format!("key{}", i % 3_000), "value")));
     futures_util::future::join_all(puts).await.into_iter().for_each(|outcome| drop(outcome.unwrap()));
@@ -101,7 +105,8 @@ async fn a_compaction_finishes_without_further_writes_even_across_a_restart() {
 
 #[tokio::test]
 async fn a_stopped_node_answers_what_was_in_the_log_and_refuses_the_rest() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     disk.hold();
     let under_way = tokio::spawn({
@@ -128,7 +133,8 @@ async fn a_stopped_node_answers_what_was_in_the_log_and_refuses_the_rest() {
 
 #[tokio::test]
 async fn a_node_without_handles_stops() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     drop(open(config(), &disk, &backend).await.unwrap());
     eventually("its threads let go of the disk", || Arc::strong_count(&disk) == 1).await;
 }
@@ -152,7 +158,8 @@ async fn an_answer_that_does_not_come_is_a_timeout() {
 
 #[tokio::test]
 async fn another_members_data_and_half_a_data_directory_are_refused() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(Config { snapshot_entries: 2, ..config() }, &disk, &backend).await.unwrap();
     for i in 0..20 {
         write(&node, format!("key{i}"), "value").await;
@@ -193,7 +200,8 @@ async fn a_shared_round_answers_all_waiting_readers() {
 
 #[tokio::test]
 async fn members_of_an_older_configuration_keep_their_place() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(config(), &disk, &backend).await.unwrap();
     node.shutdown().await.unwrap();
     let moved = Config { client_urls: vec!["http://10.0.0.1:2379".into()], name: "new name".into(), ..config() };
@@ -205,7 +213,8 @@ async fn members_of_an_older_configuration_keep_their_place() {
 
 #[tokio::test]
 async fn existing_data_keeps_its_ids_and_peer_urls_with_keep_ids() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let founding = Config { peer_urls: vec!["http://a:2380".into()], keep_ids: true, ..config() };
     let node = open(founding.clone(), &disk, &backend).await.unwrap();
     let founded = (node.status().cluster_id, node.status().member_id);

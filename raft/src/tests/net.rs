@@ -197,7 +197,8 @@ impl Net {
         let (far_end, far) = tokio::io::duplex(64 << 10);
         let (mut near_out, near_in) = tokio::io::split(near_end);
         let (far_out, mut far_in) = tokio::io::split(far_end);
-        let (there, back) = (self.clone(), self);
+        let there = self.clone();
+        let back = self;
         tokio::spawn(async move {
             if there.greet([from, to], &mut near_out, &mut far_in).await.is_ok() {
                 there.carry(from, to, to, near_out, far_in).await;

@@ -81,7 +81,8 @@ async fn a_panic_in_a_task_stops_the_node_with_a_remedy() {
 /// Grants a lease with an armed disk, or with an armed clock, which the state machine reads.
 async fn panic_in(part: &str) {
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).unwrap();
-    let (clock, disk) = (Arc::new(Faulty::default()), Arc::new(Faulty::default()));
+    let clock = Arc::new(Faulty::default());
+    let disk = Arc::new(Faulty::default());
     let config = Config { clock: clock.clone(), lease_check: Duration::from_secs(3600), ..config() };
     let node = Node::open_parts(config, NodeStorage::of(disk.clone(), Arc::new(MemoryBackend::new()))).await.unwrap();
     node.propose(put("key", "value")).await.unwrap();

@@ -169,7 +169,8 @@ fn check(node: &Node, shared: &Shared, plan: &Plan) {
 
 async fn lose_power(plan: Plan) {
     let settings = Config { snapshot_entries: plan.snapshot_entries, ..config() };
-    let (mut disk, mut backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::with_crashes()));
+    let mut disk = Arc::new(TestDisk::default());
+    let mut backend = Arc::new(MemoryBackend::with_crashes());
     let shared = Arc::new(Shared::default());
     for (life, revisions) in (0..).zip(&plan.lives) {
         let node = open(settings.clone(), &disk, &backend).await.unwrap();

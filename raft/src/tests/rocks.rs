@@ -122,7 +122,8 @@ async fn a_defragmentation_shrinks_state_and_log_while_writes_go_on() {
     let revision = churn(&node).await;
     let before = node.status();
     node.propose(Command::Compact { revision }).await.unwrap();
-    let (one, other) = (node.clone(), node.clone());
+    let one = node.clone();
+    let other = node.clone();
     let both = tokio::spawn(async move { tokio::join!(one.defragment(), other.defragment()) });
     let mut written = 0;
     while !both.is_finished() || written < 10 {
@@ -165,7 +166,8 @@ async fn damaged_files_are_an_error_that_names_them() {
 
 #[tokio::test]
 async fn the_log_can_lie_elsewhere_and_need_not_be_synced() {
-    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
     let log_dir = elsewhere.path().join("wal");
     let config = Config { log_dir: Some(log_dir.clone()), fsync: false, ..in_dir(dir.path()) };
     let node = Node::open(config.clone()).await.unwrap();
@@ -193,11 +195,13 @@ async fn a_log_of_an_earlier_version_is_refused_with_a_way_out() {
 #[tokio::test]
 async fn a_member_that_starts_from_a_checkpoint_is_independent() {
     let dir = tempfile::tempdir().unwrap();
-    let (original, checkpoint) = (dir.path().join("original"), dir.path().join("checkpoint"));
+    let original = dir.path().join("original");
+    let checkpoint = dir.path().join("checkpoint");
     let node = Node::open(in_dir(&original)).await.unwrap();
     write(&node, "before", "1").await;
     write(&node, "before", "2").await;
-    let (expected, revision) = (dump(&node), node.reader().revision());
+    let expected = dump(&node);
+    let revision = node.reader().revision();
     node.checkpoint(checkpoint.clone()).await.unwrap();
     assert!(node.checkpoint(checkpoint.clone()).await.is_err(), "the directory exists");
     write(&node, "after", "3").await;

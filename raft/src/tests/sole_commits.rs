@@ -35,7 +35,8 @@ async fn each_entry_is_synced_and_shown_at_once_and_raft_follows() {
     let disk = Arc::new(TestDisk::default());
     let node = open(config(), &disk, &Arc::new(MemoryBackend::new())).await.unwrap();
     write_ahead(&node).await;
-    let (before, syncs) = (node.status().index, disk.syncs());
+    let before = node.status().index;
+    let syncs = disk.syncs();
     for count in 1..=300 {
         write(&node, format!("key{}", count % 7), count.to_string()).await;
         let status = node.status();
@@ -52,7 +53,8 @@ async fn each_entry_is_synced_and_shown_at_once_and_raft_follows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flushes_and_changes_of_the_membership_find_their_place_among_the_commits() {
-    let (disk, backend) = (Arc::new(TestDisk::default()), Arc::new(MemoryBackend::new()));
+    let disk = Arc::new(TestDisk::default());
+    let backend = Arc::new(MemoryBackend::new());
     let node = open(Config { snapshot_entries: 20, ..config() }, &disk, &backend).await.unwrap();
     let id = node.status().member_id;
     let changes = async {

@@ -93,7 +93,8 @@ impl Cluster {
 
 /// Returns the scores of all plugins with a weight above 0.
 fn plugin_scores(class: &PodClass, scores: &NodeScores, raw: &RawPluginScores) -> Vec<PluginScore> {
-    let (normalized, weights) = (scores.to_array(), class.profile.weights.to_array());
+    let normalized = scores.to_array();
+    let weights = class.profile.weights.to_array();
     let raw = [
         Some(scores.fit),
         Some(scores.balanced_allocation),

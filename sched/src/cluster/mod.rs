@@ -440,7 +440,9 @@ impl Cluster {
     }
 
     fn place_in_parallel(&mut self, pods: &[Pod], chosen: &mut [Option<NodeId>]) {
-        let (state, placed, next) = (&self.state, &self.pods, &AtomicUsize::new(0));
+        let state = &self.state;
+        let placed = &self.pods;
+        let next = &AtomicUsize::new(0);
         let work = |worker: &mut PlacementWorker| {
             let mut done = Vec::new();
             loop {

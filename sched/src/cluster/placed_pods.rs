@@ -158,7 +158,8 @@ mod tests {
         #[test]
         fn it_is_a_map(steps in prop::collection::vec((0_u64..40, any::<bool>(), 0..1000), 0..400)) {
             let class = class();
-            let (mut placements, mut model) = (PlacedPods::default(), BTreeMap::new());
+            let mut placements = PlacedPods::default();
+            let mut model = BTreeMap::new();
             for (id, put, priority) in steps {
                 // Mixes neighbouring and distant ids.
                 let id = PodId(if id % 3 == 0 { id << 40 } else { id });

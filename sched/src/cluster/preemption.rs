@@ -278,7 +278,8 @@ impl Cluster {
             let placed = self.pods.get(*id).filter(|placed| placed.pod_state.priority < priority)?;
             // A pod that has not started counts as the youngest.
             let started = if placed.pod_state.started == 0 { u64::MAX } else { placed.pod_state.started };
-            let (class, priority) = (placed.class.clone(), placed.pod_state.priority);
+            let class = placed.class.clone();
+            let priority = placed.pod_state.priority;
             Some(PossibleVictim { id: *id, class, priority, started, live: !placed.pod_state.terminating })
         };
         let mut candidates: Vec<PossibleVictim> = pods_by_node.iter().filter_map(lower).collect();

@@ -117,7 +117,8 @@ impl Cluster {
         let placed = self.pods.get(id)?;
         let reservations = placed.reservations.as_ref().filter(|reservations| !reservations.devices.is_empty())?;
         let namespace = placed.class.template.namespace.clone();
-        let (plan, numbers) = (reservations.devices.clone(), reservations.device_reservations.clone());
+        let plan = reservations.devices.clone();
+        let numbers = reservations.device_reservations.clone();
         self.state.devices.retain(&namespace, &plan, &numbers);
         Some(DeviceReservation { namespace, plan, numbers })
     }

@@ -116,7 +116,8 @@ impl DeviceFilter {
                 }
                 let missing = |name: &str| state.devices.class(name).is_none();
                 if let Some(choice) = request.choices.iter().find(|choice| missing(&choice.class)) {
-                    let (request, class) = (request.full_name(choice), &choice.class);
+                    let request = request.full_name(choice);
+                    let class = &choice.class;
                     return refuse(format!("request {request}: device class {class} does not exist"));
                 }
             }

@@ -189,7 +189,9 @@ mod tests {
         let mut cache = SelectorCache::default();
         cache.set_language(Arc::new(Names(asked.clone())));
         cache.grow(20);
-        let (a, b, none) = ("a".into(), "b".into(), "".into());
+        let a = "a".into();
+        let b = "b".into();
+        let none = "".into();
         cache.acquire(&a);
         cache.acquire(&a);
         cache.acquire(&b);

@@ -138,7 +138,8 @@ impl ResourceColumns {
     /// Splits a demand if the profile disables capacity checks for some resources, or devices can provide some.
     pub fn split(&self, demand: &PodDemand, profile: &Profile, device_backed: &[ColumnAmount]) -> Option<SplitDemand> {
         let on = |filter| profile.filters.contains(filter);
-        let (resources, ports) = (on(Filter::NodeResourcesFit), on(Filter::NodePorts));
+        let resources = on(Filter::NodeResourcesFit);
+        let ports = on(Filter::NodePorts);
         let ignores_none = profile.ignored_resources.is_empty() && profile.ignored_groups.is_empty();
         if resources && ports && ignores_none && device_backed.is_empty() {
             return None;

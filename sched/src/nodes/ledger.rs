@@ -129,7 +129,8 @@ impl ResourceLedger {
     }
 
     fn cell(&self, column: u32, node: NodeId) -> (i64, &AtomicI64) {
-        let (row, column) = (node.index(), column as usize);
+        let row = node.index();
+        let column = column as usize;
         if column < HOT {
             let hot = &self.hot[row];
             return (hot.capacity.get(column).copied().unwrap_or(0), &hot.used[column]);
@@ -158,7 +159,8 @@ impl ResourceLedger {
 
     /// Sets a capacity. Returns the comparison with the old value.
     pub fn set_capacity(&mut self, column: u32, node: NodeId, capacity: i64) -> std::cmp::Ordering {
-        let (row, column) = (node.index(), column as usize);
+        let row = node.index();
+        let column = column as usize;
         let cell = match column.checked_sub(HOT) {
             None => &mut self.hot[row].capacity[column],
             Some(column) => &mut self.others[column][row].capacity,
@@ -268,7 +270,8 @@ mod loom_tests {
             let threads: Vec<_> = WANTED[..2]
                 .iter()
                 .map(|wanted| {
-                    let (ledger, wanted) = (ledger.clone(), *wanted);
+                    let ledger = ledger.clone();
+                    let wanted = *wanted;
                     thread::spawn(move || claim(ledger, wanted))
                 })
                 .collect();

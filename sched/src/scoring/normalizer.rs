@@ -90,7 +90,8 @@ impl ScoreNormalizer {
 
     /// Returns the normalized scores of a candidate, by index.
     pub fn normalized(&self, at: usize, key: &Key) -> NormalizedScores {
-        let (mut topology_spread, mut pod_affinity) = (0, 0);
+        let mut topology_spread = 0;
+        let mut pod_affinity = 0;
         if let Some(&(spread_score, affinity_score)) = self.raw.get(at) {
             if let Some(spread_score) = spread_score {
                 topology_spread = plugins::normalized_spread(spread_score, self.spread_score.0, self.spread_score.1);

@@ -129,7 +129,8 @@ impl CustomScoring {
     }
 
     fn fit(&self, ledger: &ResourceLedger, node: NodeId) -> i64 {
-        let (mut sum, mut weights) = (0, 0);
+        let mut sum = 0;
+        let mut weights = 0;
         for one in &self.fit {
             let capacity = ledger.capacity(one.capacity, node);
             if capacity == 0 {

@@ -312,7 +312,8 @@ impl NodeRanking {
         if let Some((nodes, positions)) = self.best_bucket(class) {
             // Each choice removes a node from the bucket and moves the last one to its place.
             for (random, left) in random.iter().zip((1..=nodes.len()).rev()) {
-                let (chosen, moved) = (nodes[(random % left as u64) as usize], nodes[left - 1]);
+                let chosen = nodes[(random % left as u64) as usize];
+                let moved = nodes[left - 1];
                 read += class.demand.amounts.iter().map(|take| state.ledger.used(take.column, chosen)).sum::<i64>();
                 read += i64::from(positions[chosen.index()].at) + i64::from(positions[moved.index()].at);
             }

@@ -293,8 +293,10 @@ impl TopologyCounts {
             sum.assign_domain(id, value);
         }
         let complete = |keys: &[usize]| keys.iter().all(|at| self.sums[*at].shares[id.index()].domain != NO_DOMAIN);
-        let (all_hard, all_soft) = (complete(&self.hard), complete(&self.soft) || !self.require_all_topologies);
-        let (mut affinity, mut taints) = (None, None);
+        let all_hard = complete(&self.hard);
+        let all_soft = complete(&self.soft) || !self.require_all_topologies;
+        let mut affinity = None;
+        let mut taints = None;
         for sum in &mut self.sums {
             let (spread, complete) = match sum.role {
                 TermRole::HardSpread(at) => (&class.pod_terms.hard_spread[at], all_hard),
@@ -339,7 +341,8 @@ impl TopologyCounts {
     /// Filter `PodTopologySpread`.
     pub fn check_spread(&self, class: &PodClass, cells: &[i64]) -> Result<(), Reason> {
         for &at in &self.hard {
-            let (sum, cell) = (&self.sums[at], cells[at]);
+            let sum = &self.sums[at];
+            let cell = cells[at];
             let TermRole::HardSpread(constraint) = sum.role else { continue };
             let SpreadTerm { max_skew, min_domains, self_match, .. } = class.pod_terms.hard_spread[constraint];
             if cell == MISSING {
@@ -356,7 +359,8 @@ impl TopologyCounts {
     pub fn check_affinity(&self, cells: &[i64]) -> Result<(), Reason> {
         let mut affine = true;
         let mut lacks_key = false;
-        let (mut anti, mut existing_anti) = (false, false);
+        let mut anti = false;
+        let mut existing_anti = false;
         for (sum, &cell) in self.sums.iter().zip(cells) {
             let here = |sum: &DomainCounts| if cell == MISSING { 0 } else { sum.count_of(cell) };
             match sum.role {
@@ -432,7 +436,8 @@ impl TopologyCounts {
     pub fn spread_score(&self, class: &PodClass, cells: &[i64], weights: &[f64]) -> i64 {
         let mut score = 0.0;
         for (at, weight) in self.soft.iter().zip(weights) {
-            let (sum, cell) = (&self.sums[*at], cells[*at]);
+            let sum = &self.sums[*at];
+            let cell = cells[*at];
             if let (TermRole::SoftSpread(constraint), true) = (sum.role, cell != MISSING) {
                 score +=
                     sum.count_of(cell) as f64 * weight + (class.pod_terms.soft_spread[constraint].max_skew - 1) as f64;
@@ -453,7 +458,8 @@ fn selects_itself(state: &ClusterState, class: &PodClass) -> bool {
 
 /// Creates the counts that a class needs, without nodes.
 fn sums(state: &ClusterState, class: &PodClass) -> Vec<DomainCounts> {
-    let (pod_terms, profile) = (&class.pod_terms, &class.profile);
+    let pod_terms = &class.pod_terms;
+    let profile = &class.profile;
     let existing_anti = profile.filters.contains(Filter::InterPodAffinity);
     let required = i64::from(profile.hard_pod_affinity_weight);
     let scores_affinity = profile.weights.pod_affinity != 0

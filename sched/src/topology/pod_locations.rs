@@ -108,7 +108,8 @@ mod tests {
     proptest! {
         #[test]
         fn changes_add_up_and_stay_few(steps in prop::collection::vec((0..6_u32, 0..5_u8), 0..2_000)) {
-            let (mut locations, mut model) = (PodLocations::default(), BTreeMap::<NodeId, NodePodCount>::new());
+            let mut locations = PodLocations::default();
+            let mut model = BTreeMap::<NodeId, NodePodCount>::new();
             for (node, step) in steps {
                 let node = NodeId(node);
                 let here = model.entry(node).or_default();

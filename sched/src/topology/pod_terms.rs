@@ -54,7 +54,8 @@ impl PodTerms {
         labels: &mut Interner,
     ) -> PodTerms {
         let on = |filter| profile.filters.contains(filter);
-        let (spread_enabled, affinity_enabled) = (on(Filter::PodTopologySpread), on(Filter::InterPodAffinity));
+        let spread_enabled = on(Filter::PodTopologySpread);
+        let affinity_enabled = on(Filter::InterPodAffinity);
         let label_set = pod_counts.acquire_label_set(&template.namespace, &template.labels);
         let mut pod_terms =
             PodTerms { label_set, require_all_topologies: !template.spread_defaulted, ..PodTerms::default() };

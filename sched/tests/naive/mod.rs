@@ -117,7 +117,8 @@ impl Naive {
                 short.push(format!("Insufficient {name}"));
             }
         };
-        let (asks, has) = (&pod.requests.resources, &node.allocatable);
+        let asks = &pod.requests.resources;
+        let has = &node.allocatable;
         check("cpu", asks.milli_cpu, self.sum(node, |pod| pod.requests.resources.milli_cpu), has.milli_cpu);
         check("memory", asks.memory, self.sum(node, |pod| pod.requests.resources.memory), has.memory);
         let ephemeral = self.sum(node, |pod| pod.requests.resources.ephemeral_storage);
@@ -219,7 +220,8 @@ impl Naive {
 
     fn fit(&self, pod: &PodTemplate, node: &NodeSpec) -> i64 {
         let profile = self.profile(pod);
-        let (mut sum, mut weights) = (0, 0);
+        let mut sum = 0;
+        let mut weights = 0;
         for (name, weight) in &profile.fit_resources {
             let Some((capacity, used, more)) = self.amounts(pod, node, name, true) else { continue };
             let wanted = used + more;
@@ -233,7 +235,8 @@ impl Naive {
                         None => shape[shape.len() - 1].1 * 10,
                         Some(0) => shape[0].1 * 10,
                         Some(i) => {
-                            let ((x0, y0), (x1, y1)) = (shape[i - 1], shape[i]);
+                            let (x0, y0) = shape[i - 1];
+                            let (x1, y1) = shape[i];
                             y0 * 10 + (y1 - y0) * 10 * (at - x0) / (x1 - x0)
                         }
                     }
@@ -292,7 +295,8 @@ impl Naive {
             let share = self.nodes.iter().filter(|node| size(node).is_some()).count() as f64 / self.nodes.len() as f64;
             sum += size(node).map_or(0, |size| (size as f64 * share) as i64);
         }
-        let (least, most) = (23 * mib, 1000 * mib * pod.images.len() as i64);
+        let least = 23 * mib;
+        let most = 1000 * mib * pod.images.len() as i64;
         100 * (sum.clamp(least, most) - least) / (most - least)
     }
 

@@ -177,7 +177,8 @@ impl Naive {
             score
         };
         let raws: Vec<i64> = feasible.iter().map(raw).collect();
-        let (least, most) = (raws.iter().min().copied().unwrap_or(0), raws.iter().max().copied().unwrap_or(0));
+        let least = raws.iter().min().copied().unwrap_or(0);
+        let most = raws.iter().max().copied().unwrap_or(0);
         let normal = |raw: &i64| {
             if most == least { 0 } else { (100.0 * ((raw - least) as f64 / (most - least) as f64)) as i64 }
         };

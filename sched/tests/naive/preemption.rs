@@ -68,7 +68,8 @@ impl Naive {
         ];
         let now = self.rejects(pod, name).into_iter().next().ok_or_else(Vec::new)?;
         let node = self.nodes.iter().find(|node| node.name == *name).expect("present");
-        let (asks, has) = (&pod.requests.resources, &node.allocatable);
+        let asks = &pod.requests.resources;
+        let has = &node.allocatable;
         let profile = self.profile(pod);
         let ignored = profile.ignored_resources.iter().chain(&profile.ignored_groups).count() > 0;
         let looked = if ignored { &[][..] } else { &asks.extended };

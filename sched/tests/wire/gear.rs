@@ -125,7 +125,9 @@ fn constraint(constraint: &DeviceConstraint) -> Value {
 /// Returns `status.allocation` of a claim.
 pub fn allocation(allocation: &Allocation) -> Value {
     let result = |(at, one): (usize, &AllocatedDevice)| {
-        let (driver, pool, device) = (&*one.driver, &*one.pool, &*one.device);
+        let driver = &*one.driver;
+        let pool = &*one.pool;
+        let device = &*one.device;
         let mut value = json!({ "request": &*one.request, "driver": driver, "pool": pool, "device": device });
         if one.admin {
             value["adminAccess"] = json!(true);

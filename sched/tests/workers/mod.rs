@@ -111,7 +111,8 @@ impl World {
             })
             .collect();
         let pods: Vec<Pod> = batch.iter().map(|(_, pod)| pod.clone()).collect();
-        let (mut placed, mut pending) = (HashMap::<Arc<str>, Vec<usize>>::new(), BTreeSet::new());
+        let mut placed = HashMap::<Arc<str>, Vec<usize>>::new();
+        let mut pending = BTreeSet::new();
         for ((at, pod), decision) in batch.iter().zip(self.core.schedule(&pods)) {
             match decision {
                 Decision::Bound(node) => {
@@ -195,7 +196,8 @@ impl World {
         }
         for _ in 0..self.random.random_range(0..8) {
             self.next += 1;
-            let (id, at) = (PodId(self.next), self.random.random_range(0..self.templates.len()));
+            let id = PodId(self.next);
+            let at = self.random.random_range(0..self.templates.len());
             let name: Arc<str> = format!("node-{}", self.random.random_range(0..NODES)).into();
             self.core.add_pod(id, &name, &self.templates[at], PodState::default());
             self.held.insert(id, Held { node: name, template: at });
@@ -219,7 +221,8 @@ fn workers_never_over_commit_and_leave_nothing_pending_that_fits() {
     let mut random = StdRng::seed_from_u64(seed);
     let templates = (0..TEMPLATES).map(|_| apart(&mut random)).collect();
     let core = Cluster::new(WORKERS, seed);
-    let (nodes, held) = (BTreeMap::new(), HashMap::new());
+    let nodes = BTreeMap::new();
+    let held = HashMap::new();
     let mut world = World { random, core, nodes, templates, held, next: 0, claims: 0 };
     (0..NODES).for_each(|at| world.put_node(at));
     let mut batches = 0_u64;

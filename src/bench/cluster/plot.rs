@@ -35,7 +35,9 @@ pub fn svg(report: &Scheduling) -> String {
         FRAME.mark_left(&mut svg, y(pods * share), format_args!("{:.0}", pods * share));
         FRAME.mark_below(&mut svg, x(span * share), format_args!("{:.2} s", span * share));
     }
-    let (to, high, low) = (x(pods / AIM), y(pods), y(0.0));
+    let to = x(pods / AIM);
+    let high = y(pods);
+    let low = y(0.0);
     svg.line(format_args!(
         r##"<line x1="{left}" y1="{low:.1}" x2="{to:.1}" y2="{high:.1}" stroke="#999" stroke-dasharray="4 3"/>"##
     ));

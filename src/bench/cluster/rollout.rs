@@ -224,7 +224,8 @@ async fn roll_out(server: &Server, pods: u32, bar: &ProgressBar) -> Result<Rollo
     }));
     let reflector = Reflector::all(server.client.clone(), Gvr::PODS);
     let watching = tokio::spawn(reflector.run(cache.clone(), {
-        let (stages, bar) = (stages.clone(), bar.clone());
+        let stages = stages.clone();
+        let bar = bar.clone();
         move |deltas| {
             let now = Instant::now();
             let mut stages = stages.lock();

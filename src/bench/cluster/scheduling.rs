@@ -65,7 +65,8 @@ impl Keyed for Pod {
 
 /// Runs the workload.
 pub async fn run(options: &ClusterBench) -> Result<Scheduling> {
-    let (nodes, pods) = (options.nodes as usize, options.pods as usize);
+    let nodes = options.nodes as usize;
+    let pods = options.pods as usize;
     let room = nodes * NODE_PODS.min(NODE_MILLIS / POD_MILLIS);
     ensure!(pods + options.singles as usize <= room, "{nodes} nodes have room for {room} pods in all");
     let folder = options.folder()?;
@@ -96,7 +97,8 @@ pub async fn run(options: &ClusterBench) -> Result<Scheduling> {
         stop.clone(),
     ));
     metrics.wait_leading().await;
-    let (began, before) = (Instant::now(), cpu_seconds()?);
+    let began = Instant::now();
+    let before = cpu_seconds()?;
     let mut curve = vec![(0.0, 0)];
     loop {
         let bound = metrics.attempts(Attempt::Scheduled);
@@ -107,7 +109,8 @@ pub async fn run(options: &ClusterBench) -> Result<Scheduling> {
         ensure!(began.elapsed() < DEADLINE, "{bound} of {pods} pods were bound after 10 minutes");
         tokio::time::sleep(LOOK).await;
     }
-    let (seconds, cpu) = (began.elapsed().as_secs_f64(), cpu_seconds()? - before);
+    let seconds = began.elapsed().as_secs_f64();
+    let cpu = cpu_seconds()? - before;
     audit(&bench, pods).await?;
 
     bar.set_message("one at a time");

@@ -35,7 +35,8 @@ impl Machine {
     async fn make_backup(&self, uid: &str, name: String) -> Result<Backup> {
         let running = self.clusters.lock().get(uid).cloned().context("the control plane does not run")?;
         // The lock admits one named backup at a time.
-        let (processes, archive) = (running.processes.lock().await, self.archive(uid));
+        let processes = running.processes.lock().await;
+        let archive = self.archive(uid);
         anyhow::ensure!(processes.control_plane.is_some(), "the control plane does not run");
         let made = async {
             let revision = processes.request(&MemberRequest::Checkpoint(archive.begin(false)?)).await?;
@@ -46,7 +47,9 @@ impl Machine {
 
     async fn stage(&self, uid: &str, seed: &Seed, staged: &StagedSeed) -> Result<()> {
         let take_backup = |source: &str, point: &RestorePoint| {
-            let (staged, archive, point) = (staged.clone(), self.archive(source), point.clone());
+            let staged = staged.clone();
+            let archive = self.archive(source);
+            let point = point.clone();
             blocking(move || staged.take_backup(&archive, &point))
         };
         match seed {
@@ -63,7 +66,9 @@ impl Machine {
                 taken.map(drop).context("the control plane of the source does not run")
             }
             Seed::Upload(id) => {
-                let (uploads, id, staged) = (self.uploads(), id.clone(), staged.clone());
+                let uploads = self.uploads();
+                let id = id.clone();
+                let staged = staged.clone();
                 blocking(move || uploads.stage(&id, &staged)).await
             }
         }
@@ -71,7 +76,8 @@ impl Machine {
 
     /// The cluster is stopped only when its new data is complete.
     async fn plant(&self, uid: &str, seed: &Seed, min_revision: i64) -> Result<()> {
-        let (folder, uploads) = (self.folder(uid), self.uploads());
+        let folder = self.folder(uid);
+        let uploads = self.uploads();
         let is_fork = !matches!(seed, Seed::Restore(_));
         if is_fork && PendingSeed::find(&folder)?.is_some() {
             return Ok(());
@@ -96,7 +102,8 @@ impl Machine {
 #[async_trait]
 impl BackupHost for Machine {
     async fn backups(&self, uid: &str) -> Result<Vec<Backup>, HostError> {
-        let (synced, archive) = (self.request(uid, &MemberRequest::Sync).await, self.archive(uid));
+        let synced = self.request(uid, &MemberRequest::Sync).await;
+        let archive = self.archive(uid);
         let mut backups = archive.list().map_err(failed)?;
         for backup in backups.iter_mut().filter(|backup| synced.is_err() && backup.end.is_none()) {
             backup.end = Some(archive.last_change(backup));
@@ -121,12 +128,14 @@ impl BackupHost for Machine {
     }
 
     async fn delete_backup(&self, uid: &str, name: &str) -> Result<(), HostError> {
-        let (archive, name) = (self.archive(uid), name.to_owned());
+        let archive = self.archive(uid);
+        let name = name.to_owned();
         blocking(move || archive.remove(&name)).await.map_err(failed)
     }
 
     async fn upload(&self, id: &str, part: UploadPart) -> Result<bool, HostError> {
-        let (uploads, id) = (self.uploads(), id.to_owned());
+        let uploads = self.uploads();
+        let id = id.to_owned();
         blocking(move || uploads.add(&id, part)).await.map_err(failed)
     }
 

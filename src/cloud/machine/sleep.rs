@@ -26,7 +26,8 @@ impl Machine {
 #[async_trait]
 impl SleepHost for Machine {
     async fn sleep(&self, control_plane: &ControlPlane, min_idle: Option<Duration>) -> Result<bool, HostError> {
-        let (uid, running) = (&control_plane.uid, self.cluster(&control_plane.uid));
+        let uid = &control_plane.uid;
+        let running = self.cluster(&control_plane.uid);
         let mut processes = running.processes.lock().await;
         let processes = &mut *processes;
         let members = match &mut processes.members {

@@ -190,7 +190,8 @@ impl Chaos {
     fn leave_behind(&self, leader: u64) {
         let others: Vec<u64> = self.ids().into_iter().filter(|id| *id != leader).collect();
         let Some(last) = self.dice.pick(&others) else { return };
-        let (lasting, slow) = (self.dice.ms(500, 2_000), self.dice.between(50, 600));
+        let lasting = self.dice.ms(500, 2_000);
+        let slow = self.dice.between(50, 600);
         self.note(format!("member {last} is left behind for {} ms", lasting.as_millis()));
         let ways: Vec<_> = self.ids().into_iter().map(|other| (other, last)).collect();
         self.world.net.cut(ways.clone());
@@ -248,7 +249,8 @@ impl Chaos {
     }
 
     fn strike_at(&self, victim: &Member) {
-        let (how, down) = (self.crash(), self.dice.ms(0, 1_500));
+        let how = self.crash();
+        let down = self.dice.ms(0, 1_500);
         self.note(format!("member {} ends: {how:?}, for {} ms", victim.id, down.as_millis()));
         victim.kill(&self.world, how, down);
     }
@@ -266,7 +268,8 @@ impl Chaos {
     /// Crashes the leader when it has applied an entry or soon after. Its client may have the response, while the
     /// followers do not know yet that the entry is committed.
     fn aim(&self) {
-        let (how, down) = (self.crash(), self.dice.ms(0, 1_500));
+        let how = self.crash();
+        let down = self.dice.ms(0, 1_500);
         let moments = [Moment::Applied, Moment::Quiet, Moment::Renewed, Moment::Renewed];
         let moment = self.dice.pick(&moments).unwrap_or(Moment::Applied);
         // The client already has the response to its renewal.
@@ -379,7 +382,8 @@ impl Chaos {
         if std::mem::replace(&mut self.had_outage, true) {
             return;
         }
-        let (down, all) = (self.dice.ms(OUTAGE.0, OUTAGE.1), self.dice.percent(20));
+        let down = self.dice.ms(OUTAGE.0, OUTAGE.1);
+        let all = self.dice.percent(20);
         self.note(format!("all but leader {} are without power for {} ms", leader.id, down.as_millis()));
         for member in self.world.members().iter().filter(|member| all || member.id != leader.id) {
             member.kill(&self.world, Crash::Power { kept: 0 }, down);

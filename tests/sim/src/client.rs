@@ -63,7 +63,8 @@ pub fn leased(id: i64, side: &str) -> String {
 }
 
 fn put(key: &str, number: u64, lease: i64) -> Put {
-    let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), number.to_string().into());
+    let key = Bytes::copy_from_slice(key.as_bytes());
+    let value = number.to_string().into();
     Put { key, value, lease, ..Put::default() }
 }
 
@@ -162,7 +163,8 @@ impl Client {
     /// Reads all keys of a range at one revision, linearizably with `barrier`.
     async fn look(&mut self, range: KeyRange, at: i64, barrier: bool) -> Result<RangeResponse, Lost> {
         let start = self.world.tick();
-        let (world, whole) = (self.world.clone(), range == everything());
+        let world = self.world.clone();
+        let whole = range == everything();
         let found = self
             .ask(async move |node| {
                 if barrier {
@@ -190,7 +192,8 @@ impl Client {
 
     /// Runs a client that reads and writes.
     async fn write(mut self) {
-        let (mut revision, mut known) = (1, [None; REGISTERS]);
+        let mut revision = 1;
+        let mut known = [None; REGISTERS];
         while !self.world.is_ending() {
             pause(self.dice.ms(0, 40)).await;
             let at = self.dice.below(REGISTERS as u64) as usize;
@@ -252,7 +255,9 @@ impl Client {
     }
 
     async fn put(&mut self, at: usize) {
-        let (start, number, key) = (self.world.tick(), self.world.number(), register(at));
+        let start = self.world.tick();
+        let number = self.world.number();
+        let key = register(at);
         let answer = self.propose(Command::Put(put(&key, number, 0))).await;
         self.sent(&key, number, &answer);
         self.done(at, start, &answer, Wanted::Put, number);
@@ -260,7 +265,8 @@ impl Client {
 
     /// Puts a large value that takes long on a slow link: a number with many leading zeros.
     async fn put_large(&mut self) {
-        let (number, length) = (self.world.number(), self.dice.between(200_000, 1_400_000) as usize);
+        let number = self.world.number();
+        let length = self.dice.between(200_000, 1_400_000) as usize;
         let key = format!("large/{number}");
         self.world.note(format!("{key} is to have {length} bytes"));
         let number_in_full = format!("{number:020}");
@@ -272,7 +278,9 @@ impl Client {
 
     /// Deletes a register. The transaction also writes a number to a mark, which later shows whether it took effect.
     async fn delete(&mut self, at: usize) {
-        let (start, number, key) = (self.world.tick(), self.world.number(), mark(at));
+        let start = self.world.tick();
+        let number = self.world.number();
+        let key = mark(at);
         let delete = Op::DeleteRange(DeleteRange { range: one(&register(at)), prev_kv: false });
         let txn = Txn { compares: vec![], success: vec![delete, Op::Put(put(&key, number, 0))], failure: vec![] };
         let answer = self.propose(Command::Txn(txn)).await;
@@ -281,7 +289,9 @@ impl Client {
     }
 
     async fn swap(&mut self, at: usize, from: Value) {
-        let (start, number, key) = (self.world.tick(), self.world.number(), register(at));
+        let start = self.world.tick();
+        let number = self.world.number();
+        let key = register(at);
         let target = match from {
             Some(from) => CompareTarget::Value(from.to_string().into()),
             None => CompareTarget::CreateRevision(0),
@@ -312,7 +322,8 @@ impl Client {
     async fn lease(mut self) {
         while !self.world.is_ending() {
             pause(self.dice.ms(20, 400)).await;
-            let (id, ttl) = (self.world.number() as i64, self.dice.pick(&[1, 1, 2, 4, 6]).unwrap_or(1));
+            let id = self.world.number() as i64;
+            let ttl = self.dice.pick(&[1, 1, 2, 4, 6]).unwrap_or(1);
             let start = self.world.now();
             if self.propose(Command::LeaseGrant { id, ttl: ttl as i64 }).await.is_err() {
                 continue;

@@ -33,7 +33,8 @@ pub async fn holds(world: &Arc<World>) {
 async fn attempt(world: &Arc<World>) -> Option<()> {
     let (from, old) = leader(world)?;
     let new = with_vote(world).into_iter().find(|node| node.status().member_id != from.id)?;
-    let (to, begun) = (new.status().member_id, world.now());
+    let to = new.status().member_id;
+    let begun = world.now();
     let leases: Vec<i64> = (0..LEASES).map(|_| world.number() as i64).collect();
     for id in leases.iter().copied() {
         old.propose(Command::LeaseGrant { id, ttl: TTL.as_secs() as i64 }).await.ok()?;

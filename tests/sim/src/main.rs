@@ -113,7 +113,11 @@ fn main() -> ExitCode {
         return if outcome.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     let begun = Instant::now();
-    let (mut failed, mut answers, mut revisions, mut entries, mut lasted) = (Vec::new(), 0, 0, 0, 0.0);
+    let mut failed = Vec::new();
+    let mut answers = 0;
+    let mut revisions = 0;
+    let mut entries = 0;
+    let mut lasted = 0.0;
     for seed in asked.from..asked.from + asked.seeds {
         let outcome = run(seed, false);
         answers += outcome.answers;

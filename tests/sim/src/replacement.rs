@@ -32,7 +32,8 @@ impl Replacement {
     }
 
     pub async fn make(self) {
-        let (id, learner) = (self.newcomer, self.dice.percent(50));
+        let id = self.newcomer;
+        let learner = self.dice.percent(50);
         let add = || Change::Add { id, peer_urls: vec![url(id)], learner };
         // The new member is added before or after the removal. A member without its disk is removed first, because it
         // no longer counts for the quorum.

@@ -108,7 +108,8 @@ impl World {
     }
 
     fn outcome(&self) -> Outcome {
-        let (observations, truth) = (self.observations.lock(), self.truth.lock());
+        let observations = self.observations.lock();
+        let truth = self.truth.lock();
         let mut violations = self.violations.lock().clone();
         let mut check = |invariant, check: &dyn Fn(&mut Vec<String>)| {
             let mut found = Vec::new();
@@ -132,7 +133,9 @@ impl World {
         }
         violations.extend(crate::panics::take().into_iter().map(|what| Violation { invariant: "panic", what }));
         let lasted = truth.steps.last_key_value().map_or(Duration::ZERO, |(_, step)| step.at);
-        let (answers, revisions, entries) = (observations.answers.len(), truth.revision(), truth.entries.len() as u64);
+        let answers = observations.answers.len();
+        let revisions = truth.revision();
+        let entries = truth.entries.len() as u64;
         drop((observations, truth));
         let trace = self.trace.lock();
         Outcome {

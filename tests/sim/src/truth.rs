@@ -28,7 +28,9 @@ impl Change {
     pub fn of(event: &Event) -> Change {
         let kv = &event.kv;
         let value = (event.kind == EventKind::Put).then(|| kv.value.clone());
-        let (create, version, lease) = (kv.create_revision, kv.version, kv.lease);
+        let create = kv.create_revision;
+        let version = kv.version;
+        let lease = kv.lease;
         Change { key: String::from_utf8_lossy(&kv.key).into_owned(), value, create, version, lease }
     }
 

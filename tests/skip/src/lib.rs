@@ -86,7 +86,8 @@ mod tests {
             let mut child = Command::new(std::env::current_exe().expect("the test has a path"));
             child.args(["--exact", test]).env(PROGRAM, "").env("CI", ci).output().expect("the test starts")
         };
-        let (local, in_ci) = (run(""), run("true"));
+        let local = run("");
+        let in_ci = run("true");
         let printed = String::from_utf8_lossy(&local.stderr);
         assert!(local.status.success() && printed.starts_with(&format!("SKIPPED: {test}: ")), "{local:?}");
         assert!(!in_ci.status.success(), "{in_ci:?}");

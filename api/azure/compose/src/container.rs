@@ -190,7 +190,8 @@ impl Converter<'_> {
             pod["securityContext"]["sysctls"] = list.into();
         }
         if let Some(groups) = service.get("group_add") {
-            let (mut ids, mut names) = (Vec::new(), Vec::new());
+            let mut ids = Vec::new();
+            let mut names = Vec::new();
             for group in groups.items()? {
                 group.number::<u32>().map_or_else(|_| names.push(group.path.clone()), |id| ids.push(id));
             }

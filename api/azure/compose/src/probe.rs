@@ -31,7 +31,8 @@ impl Converter<'_> {
             },
         };
         let seconds = |key, default| check.get(key).map_or(Ok(default), |field| field.seconds());
-        let (interval, timeout) = (seconds("interval", 30)?.max(1), seconds("timeout", 30)?.max(1));
+        let interval = seconds("interval", 30)?.max(1);
+        let timeout = seconds("timeout", 30)?.max(1);
         let retries = check.get("retries").map_or(Ok(3), |retries| retries.number::<u32>())?.max(1);
         let probe = json!({
             "exec": {"command": command},

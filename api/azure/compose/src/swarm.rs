@@ -58,7 +58,8 @@ fn security_options(privileges: &Json) -> Vec<&'static str> {
 
 /// One service. Volumes, configs and secrets that it uses are declared in `file`.
 fn convert(spec: &Json, stack: &str, file: &mut Json) -> Json {
-    let (task, container) = (&spec["TaskTemplate"], &spec["TaskTemplate"]["ContainerSpec"]);
+    let task = &spec["TaskTemplate"];
+    let container = &spec["TaskTemplate"]["ContainerSpec"];
     let mut service = json!({});
     // An image is pinned by its digest: `nginx:1.27@sha256:...`.
     let image = container["Image"].as_str().unwrap_or_default();

@@ -122,7 +122,8 @@ impl Converter<'_> {
     fn routes(&self, field: &Field, rule: &str) -> Vec<Route> {
         let mut routes = Vec::new();
         for alternative in rule.split("||") {
-            let (mut hosts, mut paths) = (Vec::new(), Vec::new());
+            let mut hosts = Vec::new();
+            let mut paths = Vec::new();
             let mut is_whole = true;
             for matcher in alternative.split("&&") {
                 let matcher = matcher.trim().trim_start_matches('(');

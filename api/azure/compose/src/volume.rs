@@ -148,7 +148,8 @@ impl Converter<'_> {
     /// data, which needs a volume.
     fn local_folder(&self, path: &str) -> Option<Vec<(String, Vec<u8>)>> {
         let names = path.starts_with('.').then(|| (self.options.list)(Path::new(path)).ok())??;
-        let (mut entries, mut size) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut size = 0;
         for name in names {
             let content = self.local_file(&format!("{path}/{name}"))?;
             size = Some(size + content.len()).filter(|size| *size <= MAX_FILE)?;

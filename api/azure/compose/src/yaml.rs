@@ -114,7 +114,8 @@ fn resolve_map(pairs: Vec<(YamlNode, YamlNode)>) -> Result<Value, ComposeError> 
     let mut entries: Vec<(String, Node)> = Vec::new();
     let mut merged: Vec<(String, Node)> = Vec::new();
     for (key, value) in pairs {
-        let (key, value) = (resolve(key)?, resolve(value)?);
+        let key = resolve(key)?;
+        let value = resolve(value)?;
         match key.value {
             Value::Scalar { text, is_plain: true } if text == "<<" => merge(&mut merged, value)?,
             Value::Scalar { text, .. } if entries.iter().any(|(known, _)| *known == text) => {

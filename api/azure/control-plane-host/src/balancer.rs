@@ -55,7 +55,9 @@ impl Backend {
     fn new(port: u16, credentials: &Kubeconfig) -> Result<Backend> {
         let config = Kubeconfig { server: format!("https://127.0.0.1:{port}"), ..credentials.clone() };
         let health = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
-        let (responds, failures, connections) = (AtomicBool::new(true), AtomicUsize::new(0), AtomicUsize::new(0));
+        let responds = AtomicBool::new(true);
+        let failures = AtomicUsize::new(0);
+        let connections = AtomicUsize::new(0);
         Ok(Backend { port, health, responds, failures, connections, outage: Mutex::default() })
     }
 
@@ -172,7 +174,8 @@ impl Balancer {
         let accepting = tokio::spawn(accept(listener, backends.clone(), clients.clone(), Some(ranges)));
         let internal = tokio::spawn(accept(internal, backends.clone(), Arc::default(), None));
         let changed = Arc::new(Notify::new());
-        let (watched, change) = (backends.clone(), changed.clone());
+        let watched = backends.clone();
+        let change = changed.clone();
         let watching = tokio::spawn(async move { watched.watch(&change).await });
         let _tasks = [accepting, internal, watching].map(AbortOnDropHandle::new);
         Ok(Balancer { backends, changed, clients, internal_port, _tasks })
@@ -229,7 +232,9 @@ async fn accept(
     ranges: Option<watch::Receiver<AuthorizedRanges>>,
 ) {
     let handle = |client, from: SocketAddr| {
-        let (backends, clients, ranges) = (backends.clone(), clients.clone(), ranges.clone());
+        let backends = backends.clone();
+        let clients = clients.clone();
+        let ranges = ranges.clone();
         async move {
             // An address outside of the ranges never gets here, so it wakes no cluster.
             let served = async {
@@ -291,7 +296,8 @@ mod tests {
         let credentials = credentials();
         // The client comes before there is a server.
         let early = tokio::spawn(connect(port));
-        let ((a, serving_a), (b, _serving_b)) = (server("a").await, server("b").await);
+        let (a, serving_a) = server("a").await;
+        let (b, _serving_b) = server("b").await;
         balancer.set([a, b], &credentials).unwrap();
         let (mut first, first_name) = early.await.unwrap();
         let (mut second, second_name) = connect(port).await;
@@ -314,7 +320,8 @@ mod tests {
     #[tokio::test]
     async fn a_client_keeps_a_cluster_awake_and_waits_for_one_that_sleeps() {
         let port = kelson_benches::free_port().unwrap();
-        let (ranges, waiting) = (watch::Sender::default(), Arc::new(Notify::new()));
+        let ranges = watch::Sender::default();
+        let waiting = Arc::new(Notify::new());
         let balancer = Balancer::start(port, ranges.subscribe()).await.unwrap();
         let (a, _serving) = server("a").await;
         balancer.set([a], &credentials()).unwrap();
@@ -332,11 +339,13 @@ mod tests {
     #[tokio::test]
     async fn a_server_that_accepts_and_does_not_respond_loses_its_connections() {
         let backends = Backends::default();
-        let ((silent, _a), (other, _b)) = (server("s").await, server("o").await);
+        let (silent, _a) = server("s").await;
+        let (other, _b) = server("o").await;
         let credentials = credentials();
         *backends.0.lock() = [silent, other].map(|port| Arc::new(Backend::new(port, &credentials).unwrap())).to_vec();
         let all = backends.all();
-        let (silent, other) = (&all[0], &all[1]);
+        let silent = &all[0];
+        let other = &all[1];
         let outage = silent.outage.lock().clone();
         for _ in 0..FAILURES {
             assert!(silent.responds.load(Ordering::Relaxed));

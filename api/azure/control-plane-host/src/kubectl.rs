@@ -37,7 +37,8 @@ pub async fn run(folder: &Path, kubeconfig: &Path, arguments: &[String]) -> Resu
     command.env("HOME", &empty).env("TMPDIR", &empty).env("PATH", &empty);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("kubectl cannot be run on this machine")?;
-    let (output, errors) = (read(child.stdout.take(), MAX_OUTPUT), read(child.stderr.take(), MAX_ERRORS));
+    let output = read(child.stdout.take(), MAX_OUTPUT);
+    let errors = read(child.stderr.take(), MAX_ERRORS);
     let ended = tokio::time::timeout(TIMEOUT, async { tokio::try_join!(output, errors, child.wait()) }).await;
     let (output, errors, status) =
         ended.with_context(|| format!("kubectl took longer than {} s", TIMEOUT.as_secs()))??;

@@ -36,7 +36,8 @@ impl NodeStart {
 
     /// A token that is cancelled when the nodes of the cluster in `folder` no longer count as starting.
     pub fn ended(folder: &Path) -> CancellationToken {
-        let (path, ended) = (folder.join(FILE), CancellationToken::new());
+        let path = folder.join(FILE);
+        let ended = CancellationToken::new();
         let guard = ended.clone().drop_guard();
         let is_starting = move || {
             File::open(&path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(std::fs::TryLockError::WouldBlock)))

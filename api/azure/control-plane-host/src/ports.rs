@@ -100,7 +100,8 @@ mod tests {
     #[test]
     fn two_regions_do_not_take_the_same_port_before_either_listens() {
         // In one process both search from the same place on.
-        let (one, other) = (Ports::default(), Ports::default());
+        let one = Ports::default();
+        let other = Ports::default();
         assert_ne!(one.take().unwrap(), other.take().unwrap());
     }
 

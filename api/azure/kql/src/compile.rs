@@ -54,7 +54,8 @@ impl<'a> QueryRun<'a> {
             }
             Expr::Binary(operator, left, right, place) => self.binary(*operator, left, right, *place, scope)?,
             Expr::Match { how, is_negated, ignores_case, value, pattern, place } => {
-                let (value, pattern) = (self.compile(value, scope)?, self.compile(pattern, scope)?);
+                let value = self.compile(value, scope)?;
+                let pattern = self.compile(pattern, scope)?;
                 if *how == Match::Regex {
                     let regex = regex(pattern.as_constant(), *place)?;
                     TypedExpr::new(
@@ -62,18 +63,23 @@ impl<'a> QueryRun<'a> {
                         Type::Bool,
                     )
                 } else {
-                    let (value, pattern) = (value.expr.into(), pattern.expr.into());
-                    let (how, is_negated, ignores_case) = (*how, *is_negated, *ignores_case);
+                    let value = value.expr.into();
+                    let pattern = pattern.expr.into();
+                    let how = *how;
+                    let is_negated = *is_negated;
+                    let ignores_case = *ignores_case;
                     TypedExpr::new(Compiled::Match { how, is_negated, ignores_case, value, pattern }, Type::Bool)
                 }
             }
             Expr::HasEach { needs_all, value, list } => {
-                let (value, list) = (self.compile(value, scope)?.expr.into(), self.list(list, scope)?);
+                let value = self.compile(value, scope)?.expr.into();
+                let list = self.list(list, scope)?;
                 TypedExpr::new(Compiled::HasEach { needs_all: *needs_all, value, list }, Type::Bool)
             }
             Expr::In { is_negated, ignores_case, value, list } => {
                 let value = self.compile(value, scope)?.expr.into();
-                let (mut constants, mut others) = (HashSet::new(), Vec::new());
+                let mut constants = HashSet::new();
+                let mut others = Vec::new();
                 for item in self.list(list, scope)? {
                     match item {
                         Compiled::Constant(item) => {
@@ -82,12 +88,15 @@ impl<'a> QueryRun<'a> {
                         other => others.push(other),
                     }
                 }
-                let (is_negated, ignores_case) = (*is_negated, *ignores_case);
+                let is_negated = *is_negated;
+                let ignores_case = *ignores_case;
                 TypedExpr::new(Compiled::In { is_negated, ignores_case, value, constants, others }, Type::Bool)
             }
             Expr::Between { is_negated, value, from, to } => {
                 let compile = |expr| Ok::<_, KqlError>(Box::new(self.compile(expr, scope)?.expr));
-                let (value, from, mut to) = (compile(value)?, compile(from)?, compile(to)?);
+                let value = compile(value)?;
+                let from = compile(from)?;
+                let mut to = compile(to)?;
                 // `between (start .. 1h)`: the end is a span behind the start.
                 if let (Compiled::Constant(Value::Time(from)), Compiled::Constant(Value::Span(span))) = (&*from, &*to) {
                     *to = Compiled::Constant(Value::Time(from.saturating_add(*span)));
@@ -179,7 +188,8 @@ impl<'a> QueryRun<'a> {
         place: Place,
         scope: &ColumnScope,
     ) -> Result<TypedExpr, KqlError> {
-        let (left, right) = (self.compile(left, scope)?, self.compile(right, scope)?);
+        let left = self.compile(left, scope)?;
+        let right = self.compile(right, scope)?;
         use Binary::{Add, Divide, Modulo, Multiply, Subtract};
         let is_arithmetic = matches!(operator, Add | Subtract | Multiply | Divide | Modulo);
         let kind = if is_arithmetic { arithmetic_type(operator, left.kind, right.kind) } else { Type::Bool };
@@ -216,7 +226,8 @@ impl<'a> QueryRun<'a> {
             return Err(place.error(format!("there is no function {name}(){near}")));
         };
         if !(function.least..=function.most).contains(&arguments.len()) {
-            let (least, most) = (function.least, function.most);
+            let least = function.least;
+            let most = function.most;
             let wanted = if least == most { least.to_string() } else { format!("{least} to {most}") };
             return Err(place.error(format!("{name}() takes {wanted} arguments, not {}", arguments.len())));
         }

@@ -25,7 +25,9 @@ pub fn parse_datetime(text: &str) -> Option<Ticks> {
         None => (text, ""),
     };
     let mut parts = day.splitn(3, ['-', '/']).map(|part| part.parse::<i32>().ok());
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next().unwrap_or(Some(1))?);
+    let year = parts.next()??;
+    let month = parts.next()??;
+    let day = parts.next().unwrap_or(Some(1))?;
     let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
     let date = Date::from_calendar_date(year, month, u8::try_from(day).ok()?).ok()?;
     let offset_at = clock.find(['+', '-']);
@@ -93,7 +95,9 @@ pub fn unit_ticks(unit: &str) -> Option<Ticks> {
 /// Reads an ISO 8601 duration as Azure's clients write it: `PT1H`, `PT3600.0S`, `P7D`.
 pub fn parse_iso_duration(text: &str) -> Option<Ticks> {
     let mut rest = text.strip_prefix('P')?;
-    let (mut total, mut in_time, mut is_empty) = (0.0, false, true);
+    let mut total = 0.0;
+    let mut in_time = false;
+    let mut is_empty = true;
     while !rest.is_empty() {
         if let Some(time) = rest.strip_prefix('T') {
             (rest, in_time) = (time, true);
@@ -133,12 +137,15 @@ pub fn format_datetime(at: Ticks) -> String {
 
 /// `1.02:03:04.5000000`, without days and fraction where they are 0.
 pub fn format_timespan(span: Ticks) -> String {
-    let (sign, size) = (if span < 0 { "-" } else { "" }, span.unsigned_abs());
+    let sign = if span < 0 { "-" } else { "" };
+    let size = span.unsigned_abs();
     let unit = |ticks: Ticks| ticks.unsigned_abs();
     let days = size / unit(DAY);
     let days = if days == 0 { String::new() } else { format!("{days}.") };
-    let (hours, minutes) = (size % unit(DAY) / unit(HOUR), size % unit(HOUR) / unit(MINUTE));
-    let (seconds, fraction) = (size % unit(MINUTE) / unit(TICKS_PER_SECOND), size % unit(TICKS_PER_SECOND));
+    let hours = size % unit(DAY) / unit(HOUR);
+    let minutes = size % unit(HOUR) / unit(MINUTE);
+    let seconds = size % unit(MINUTE) / unit(TICKS_PER_SECOND);
+    let fraction = size % unit(TICKS_PER_SECOND);
     let fraction = if fraction == 0 { String::new() } else { format!(".{fraction:07}") };
     format!("{sign}{days}{hours:02}:{minutes:02}:{seconds:02}{fraction}")
 }
@@ -175,7 +182,8 @@ pub fn with_clock_of(date: Date, at: Ticks) -> Ticks {
 /// Formats a time with Kusto's letters (`yyyy-MM-dd HH:mm:ss`); other characters stay.
 pub fn format_custom(at: Ticks, format: &str) -> String {
     let Some(calendar) = calendar(at) else { return String::new() };
-    let (date, clock): (Date, Time) = (calendar.date(), calendar.time());
+    let date: Date = calendar.date();
+    let clock: Time = calendar.time();
     let mut formatted = String::new();
     let mut rest = format;
     while let Some(letter) = rest.chars().next() {

@@ -133,7 +133,8 @@ impl Compiled {
             Compiled::Negate(value) => arithmetic(Binary::Subtract, &Value::Long(0), &value.value(cursor)),
             Compiled::Binary(operator, left, right) => binary(*operator, left, right, cursor),
             Compiled::Match { how, is_negated, ignores_case, value, pattern } => {
-                let (value, pattern) = (value.value(cursor), pattern.value(cursor));
+                let value = value.value(cursor);
+                let pattern = pattern.value(cursor);
                 Value::Bool(matches(*how, &value.to_text(), &pattern.to_text(), *ignores_case) != *is_negated)
             }
             Compiled::Regex { is_negated, value, regex } => {
@@ -226,7 +227,9 @@ fn binary(operator: Binary, left: &Compiled, right: &Compiled, cursor: Cursor) -
 }
 
 fn between(is_negated: bool, value: &Compiled, from: &Compiled, to: &Compiled, cursor: Cursor) -> Value {
-    let (value, from, to) = (value.value(cursor), from.value(cursor), to.value(cursor));
+    let value = value.value(cursor);
+    let from = from.value(cursor);
+    let to = to.value(cursor);
     if [&value, &from, &to].into_iter().any(|value| matches!(value, Value::Null)) {
         return Value::Null;
     }
@@ -255,7 +258,8 @@ pub fn arithmetic(operator: Binary, left: &Value, right: &Value) -> Value {
         Binary::Divide => one / other,
         _ => one % other,
     };
-    let (left, right) = (left.unwrapped(), right.unwrapped());
+    let left = left.unwrapped();
+    let right = right.unwrapped();
     match (&*left, &*right) {
         (Value::Null, _) | (_, Value::Null) => Value::Null,
         (Value::Long(one), Value::Long(other)) => whole(*one, *other).map_or(Value::Null, Value::Long),

@@ -141,7 +141,8 @@ impl<'a> Lexer<'a> {
     /// The text between this parenthesis and the one that closes it.
     fn in_parentheses(&mut self) -> Result<&'a str, KqlError> {
         let place = self.place;
-        let (mut depth, mut quote) = (0, None);
+        let mut depth = 0;
+        let mut quote = None;
         for (at, letter) in self.rest.char_indices() {
             match (quote, letter) {
                 (Some(open), letter) if letter == open => quote = None,

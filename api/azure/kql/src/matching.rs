@@ -11,7 +11,8 @@ pub fn matches(how: Match, text: &str, pattern: &str, ignores_case: bool) -> boo
 }
 
 fn matches_bytes(how: Match, text: &str, pattern: &str, ignores_case: bool) -> bool {
-    let (bytes, wanted) = (text.as_bytes(), pattern.as_bytes());
+    let bytes = text.as_bytes();
+    let wanted = pattern.as_bytes();
     let equals = |part: &[u8]| if ignores_case { part.eq_ignore_ascii_case(wanted) } else { part == wanted };
     let is_at = |at: usize| bytes.get(at..at + wanted.len()).is_some_and(equals);
     let (needs_start, needs_end) = match how {

@@ -49,7 +49,9 @@ pub fn table_plan<'r>(columns: Vec<Column>, rows: Vec<Row>) -> QueryPlan<'r> {
 
 /// A plan without operators.
 pub fn empty_plan(feed: RowFeed<'_>, columns: Vec<Column>) -> QueryPlan<'_> {
-    let (stages, table, range) = (Vec::new(), String::new(), TimeRange::ALL);
+    let stages = Vec::new();
+    let table = String::new();
+    let range = TimeRange::ALL;
     QueryPlan { feed, stages, columns, table, range, is_ordered: false, is_plain: false }
 }
 

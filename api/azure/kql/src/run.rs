@@ -115,7 +115,8 @@ impl<'a> QueryRun<'a> {
         if let (RowFeed::Table(table), true) = (&plan.feed, plan.stages.is_empty()) {
             return Ok(table.clone());
         }
-        let (columns, mut rows) = (plan.columns.clone(), Vec::new());
+        let columns = plan.columns.clone();
+        let mut rows = Vec::new();
         self.execute(plan, TimeRange::ALL, &mut |row| {
             self.budget.keep(row_size(&row))?;
             rows.push(row);
@@ -155,7 +156,9 @@ impl<'a> QueryRun<'a> {
             Origin::Range { name, from, to, step } => {
                 let value =
                     |expr| self.compile(expr, &NO_COLUMNS).map(|typed| (typed.expr.of(&Row::new()), typed.kind));
-                let ((from, kind), (to, _), (step, _)) = (value(from)?, value(to)?, value(step)?);
+                let (from, kind) = value(from)?;
+                let (to, _) = value(to)?;
+                let (step, _) = value(step)?;
                 let next = |at: &Value| Some(crate::eval::arithmetic(crate::ast::Binary::Add, at, &step));
                 let is_growing = next(&from).is_some_and(|next| next.compare(&from).is_gt());
                 let values =

@@ -103,9 +103,11 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
         cluster.node_resource_group()
     );
     let mut taken: HashSet<String> = services.iter().map(|service| present_address(service).to_owned()).collect();
-    let (mut needed, mut is_complete) = (HashSet::new(), true);
+    let mut needed = HashSet::new();
+    let mut is_complete = true;
     for service in services {
-        let (namespace, name) = (text(&service["metadata"]["namespace"]), text(&service["metadata"]["name"]));
+        let namespace = text(&service["metadata"]["namespace"]);
+        let name = text(&service["metadata"]["name"]);
         // With the id of the user's subnet or public address that the load balancer joins.
         let (address, joined) = if internal::is_internal(service) {
             (internal::address(region, cluster, service, &taken), internal::other_subnet(cluster, service))

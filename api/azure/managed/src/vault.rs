@@ -194,7 +194,8 @@ impl Secret {
         let value = body["value"].as_str().filter(|value| value.len() <= MAX_VALUE);
         let value =
             value.ok_or_else(|| bad_parameter(format!("The value must be a text of up to {MAX_VALUE} bytes.")))?;
-        let (id, value) = (random_guid().replace('-', ""), value.to_owned());
+        let id = random_guid().replace('-', "");
+        let value = value.to_owned();
         let mut version = SecretVersion { id, value, is_enabled: true, created: now, ..SecretVersion::default() };
         version.update(body, now)?;
         self.versions.push(version);

@@ -128,7 +128,8 @@ impl AuditWebhook {
         }
         let webhook = Webhook::new(http, config.endpoint.clone(), config.initial_backoff)?;
         registry.add(&ERRORS, &["webhook"], 0.0);
-        let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let closing = CancellationToken::new();
         let sender = Arc::new(Sender { webhook, config: config.clone(), registry, tasks, closing });
         let buffer = is_batched.then(|| {
             let (buffer, events) = mpsc::channel(config.buffer_size.min(MEMORY));
@@ -176,13 +177,15 @@ impl Sender {
     async fn send_batches(self: Arc<Self>, mut events: mpsc::Receiver<Event>) {
         let config = &self.config;
         let mut throttle = TokenBucket::new(config.throttle_qps, config.throttle_burst, Instant::now());
-        let (calls, mut first) = (Arc::new(Semaphore::new(MAX_BATCHES)), None);
+        let calls = Arc::new(Semaphore::new(MAX_BATCHES));
+        let mut first = None;
         loop {
             if first.is_none() {
                 first = self.next(&mut events).await;
             }
             let Some(event) = first.take() else { return };
-            let (mut bytes, mut batch) = (event.text.len(), vec![event]);
+            let mut bytes = event.text.len();
+            let mut batch = vec![event];
             let fill = async {
                 while batch.len() < config.max_batch_size
                     && let Some(event) = self.next(&mut events).await
@@ -201,7 +204,8 @@ impl Sender {
             {
                 tokio::time::sleep(pause).await;
             }
-            let (call, sender) = (calls.clone().acquire_owned().await, self.clone());
+            let call = calls.clone().acquire_owned().await;
+            let sender = self.clone();
             self.tasks.spawn(async move {
                 sender.post(batch).await;
                 drop(call);

@@ -78,7 +78,8 @@ pub(crate) fn decode_value<T: DeserializeOwned>(mut value: Value, kind: &str, ve
         Some(Value::String(text)) => Ok(text),
         _ => Err(format!("Object '{name}' is missing")),
     };
-    let (found, version) = (take("kind")?, take("apiVersion")?);
+    let found = take("kind")?;
+    let version = take("apiVersion")?;
     if found != kind || !versions.contains(&version.as_str()) {
         return Err(format!("no kind {found:?} is registered for version {version:?}: use {kind} of {}", versions[0]));
     }
@@ -172,11 +173,13 @@ pub trait Reload: Send + Sync {
 /// Applies the changes of a file for ever. Returns at once if it is not followed.
 pub async fn follow(file: ConfigFile, target: Arc<dyn Reload>, registry: Arc<Registry>) {
     let Some(path) = file.path.filter(|_| file.is_followed) else { return };
-    let (metrics, server) = (target.metrics(), registry.server_hash());
+    let metrics = target.metrics();
+    let server = registry.server_hash();
     registry.set(&metrics.last_config, &[server, &hash_label(file.text.as_bytes())], 1.0);
     let mut applied = file.text;
     // The last contents that were tried, and the polls until they are tried again.
-    let (mut tried, mut retry_in) = (Ok(applied.clone()), None);
+    let mut tried = Ok(applied.clone());
+    let mut retry_in = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let read = tokio::fs::read_to_string(&path).await.map_err(|error| error.to_string());

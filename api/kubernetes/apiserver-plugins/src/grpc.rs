@@ -104,7 +104,8 @@ impl Call {
     pub async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, RpcError> {
         loop {
             if let Some(mut header) = self.buffer.get(..HEADER) {
-                let (is_compressed, length) = (header.get_u8() != 0, header.get_u32() as usize);
+                let is_compressed = header.get_u8() != 0;
+                let length = header.get_u32() as usize;
                 if is_compressed || length > MAX_MESSAGE {
                     return Err(RpcError::new(INTERNAL, "the message is compressed or too large"));
                 }

@@ -39,9 +39,12 @@ impl MetricFilter {
         if self.disabled.is_empty() && self.allowed.is_empty() {
             return text;
         }
-        let (mut out, mut replaced, mut metric) = (String::new(), 0, "");
+        let mut out = String::new();
+        let mut replaced = 0;
+        let mut metric = "";
         // The series of the present metric in order, and their positions.
-        let (mut sums, mut positions) = (Vec::<(String, f64)>::new(), BTreeMap::new());
+        let mut sums = Vec::<(String, f64)>::new();
+        let mut positions = BTreeMap::new();
         for line in text.lines().chain(["# HELP "]) {
             if let Some(help) = line.strip_prefix("# HELP ") {
                 for (series, sum) in sums.drain(..) {

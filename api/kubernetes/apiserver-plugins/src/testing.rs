@@ -90,7 +90,8 @@ pub fn grpc_server(
         while let Ok((stream, _)) = listener.accept().await {
             let answer = answer.clone();
             let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-                let (method, answer) = (request.uri().path().to_string(), answer.clone());
+                let method = request.uri().path().to_string();
+                let answer = answer.clone();
                 let messages =
                     request.into_body().into_data_stream().try_filter(|data| std::future::ready(!data.is_empty()));
                 let answers = messages.map(move |data| data.map(|data| Frame::data(answer(&method, data.slice(5..)))));

@@ -88,7 +88,8 @@ impl Credentials {
         if self.client_certificate.is_empty() && self.client_key.is_empty() {
             return Ok(());
         }
-        let (certificate, key) = (self.client_certificate.as_bytes(), self.client_key.as_bytes());
+        let certificate = self.client_certificate.as_bytes();
+        let key = self.client_key.as_bytes();
         load_certificate("client-certificate", certificate, "client-key", key)
             .map(drop)
             .map_err(|error| error.to_string())
@@ -102,7 +103,8 @@ impl Endpoint {
     /// If the file cannot be used.
     pub fn from_kubeconfig(file: &Path) -> Result<Endpoint, String> {
         let config = Kubeconfig::load(file).map_err(|error| error.to_string())?;
-        let (options, text) = (config.options, |pem: &[u8]| String::from_utf8_lossy(pem).into_owned());
+        let options = config.options;
+        let text = |pem: &[u8]| String::from_utf8_lossy(pem).into_owned();
         if options.plugin.is_some() || !options.impersonation.is_empty() {
             let why = "exec and impersonation are not supported for webhooks: use a token file or a certificate";
             return Err(format!("kubeconfig {}: {why}", file.display()));
@@ -196,7 +198,8 @@ impl Webhook {
         let Ok(_call) = tokio::time::timeout_at(deadline, self.calls.acquire()).await else {
             return Err(CallFailure::new("too many calls to the webhook: context deadline exceeded"));
         };
-        let (mut attempts, mut pause) = (1, self.backoff);
+        let mut attempts = 1;
+        let mut pause = self.backoff;
         loop {
             match self.attempt(document.clone(), deadline.saturating_duration_since(Instant::now())).await {
                 Err(failure)

@@ -39,8 +39,12 @@ impl Component<'_> {
     /// `None` if no form matches the header `Accept`.
     pub fn statusz(&self, accept: &str) -> Option<Response<Bytes>> {
         let Component { binary_version, emulation_version, paths, .. } = self;
-        let (started, up) = (timestamp::format(self.started), self.started.elapsed().unwrap_or_default().as_secs());
-        let (hours, minutes, seconds, listed) = (up / 3600, up / 60 % 60, up % 60, paths.join(" "));
+        let started = timestamp::format(self.started);
+        let up = self.started.elapsed().unwrap_or_default().as_secs();
+        let hours = up / 3600;
+        let minutes = up / 60 % 60;
+        let seconds = up % 60;
+        let listed = paths.join(" ");
         let text = format!(
             "\nStarted: {started}\nUp: {hours} hr {minutes:02} min {seconds:02} sec\nBinary version: {binary_version}\n\
              Emulation version: {emulation_version}\nPaths: {listed}\n"
@@ -91,7 +95,8 @@ mod tests {
     #[test]
     fn a_structured_page_must_be_asked_for_by_kind_and_version() {
         let flags = BTreeMap::from([("v".into(), "2".into())]);
-        let (binary_version, emulation_version) = ("1.36.3".into(), "1.36".into());
+        let binary_version = "1.36.3".into();
+        let emulation_version = "1.36".into();
         let started = SystemTime::now();
         let component =
             Component { name: "apiserver", started, binary_version, emulation_version, paths: &[], flags: &flags };

@@ -240,7 +240,8 @@ impl Config {
     pub fn with_service_ranges(self, ranges: &[IpNet]) -> Config {
         match ranges {
             [IpNet::V4(range)] => {
-                let (service_network, service_prefix) = (range.addr(), range.prefix_len());
+                let service_network = range.addr();
+                let service_prefix = range.prefix_len();
                 Config { service_network, service_prefix, service_cidrs: Vec::new(), ..self }
             }
             _ => Config { service_cidrs: ranges.to_vec(), ..self },

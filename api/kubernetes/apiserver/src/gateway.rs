@@ -61,7 +61,8 @@ impl Gateway {
             message: "a resource that the gateway itself needs is missing".into(),
         };
         let cluster = ClusterState::start(store, config).await?;
-        let (config, catalog) = (&cluster.config, cluster.catalog.load_full());
+        let config = &cluster.config;
+        let catalog = cluster.catalog.load_full();
         let rbac = Rbac::new(&catalog).ok_or_else(missing)?;
         let authorizer = Arc::new(AuthorizerChain::new(&cluster, &rbac).map_err(Error::Configuration)?);
         let access = AccessControl { authenticator: Authenticator::new(&cluster).await?, authorizer, rbac };
@@ -173,16 +174,19 @@ impl Gateway {
 
 /// Starts the tasks that compact the stores, renew keys and follow configuration files.
 fn maintenance(cluster: &ClusterState, access: &AccessControl) -> Vec<AbortOnDropHandle<()>> {
-    let (config, mut tasks) = (&cluster.config, Vec::new());
+    let config = &cluster.config;
+    let mut tasks = Vec::new();
     let interval = config.compaction_interval;
     for Backend { store, compacted } in cluster.stores.all().filter(|_| !interval.is_zero()) {
-        let (store, compacted) = (store.clone(), compacted.clone());
+        let store = store.clone();
+        let compacted = compacted.clone();
         tasks.push(recovery::spawn(move || compaction::run(store.clone(), interval, compacted.clone())));
     }
     let store = cluster.store.clone();
     tasks.push(recovery::spawn(move || compaction::advance_caches(store.clone(), interval)));
     let follow = |file: &Option<ConfigFile>, target: Arc<dyn Reload>| {
-        let (file, registry) = (file.clone().filter(|file| file.is_followed)?, cluster.registry.clone());
+        let file = file.clone().filter(|file| file.is_followed)?;
+        let registry = cluster.registry.clone();
         Some(recovery::spawn(move || config_file::follow(file.clone(), target.clone(), registry.clone())))
     };
     tasks.extend(follow(&config.authorization_file, access.authorizer.clone()));

@@ -40,7 +40,8 @@ pub fn remove(text: &[u8], name: &str, value: &Range<usize>) -> Option<Edit> {
 /// Takes the resource version out of an object as it is served. `None` if it has another uid (an empty one fits all),
 /// or is being deleted.
 pub fn without_version(object: &[u8], metadata: usize, uid: &str) -> Option<Edit> {
-    let (mut version, mut same) = (None, uid.is_empty());
+    let mut version = None;
+    let mut same = uid.is_empty();
     for (key, range) in json_scan::members(object, metadata) {
         match key {
             b"deletionTimestamp" => return None,

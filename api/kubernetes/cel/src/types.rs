@@ -258,7 +258,8 @@ pub fn unescape(name: &str) -> Option<Cow<'_, str>> {
     if !name.contains("__") {
         return Some(name.into());
     }
-    let (mut property, mut rest) = (String::new(), name);
+    let mut property = String::new();
+    let mut rest = name;
     while let Some(start) = rest.find("__") {
         let (word, after) = rest[start + 2..].split_once("__").unwrap_or_default();
         if word.is_empty() || word.contains('_') {

@@ -63,7 +63,8 @@ impl BootstrapToken {
 
     /// Returns ID and secret if the token signs the ConfigMap.
     fn signer(&self, now: Seconds) -> Option<(String, String)> {
-        let (id, secret) = (self.get("token-id"), self.get("token-secret"));
+        let id = self.get("token-id");
+        let secret = self.get("token-secret");
         let is_valid = self.metadata.name.strip_prefix(NAME_PREFIX) == Some(id.as_str())
             && !id.is_empty()
             && !secret.is_empty()
@@ -139,7 +140,8 @@ impl BootstrapTokens {
     }
 
     async fn sign(&self) -> Result<(), Error> {
-        let (client, (namespace, name)) = (&self.context.client, CLUSTER_INFO);
+        let client = &self.context.client;
+        let (namespace, name) = CLUSTER_INFO;
         if self.context.config_maps.get(&cluster_info()).is_none() {
             return Ok(());
         }

@@ -101,7 +101,8 @@ impl ControllerContext {
         let slices = Informer::<EndpointSlice>::new(Gvr::ENDPOINT_SLICES);
         let discovery = Arc::new(Discovery::new(client.clone()));
         let [definitions, api_services] = [CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES].map(|gvr| {
-            let (informer, discovery) = (Informer::new(gvr), discovery.clone());
+            let informer = Informer::new(gvr);
+            let discovery = discovery.clone();
             informer.on_change(move |_| discovery.invalidate());
             informer
         });
@@ -191,7 +192,9 @@ impl ControllerContext {
     pub(crate) fn start(&self, tasks: &mut JoinSet<()>, shutdown: &CancellationToken) {
         macro_rules! start {
             ($run:ident: $($informer:ident)*) => {$({
-                let (informer, client, shutdown) = (self.$informer.clone(), self.client.clone(), shutdown.clone());
+                let informer = self.$informer.clone();
+                let client = self.client.clone();
+                let shutdown = shutdown.clone();
                 tasks.spawn(async move {
                     let _ = shutdown.run_until_cancelled_owned(informer.$run(client)).await;
                 });

@@ -77,11 +77,13 @@ pub(crate) struct LegacyTokenCleaner {
 impl LegacyTokenCleaner {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<LegacyTokenCleaner> {
-        let (queue, period) = (WorkQueue::new(Duration::ZERO), config.legacy_token_clean_up_period);
+        let queue = WorkQueue::new(Duration::ZERO);
+        let period = config.legacy_token_clean_up_period;
         let this = Arc::new(LegacyTokenCleaner { context: context.clone(), queue, period });
         let that = this.clone();
         context.config_maps.on_change(move |delta| {
-            let (meta, tracking) = (&delta.latest().metadata, ObjectKey::parse(TRACKING));
+            let meta = &delta.latest().metadata;
+            let tracking = ObjectKey::parse(TRACKING);
             if *meta.name == *tracking.name && *meta.namespace == *tracking.namespace {
                 that.queue.add(TRACKING.into());
             }
@@ -105,7 +107,8 @@ impl LegacyTokenCleaner {
     }
 
     async fn clean(&self, secret: &ObjectMeta, now: Seconds, cutoff: Seconds) -> Result<(), Error> {
-        let (client, step) = (&self.context.client, plan(secret, cutoff));
+        let client = &self.context.client;
+        let step = plan(secret, cutoff);
         if step == Step::Keep || !self.is_generated_and_unused(secret).await? {
             return Ok(());
         }
@@ -128,7 +131,8 @@ impl Controller for LegacyTokenCleaner {
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        let (client, ObjectKey { namespace, name }) = (&self.context.client, ObjectKey::parse(key));
+        let client = &self.context.client;
+        let ObjectKey { namespace, name } = ObjectKey::parse(key);
         let Some(tracking) = control::get_live::<Value>(client, &Gvr::CONFIG_MAPS, namespace, name).await? else {
             return Ok(None);
         };

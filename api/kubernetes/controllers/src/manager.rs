@@ -61,7 +61,8 @@ pub fn metrics() -> String {
 
 /// Creates the controllers of workloads.
 fn workloads(startup: &mut Startup<'_>) {
-    let (shared, config) = (startup.shared.clone(), startup.config.clone());
+    let shared = startup.shared.clone();
+    let config = startup.config.clone();
     startup
         .add("replicaset-controller", reads!(shared: pods replica_sets), |context| ReplicaSets::new(context, &config));
     startup.add("replicationcontroller-controller", reads!(shared: pods replication_controllers), |context| {
@@ -97,7 +98,8 @@ fn workloads(startup: &mut Startup<'_>) {
 
 /// Creates the controllers of namespaces, access and certificates.
 fn access(startup: &mut Startup<'_>) -> Result<(), Error> {
-    let (shared, config) = (startup.shared.clone(), startup.config.clone());
+    let shared = startup.shared.clone();
+    let config = startup.config.clone();
     startup.add("serviceaccount-controller", reads!(shared: namespaces service_accounts), DefaultAccounts::new);
     if !config.root_ca_pem.is_empty() {
         startup.add("root-ca-certificate-publisher-controller", reads!(shared: namespaces config_maps), |context| {
@@ -132,7 +134,8 @@ fn access(startup: &mut Startup<'_>) -> Result<(), Error> {
 
 /// Creates the controllers of Services and addresses.
 fn network(startup: &mut Startup<'_>) -> Result<(), Error> {
-    let (shared, config) = (startup.shared.clone(), startup.config.clone());
+    let shared = startup.shared.clone();
+    let config = startup.config.clone();
     // One controller writes both resources, because the selection of pods takes most of its time.
     let [slices, endpoints] = ["endpointslice-controller", "endpoints-controller"]
         .map(|name| startup.context(name).map(|context| context.client.clone()));
@@ -237,7 +240,8 @@ async fn start_and_join(controllers: Controllers, shutdown: CancellationToken) -
     let mut running: JoinSet<_> = waiting.into_iter().map(|waiting| waiting.run(shutdown.clone())).collect();
     if let Some(collector) = collector {
         let graph_ready = CancellationToken::new();
-        let (watching, ready) = (collector.clone(), graph_ready.clone());
+        let watching = collector.clone();
+        let ready = graph_ready.clone();
         spawn_supervised(GarbageCollector::NAME, &mut tasks, &shutdown, move || {
             watching.clone().watch_rest(ready.clone())
         });

@@ -144,7 +144,8 @@ mod tests {
             changes in prop::collection::vec((0..6usize, 0..8usize, any::<bool>()), 0..40),
         ) {
             let shared: Vec<_> = (0..8).map(|bits| Arc::new(labels(bits))).collect();
-            let (index, mut pods) = (PodsByLabels::default(), FxHashMap::<usize, Arc<Pod>>::default());
+            let index = PodsByLabels::default();
+            let mut pods = FxHashMap::<usize, Arc<Pod>>::default();
             let last_deletions = (0..6).map(|number| (number, 0, true));
             for (number, bits, is_deleted) in changes.into_iter().chain(last_deletions) {
                 let mut pod = Pod { labels: shared[bits].clone(), ..Pod::default() };

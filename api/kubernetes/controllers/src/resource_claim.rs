@@ -113,12 +113,14 @@ fn is_done(pod: &Pod) -> bool {
 /// Returns the consumers of an allocated claim with the pods that were bound without the scheduler. `None` if there is
 /// no such pod.
 fn with_bound_pods(claim: &ResourceClaim, pods: &[Arc<Pod>]) -> Option<Vec<Consumer>> {
-    let (mut consumers, meta) = (claim.status.reserved_for.clone(), &claim.metadata);
+    let mut consumers = claim.status.reserved_for.clone();
+    let meta = &claim.metadata;
     if claim.status.allocation.is_none() || meta.is_terminating() {
         return None;
     }
     for pod in pods.iter().filter(|pod| pod.is_active() && !pod.node.is_empty()) {
-        let (name, uid) = (pod.metadata.name.to_string(), pod.metadata.uid.to_string());
+        let name = pod.metadata.name.to_string();
+        let uid = pod.metadata.uid.to_string();
         if consumers.len() < MAX_CONSUMERS && consumers.iter().all(|consumer| consumer.uid != uid) {
             consumers.push(Consumer { api_group: String::new(), resource: "pods".into(), name, uid });
         }
@@ -240,7 +242,8 @@ impl ResourceClaims {
 
     /// Creates the claims of a pod that do not exist yet, and writes their names to its status.
     async fn sync_pod(&self, pod: &Pod) -> Result<(), Error> {
-        let (client, meta) = (&self.context.client, &pod.metadata);
+        let client = &self.context.client;
+        let meta = &pod.metadata;
         let full: Value = match client.get(&Gvr::PODS, &meta.namespace, &meta.name).await {
             Ok(full) => full,
             Err(error) if error.is_not_found() => return Ok(()),
@@ -275,7 +278,8 @@ impl ResourceClaims {
         }
         if is_new {
             let patch = json!({"metadata": {"uid": meta.uid}, "status": {"resourceClaimStatuses": statuses}});
-            let (namespace, name) = (&meta.namespace, &meta.name);
+            let namespace = &meta.namespace;
+            let name = &meta.name;
             client.patch::<IgnoredAny>(&Gvr::PODS, namespace, name, "status", PatchKind::Merge, &patch).await?;
         }
         Ok(())
@@ -300,7 +304,8 @@ impl ResourceClaims {
     }
 
     async fn sync_claim(&self, claim: &ResourceClaim) -> Result<(), Error> {
-        let (client, meta) = (&self.context.client, &claim.metadata);
+        let client = &self.context.client;
+        let meta = &claim.metadata;
         let ended = self.ended_pods(claim).await?;
         match plan(claim, |_, uid| !ended.contains(uid)) {
             Step::Keep => match with_bound_pods(claim, &self.pods_by_claim.get(&*meta.key())) {
@@ -315,7 +320,8 @@ impl ResourceClaims {
 
     /// Writes the consumers of a claim. Without any, the devices that the scheduler has allocated are free for others.
     async fn set_consumers(&self, claim: &ResourceClaim, consumers: Vec<Consumer>) -> Result<(), Error> {
-        let (client, meta) = (&self.context.client, &claim.metadata);
+        let client = &self.context.client;
+        let meta = &claim.metadata;
         let frees = consumers.is_empty() && meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
         let status =
             if frees { json!({"reservedFor": null, "allocation": null}) } else { json!({"reservedFor": consumers}) };

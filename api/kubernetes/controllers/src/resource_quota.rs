@@ -89,7 +89,8 @@ fn keep_usage(used: &mut ResourceList, quota: &Value, gvr: &Gvr) {
 
 /// Returns the usage of the limited resources, and adds that of further objects.
 fn add_usage(used: &mut ResourceList, quota: &Value, gvr: &Gvr, objects: &[Value]) {
-    let (group, plural) = (gvr.group, gvr.resource);
+    let group = gvr.group;
+    let plural = gvr.resource;
     for object in objects.iter().filter(|object| quota::is_in_scope(group, plural, object, quota)) {
         let mut own = quota::usage(group, plural, object);
         own.retain(|name, _| used.contains_key(name));
@@ -99,7 +100,8 @@ fn add_usage(used: &mut ResourceList, quota: &Value, gvr: &Gvr, objects: &[Value
 
 /// Returns the change of the status. `None` if it is correct.
 fn status_patch(quota: &Value, used: &ResourceList) -> Option<Value> {
-    let (hard, status) = (&quota["spec"]["hard"], &quota["status"]);
+    let hard = &quota["spec"]["hard"];
+    let status = &quota["status"];
     let is_current = quota::resource_list(status.get("used")) == *used
         && quota::resource_list(status.get("hard")) == quota::resource_list(Some(hard));
     if is_current {
@@ -181,7 +183,8 @@ impl ResourceQuotas {
         let changes = self.context.discovery.subscribe();
         controller::start(&self, workers, tasks, shutdown);
         spawn_supervised(Self::NAME, tasks, shutdown, move || {
-            let (this, mut changes) = (self.clone(), changes.clone());
+            let this = self.clone();
+            let mut changes = changes.clone();
             async move {
                 while changes.changed().await.is_ok() {
                     this.quotas.all().iter().for_each(|quota| this.queue.add(quota.metadata.key().into()));

@@ -7,7 +7,8 @@ use kelson_wire::kube::meta::LabelSelectorRequirement;
 pub(crate) fn format(selector: &LabelSelector) -> String {
     let labels = selector.match_labels.iter().map(|(key, value)| format!("{key}={value}"));
     let expressions = selector.match_expressions.iter().map(|one| {
-        let (key, values) = (&one.key, one.values.join(","));
+        let key = &one.key;
+        let values = one.values.join(",");
         match one.operator.as_str() {
             "In" => format!("{key} in ({values})"),
             "NotIn" => format!("{key} notin ({values})"),
@@ -57,7 +58,9 @@ pub(crate) fn parse(text: &str) -> Option<LabelSelector> {
 
 /// Splits at commas outside of parentheses.
 fn parts(text: &str) -> Vec<&str> {
-    let (mut parts, mut start, mut depth) = (Vec::new(), 0, 0usize);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut depth = 0usize;
     for (at, character) in text.char_indices() {
         match character {
             '(' => depth += 1,

@@ -113,7 +113,8 @@ fn plan(secret: &TokenSecret, account: Option<&ObjectMeta>, authority: u64, can_
         _ => return Step::Delete,
     }
     let token = can_sign && !secret.has_token;
-    let (namespace, authority) = (!secret.has_namespace, authority != 0 && authority != secret.authority);
+    let namespace = !secret.has_namespace;
+    let authority = authority != 0 && authority != secret.authority;
     if token || namespace || authority { Step::Fill { token, namespace, authority } } else { Step::Keep }
 }
 
@@ -160,7 +161,8 @@ impl ServiceAccountTokens {
         struct Account {
             metadata: ObjectMeta,
         }
-        let (namespace, name) = (&secret.metadata.namespace, secret.account());
+        let namespace = &secret.metadata.namespace;
+        let name = secret.account();
         if name.is_empty() {
             return Ok(None);
         }
@@ -201,7 +203,8 @@ impl ServiceAccountTokens {
 
     /// Removes a deleted Secret from the list in its service account. An empty `uid` stands for any.
     async fn remove_reference(&self, secret: &str, account: &str, uid: &str) -> Result<(), Error> {
-        let (client, ObjectKey { namespace, name }) = (&self.context.client, ObjectKey::parse(secret));
+        let client = &self.context.client;
+        let ObjectKey { namespace, name } = ObjectKey::parse(secret);
         let known = self.context.service_accounts.get(&join(namespace, account));
         let Some(known) = known.filter(|known| uid.is_empty() || *uid == *known.metadata.uid) else { return Ok(()) };
         let found: Option<Value> = control::get_live(client, &Gvr::SERVICE_ACCOUNTS, namespace, account).await?;

@@ -130,7 +130,8 @@ impl Controller for ServiceCidrs {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(cidr) = self.cidrs.get(key) else { return Ok(None) };
-        let (client, meta) = (&self.context.client, &cidr.metadata);
+        let client = &self.context.client;
+        let meta = &cidr.metadata;
         let has_finalizer = meta.finalizers.iter().any(|one| one == FINALIZER);
         if !meta.is_terminating() {
             if !has_finalizer {
@@ -179,7 +180,8 @@ mod tests {
 
     #[test]
     fn used_addresses_keep_the_last_range_that_has_them() {
-        let (first, second) = (cidr("a", &["10.0.0.0/24"]), cidr("b", &["10.0.0.0/25"]));
+        let first = cidr("a", &["10.0.0.0/24"]);
+        let second = cidr("b", &["10.0.0.0/25"]);
         let used = |address: &str| [address.parse().unwrap()];
         let both = [first.clone(), second.clone()];
         assert!(is_deletable(&first, &both, &used("10.0.0.1")), "the other one has the address");

@@ -19,7 +19,9 @@ pub(crate) async fn slow_start<F>(count: usize, first: usize, call: impl Fn(usiz
 where
     F: Future<Output = Result<(), Error>>,
 {
-    let (mut next, mut succeeded, mut width) = (0, 0, first.clamp(1, MAX_IN_FLIGHT));
+    let mut next = 0;
+    let mut succeeded = 0;
+    let mut width = first.clamp(1, MAX_IN_FLIGHT);
     let mut failure = None;
     let mut flight = FuturesUnordered::new();
     while next < count && failure.is_none() {
@@ -51,7 +53,9 @@ mod tests {
 
     #[tokio::test]
     async fn width_doubles_up_to_the_limit() {
-        let (flight, most, calls) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicUsize::new(0));
+        let flight = AtomicUsize::new(0);
+        let most = AtomicUsize::new(0);
+        let calls = AtomicUsize::new(0);
         let (done, outcome) = slow_start(1000, 1, async |_| {
             let now = flight.fetch_add(1, Ordering::Relaxed) + 1;
             most.fetch_max(now, Ordering::Relaxed);

@@ -106,7 +106,9 @@ mod tests {
 
     #[test]
     fn a_run_waits_for_the_last_write_but_not_for_ever() {
-        let (delay, key, before) = (UnobservedWrites::default(), Key::from("n/a"), Instant::now());
+        let delay = UnobservedWrites::default();
+        let key = Key::from("n/a");
+        let before = Instant::now();
         let waits = |cached, now| delay.until_observed_at(&key, cached, now).is_some();
         delay.written(&key, &"1".into());
         assert!(waits("1", before) && waits("1", before) && !waits("2", before));
@@ -117,7 +119,9 @@ mod tests {
 
     #[test]
     fn only_load_extends_a_delay() {
-        let (fixed, extended, now) = (StatusDelay::default(), StatusDelay::longer_under_load(), Instant::now());
+        let fixed = StatusDelay::default();
+        let extended = StatusDelay::longer_under_load();
+        let now = Instant::now();
         let delays = |number: usize, at| {
             let key = Key::from(number.to_string());
             [&fixed, &extended].map(|delay| delay.remaining_at(&key, true, at).unwrap())
@@ -129,7 +133,9 @@ mod tests {
 
     #[test]
     fn further_changes_do_not_extend_a_delay() {
-        let (delay, key, start) = (StatusDelay::default(), Key::from("n/a"), Instant::now());
+        let delay = StatusDelay::default();
+        let key = Key::from("n/a");
+        let start = Instant::now();
         let at = |millis, is_intermediate| {
             let remaining = delay.remaining_at(&key, is_intermediate, start + Duration::from_millis(millis));
             remaining.map(|remaining| remaining.as_millis())

@@ -130,7 +130,9 @@ impl StorageMigrator {
 
     /// Records the state of a migration in the definition of its resource, if that is a custom one.
     async fn mark_definition(&self, migration: &Migration, has_succeeded: Option<bool>) -> Result<(), Error> {
-        let (client, name, gvr) = (&self.context.client, migration.resource(), &CUSTOM_RESOURCE_DEFINITIONS);
+        let client = &self.context.client;
+        let name = migration.resource();
+        let gvr = &CUSTOM_RESOURCE_DEFINITIONS;
         let definition: Value = match client.get(gvr, "", &name).await {
             Err(error) if error.is_not_found() => return Ok(()),
             found => found?,
@@ -157,7 +159,8 @@ impl StorageMigrator {
 
     /// Takes the next step of a running migration.
     async fn advance(&self, migration: &Migration) -> Result<(), Error> {
-        let (discovered, name) = (self.context.discovery.fresh().await?, migration.resource());
+        let discovered = self.context.discovery.fresh().await?;
+        let name = migration.resource();
         let found = discovered.iter().find(|one| name.split_once('.') == Some((one.gvr.resource, one.gvr.group)));
         let Some(resource) = found else {
             let created = migration.metadata.creation_timestamp.as_deref().and_then(timestamp::parse);
@@ -189,7 +192,8 @@ impl StorageMigrator {
 
     /// Writes the objects whose resource version is `newest` or older. One that has changed since needs no write.
     async fn rewrite_all(&self, gvr: &Gvr, newest: u64) -> Result<(), ApiError> {
-        let (client, mut params) = (&self.context.client, ListParams { limit: PAGE, ..ListParams::default() });
+        let client = &self.context.client;
+        let mut params = ListParams { limit: PAGE, ..ListParams::default() };
         loop {
             let page = client.list::<Listed>(gvr, "", &params).await?;
             for Listed { metadata } in page.items {

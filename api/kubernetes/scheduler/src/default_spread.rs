@@ -136,7 +136,8 @@ impl DefaultSpread {
 
     /// Combines the selectors of the pod's Services and its controller. `None` if there are none.
     fn selector(&self, pod: &PodView) -> Option<LabelSelector> {
-        let (namespace, labels) = (&pod.template.namespace, &pod.template.labels);
+        let namespace = &pod.template.namespace;
+        let labels = &pod.template.labels;
         let holds = |selector: &Labels| selector.iter().all(|pair| labels.contains(pair));
         let mut pairs: Labels = Vec::new();
         let with_label =

@@ -150,7 +150,9 @@ impl Driver {
         while let Some(answer) = self.evictions.try_join_next() {
             self.on_eviction_done(answer);
         }
-        let (inbox, model, quarantine) = (&self.inbox, &mut self.model, &self.recovery.quarantine);
+        let inbox = &self.inbox;
+        let model = &mut self.model;
+        let quarantine = &self.recovery.quarantine;
         quarantine.apply(&inbox.namespaces, |delta| model.namespace_changed(delta, now));
         quarantine.apply(&inbox.budgets, |delta| model.budget_changed(delta));
         quarantine.apply(&inbox.services, |delta| model.default_spread.service_changed(delta));
@@ -189,7 +191,8 @@ impl Driver {
                 continue;
             };
             // A claim is deallocated only if no other pod has a reservation.
-            let (client, reserved) = (self.client.clone(), self.model.reserved_claims(&cycle.binding));
+            let client = self.client.clone();
+            let reserved = self.model.reserved_claims(&cycle.binding);
             self.bindings.spawn(async move {
                 let released = devices::prebind::release(&client, reserved, &cycle.binding.view.meta().uid).await;
                 TaskResult::Abandoned(cycle, why, released)

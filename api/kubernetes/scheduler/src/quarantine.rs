@@ -99,7 +99,8 @@ mod tests {
             }});
             client.create::<Value>(&Gvr::PODS, "default", &pod).await.unwrap();
         }
-        let (pods, bound) = (Cache::<PodView>::new(), CancellationToken::new());
+        let pods = Cache::<PodView>::new();
+        let bound = CancellationToken::new();
         let is_bound = |key: &str| pods.get(key).is_some_and(|pod| !pod.node_name.is_empty());
         let watch = Reflector::all(client.clone(), Gvr::PODS).run(pods.clone(), |_| {
             if is_bound("default/a") && is_bound("default/z") {

@@ -37,8 +37,10 @@ impl Reflectors {
 
     /// Starts a reflector that adds its updates to `slot`.
     pub fn follow<T: Keyed>(&mut self, gvr: Gvr, slot: &Arc<ChangeQueue<T>>) {
-        let (reflector, cache) = (Reflector::all(self.client.clone(), gvr), Cache::<T>::new());
-        let (kept, slot) = (cache.clone(), slot.clone());
+        let reflector = Reflector::all(self.client.clone(), gvr);
+        let cache = Cache::<T>::new();
+        let kept = cache.clone();
+        let slot = slot.clone();
         self.reflectors.spawn(async move { reflector.run(kept, move |deltas| slot.push(deltas)).await });
         self.synced.push((gvr, Box::pin(async move { cache.wait_synced().await })));
     }
@@ -67,7 +69,8 @@ impl Reflectors {
         let deadline = Instant::now() + SYNC_TIMEOUT;
         for (gvr, mut listed) in std::mem::take(&mut self.synced) {
             if timeout_at(deadline, &mut listed).await.is_err() {
-                let (resource, is_needed) = (gvr.resource, !PREFERENCES.contains(&gvr));
+                let resource = gvr.resource;
+                let is_needed = !PREFERENCES.contains(&gvr);
                 let effect = if is_needed { "scheduling waits for" } else { "scheduling starts without" };
                 tracing::warn!("{effect} {resource}, which are not listed; `kubectl get {resource} -A` may show why");
                 if is_needed {

@@ -47,7 +47,8 @@ proptest! {
         let view: PodView = serde_json::from_str(&pod.to_string()).unwrap();
         let scheduled = &view.template.requests.resources;
         let views = |field: &str| Vec::<ContainerRequests>::deserialize(&pod["spec"][field]).unwrap();
-        let (containers, init_containers) = (&views("containers"), &views("initContainers"));
+        let containers = &views("containers");
+        let init_containers = &views("initContainers");
         let shared = PodRequests { containers, init_containers, pod_level: &pod_level, overhead: &overhead };
         prop_assert_eq!(shared.millis("cpu"), scheduled.milli_cpu);
         prop_assert_eq!(shared.units("memory"), scheduled.memory);
@@ -57,7 +58,8 @@ proptest! {
         }
 
         // Quotas never charge less than the containers request.
-        let (charged, none) = (quota::pod_requests(&pod), StringMap::new());
+        let charged = quota::pod_requests(&pod);
+        let none = StringMap::new();
         let of_containers = PodRequests { pod_level: &none, ..shared };
         for resource in RESOURCES {
             let expected = shared.amount(resource).max(of_containers.amount(resource));

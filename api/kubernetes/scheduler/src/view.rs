@@ -76,7 +76,8 @@ impl Keyed for PodView {
 impl PodView {
     /// Decodes only what the pod does not share with its siblings. `None` if it has to be decoded as a whole.
     fn from_siblings(text: &str) -> Option<PodView> {
-        let (mut status, mut conditions) = (raw::PodStatus::default(), "[]");
+        let mut status = raw::PodStatus::default();
+        let mut conditions = "[]";
         let pod = PodText::parse(text, |cursor| {
             cursor.members(|key, cursor| {
                 match key {
@@ -329,7 +330,8 @@ fn template(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>, status: &raw::PodStat
 /// has.
 fn resources(list: &raw::StringMap<'_>) -> (Resources, bool, bool) {
     let mut resources = Resources::default();
-    let (mut cpu, mut memory) = (false, false);
+    let mut cpu = false;
+    let mut memory = false;
     for (name, amount) in &list.0 {
         let units = || quantity::units(amount).unwrap_or(i64::MAX);
         match name.as_str() {

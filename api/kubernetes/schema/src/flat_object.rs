@@ -46,7 +46,8 @@ impl<'a> FlatObject<'a> {
     }
 
     fn read_from(rest: &mut &'a str, ty: &'static Type, levels: usize) -> Option<FlatObject<'a>> {
-        let (levels, mut seen) = (levels.checked_sub(1)?, 0u64);
+        let levels = levels.checked_sub(1)?;
+        let mut seen = 0u64;
         let mut object = FlatObject { ty, members: Vec::with_capacity(ty.fields.len()) };
         *rest = rest.strip_prefix('{')?;
         while !rest.starts_with('}') {

@@ -165,7 +165,8 @@ impl<'k, K: Fn(usize, usize) -> Option<&'k str>> Search<'_, K> {
 
     /// The wanted paths that end with this member, and those that go on below it.
     fn matching(&self, name: &[u8], depth: usize, wanted: u64) -> (u64, u64) {
-        let (mut here, mut below) = (0, 0);
+        let mut here = 0;
+        let mut below = 0;
         for path in bits(wanted).filter(|path| (self.key)(*path, depth).is_some_and(|key| key.as_bytes() == name)) {
             match (self.key)(path, depth + 1) {
                 None => here |= 1 << path,

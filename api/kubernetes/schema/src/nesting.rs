@@ -28,7 +28,10 @@ pub fn measure(value: &Value, count: &mut usize) -> usize {
 pub fn shortened(text: &[u8]) -> Option<Vec<u8>> {
     const KEPT: usize = MAX_STORED + 1;
     let mut short = Vec::new();
-    let (mut level, mut deepest, mut in_string, mut is_escaped) = (0usize, 0, false, false);
+    let mut level = 0usize;
+    let mut deepest = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
     for &byte in text {
         let before = level;
         match byte {

@@ -27,7 +27,8 @@ pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
         Some(IpAddr::V4(address)) => address,
         _ => dns::DEFAULT_ADDRESS,
     };
-    let (features, dns) = (NodeFeatures::of(info), dns::manifests(address));
+    let features = NodeFeatures::of(info);
+    let dns = dns::manifests(address);
     let parts = [
         ("network-policy", features.network_policy, AGENT_ROLE),
         ("local-storage", features.local_storage, include_str!("local_storage.yaml")),

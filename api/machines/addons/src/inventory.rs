@@ -69,7 +69,8 @@ impl Inventory {
         let mut applier = Applier::new(self.transport.clone());
         let stored = applier.get(&format!("{CONFIG_MAPS}/{}", self.name)).await?;
         let before = stored.as_ref().map(entries).unwrap_or_default();
-        let (mut wanted, mut failures) = (Entries::new(), Vec::new());
+        let mut wanted = Entries::new();
+        let mut failures = Vec::new();
         let mut ordered: Vec<&Manifest> = manifests.iter().collect();
         ordered
             .sort_by_key(|one| !matches!(one.object["kind"].as_str(), Some("Namespace" | "CustomResourceDefinition")));

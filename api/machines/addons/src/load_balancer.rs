@@ -192,14 +192,15 @@ impl Allocator {
 
 /// Keeps the status of all LoadBalancer Services.
 pub async fn run(client: &Client, nodes: &Informer<NodeView>, info: &ClusterInfo) {
-    let (services, slices) =
-        (Informer::<Service>::new(Gvr::SERVICES), Informer::<EndpointSlice>::new(Gvr::ENDPOINT_SLICES));
+    let services = Informer::<Service>::new(Gvr::SERVICES);
+    let slices = Informer::<EndpointSlice>::new(Gvr::ENDPOINT_SLICES);
     let served = services.index(|service| service.is_served().then_some(()));
     let slices_of = slices.index(EndpointSlice::service);
     let changes = Changes::default();
     changes.follow(nodes);
     changes.follow(&services);
-    let (marker, known) = (changes.clone(), services.clone());
+    let marker = changes.clone();
+    let known = services.clone();
     slices.on_change(move |delta| {
         let service = delta.latest().service().and_then(|key| known.get(&key));
         if service.is_some_and(|service| service.spec.external_traffic_policy == "Local") {
@@ -296,7 +297,8 @@ mod tests {
 
     #[test]
     fn a_port_belongs_to_one_service_on_the_ready_nodes() {
-        let (mut allocator, all) = (allocator("198.51.100.3"), "[198.51.100.3, 192.0.2.3, 192.0.2.2, 192.0.2.1]");
+        let mut allocator = allocator("198.51.100.3");
+        let all = "[198.51.100.3, 192.0.2.3, 192.0.2.2, 192.0.2.1]";
         let at = |address: &str| json!({"loadBalancerIP": address});
         for (port, spec, expected) in [
             ("80/TCP", json!({}), all),

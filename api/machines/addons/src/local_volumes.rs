@@ -82,7 +82,8 @@ fn unsupported(claim: &Claim, class: &Class) -> Option<&'static str> {
 
 /// The volume for a claim; `None` if the node has no local volumes.
 fn volume(claim: &Claim, class: &Class, node: &NodeView) -> Option<Value> {
-    let (meta, name) = (&claim.metadata, claim.volume_name());
+    let meta = &claim.metadata;
+    let name = claim.volume_name();
     let folder: String = node.annotation(VOLUME_DIR)?;
     let on_node = json!({"key": HOST_NAME, "operator": "In", "values": [node.metadata.labels.get(HOST_NAME)?]});
     Some(json!({
@@ -112,7 +113,8 @@ fn volume(claim: &Claim, class: &Class, node: &NodeView) -> Option<Value> {
 pub async fn run(client: &Client, nodes: &Informer<NodeView>) {
     let own = ListParams { label_selector: VOLUME_NODE.into(), ..ListParams::default() };
     let volumes = Informer::<VolumeView>::selected(VOLUMES, own);
-    let (claims, classes) = (Informer::<Claim>::new(CLAIMS), Informer::<Class>::new(CLASSES));
+    let claims = Informer::<Claim>::new(CLAIMS);
+    let classes = Informer::<Class>::new(CLASSES);
     let waiting = claims.index(|claim| claim.waits_for_volume().then_some(()));
     let changes = Changes::default();
     changes.follow(nodes);

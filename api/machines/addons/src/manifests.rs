@@ -33,7 +33,9 @@ pub(crate) struct FileState {
 pub async fn run(admin: Arc<dyn Transport>, folder: PathBuf, server: String, stop: CancellationToken) -> Result<()> {
     let inventory = Inventory::new(admin, &format!("kelson-manifests-{server}"));
     let work = async {
-        let (mut seen, mut failures, mut due) = (None, Failures::default(), Instant::now());
+        let mut seen = None;
+        let mut failures = Failures::default();
+        let mut due = Instant::now();
         loop {
             let files = list(&folder);
             if files.as_ref().ok() != seen.as_ref() {

@@ -88,8 +88,10 @@ async fn until<T>(look: impl AsyncFn() -> Option<T>) -> T {
 #[tokio::test]
 async fn manifests_are_applied_updated_and_pruned() {
     let cluster = Cluster::start().await;
-    let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (one, other) = (one.path(), other.path());
+    let one = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
+    let one = one.path();
+    let other = other.path();
     let write = |folder: &Path, name: &str, value: &str| {
         let text = format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{key: {value}}}}}");
         std::fs::write(folder.join(format!("{name}.yaml")), text).unwrap();

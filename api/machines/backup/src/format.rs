@@ -37,7 +37,8 @@ struct ChunkCipher {
 
 impl ChunkCipher {
     fn new(secret: &str, salt: &[u8]) -> io::Result<ChunkCipher> {
-        let (extracted, info) = (Salt::new(HKDF_SHA256, salt).extract(secret.as_bytes()), [MAGIC.as_slice()]);
+        let extracted = Salt::new(HKDF_SHA256, salt).extract(secret.as_bytes());
+        let info = [MAGIC.as_slice()];
         let key = extracted.expand(&info, &AES_256_GCM).map_err(|_| io::Error::other("cannot derive a key"))?;
         Ok(ChunkCipher { key: LessSafeKey::new(UnboundKey::from(key)), chunks: 0 })
     }
@@ -155,7 +156,8 @@ mod tests {
     #[test]
     fn chunks_cannot_change_places() {
         let mut file = encrypted(&[7; 2 * CHUNK_BYTES]);
-        let (first, end) = (MAGIC.len() + SALT_BYTES + TAG_BYTES, file.len() - 4 - TAG_BYTES);
+        let first = MAGIC.len() + SALT_BYTES + TAG_BYTES;
+        let end = file.len() - 4 - TAG_BYTES;
         file[first..end].rotate_left((end - first) / 2);
         assert!(matches!(decrypted(&file, "secret"), Err(BackupError::Damaged("a chunk does not match its tag"))));
     }

@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn the_first_and_a_missed_backup_are_due_at_once() {
-        let (hourly, now) = (CronSchedule::parse("0 * * * *").unwrap(), 9000);
+        let hourly = CronSchedule::parse("0 * * * *").unwrap();
+        let now = 9000;
         let due = |last| next_due(&hourly, last, now).unwrap();
         assert_eq!([due(None), due(Some(10)), due(Some(7200)), due(Some(99_000))], [now, 3600, 10_800, 10_800]);
     }

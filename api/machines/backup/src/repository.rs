@@ -92,7 +92,8 @@ impl Repository {
         let encrypt = move |file: &File| format::encrypt(content, file, &secret);
         let bytes = match &self.backend {
             Backend::Folder(path) => {
-                let (path, name) = (path.clone(), name.clone());
+                let path = path.clone();
+                let name = name.clone();
                 blocking(move || folder::create(&path, &name, encrypt)).await?
             }
             Backend::S3(s3) => {
@@ -144,7 +145,8 @@ impl Repository {
             }
         };
         file.rewind()?;
-        let (mut content, secret) = (unnamed_file(scratch)?, secret.to_owned());
+        let mut content = unnamed_file(scratch)?;
+        let secret = secret.to_owned();
         blocking(move || {
             format::decrypt(file, &content, &secret)?;
             content.rewind()?;

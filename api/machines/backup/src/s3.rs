@@ -44,7 +44,9 @@ impl S3Location {
         if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)) {
             return Err(malformed("the name of the bucket is malformed"));
         }
-        let (mut endpoint, mut region, mut ca_file) = (None, "us-east-1".to_owned(), None);
+        let mut endpoint = None;
+        let mut region = "us-east-1".to_owned();
+        let mut ca_file = None;
         for (key, value) in url::form_urlencoded::parse(query.as_bytes()) {
             match &*key {
                 "endpoint" => endpoint = Some(value.into_owned()),
@@ -77,7 +79,8 @@ impl S3Location {
 
     /// Writes an object to a file.
     pub async fn download(&self, name: &str, file: File) -> Result<(), BackupError> {
-        let (key, mut file) = (self.key(name), tokio::fs::File::from_std(file));
+        let key = self.key(name);
+        let mut file = tokio::fs::File::from_std(file);
         let url = signed(self.bucket.get_object(Some(&self.credentials), &key));
         let mut body = self.named(self.http.send(Method::GET, &url, Bytes::new()).await)?.into_body();
         loop {
@@ -108,7 +111,8 @@ impl S3Location {
     }
 
     async fn list_pages(&self) -> Result<Vec<(String, u64)>, Failure> {
-        let (mut objects, mut token) = (Vec::new(), None::<String>);
+        let mut objects = Vec::new();
+        let mut token = None::<String>;
         for _ in 0..MAX_PAGES {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
             action.with_prefix(self.prefix.as_str());
@@ -147,7 +151,8 @@ impl S3Location {
     }
 
     async fn upload_parts(&self, key: &str, upload: &str, mut file: tokio::fs::File) -> Result<(), Failure> {
-        let (credentials, mut tags) = (Some(&self.credentials), Vec::new());
+        let credentials = Some(&self.credentials);
+        let mut tags = Vec::new();
         loop {
             let part = next_part(&mut file).await?;
             if part.is_empty() {

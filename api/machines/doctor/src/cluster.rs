@@ -46,7 +46,8 @@ impl ApiServer {
     /// Seconds by which the server's clock is ahead at least, whenever it was read during the request.
     async fn skew(&self) -> Option<i64> {
         let now = || timestamp::to_unix(SystemTime::now()).0;
-        let (before, request) = (now(), Request::get(CA_PATH).body(Bytes::new()).ok()?);
+        let before = now();
+        let request = Request::get(CA_PATH).body(Bytes::new()).ok()?;
         let response = tokio::time::timeout(TIMEOUT, self.https.call(request)).await.ok()?.ok()?;
         let time: i64 = response.headers().get(TIME_HEADER)?.to_str().ok()?.parse().ok()?;
         Some(time.saturating_sub(time.clamp(before, now().max(before))))
@@ -108,7 +109,8 @@ fn unreadable(check: &str, why: String) -> Finding {
 
 /// Clock and backups, which each server has of its own.
 async fn of_server(context: &RestConfig, server: &Value) -> Vec<Finding> {
-    let (name, url) = (text(&server["name"]), text(&server["url"]));
+    let name = text(&server["name"]);
+    let url = text(&server["url"]);
     let read = async {
         let mut own = context.clone();
         own.config.server = url.into();
@@ -124,7 +126,8 @@ async fn of_server(context: &RestConfig, server: &Value) -> Vec<Finding> {
 }
 
 async fn read_nodes(api: &ApiServer) -> Result<Vec<NodeSummary>, String> {
-    let (mut nodes, mut token) = (Vec::new(), String::new());
+    let mut nodes = Vec::new();
+    let mut token = String::new();
     for _ in 0..MAX_PAGES {
         let page = api.get("/api/v1/nodes", &[("limit", PAGE_SIZE), ("continue", &token)]).await?;
         nodes.extend(items(&page["items"]).iter().map(NodeSummary::of));

@@ -15,7 +15,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Only a node reaches the address of a Service.
 pub async fn query(server: SocketAddr) -> Finding {
     let ask = async || {
-        let (socket, mut response) = (UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?, [0; 512]);
+        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
+        let mut response = [0; 512];
         socket.connect(server).await?;
         socket.send(QUERY).await?;
         let length = tokio::time::timeout(ATTEMPT_TIMEOUT, socket.recv(&mut response)).await??;

@@ -63,7 +63,9 @@ fn disk_space(folder: &Path, free: u64) -> Finding {
 
 /// Overwrites one page of a file without a name, as the store's log does.
 fn median_sync(folder: &Path) -> io::Result<Duration> {
-    let (file, began, mut times) = (tempfile::tempfile_in(folder)?, Instant::now(), Vec::new());
+    let file = tempfile::tempfile_in(folder)?;
+    let began = Instant::now();
+    let mut times = Vec::new();
     while times.is_empty() || (times.len() < SYNCS && began.elapsed() < SYNC_BUDGET) {
         let started = Instant::now();
         file.write_all_at(&[times.len() as u8; 4096], 0)?;
@@ -97,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_port_in_use_fails_and_nothing_is_created() {
-        let (folder, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let findings = server(&folder.path().join("a/b"), &[(listener.local_addr().unwrap().port(), "--api-port")]);
         assert!(findings[1].detail.ends_with("ms (median)"), "{findings:?}");
         assert!(findings[2].severity == Severity::Failed && findings[2].remedy.contains("--api-port"), "{findings:?}");

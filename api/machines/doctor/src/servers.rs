@@ -110,7 +110,8 @@ fn authority(status: &Value, now: SystemTime) -> Finding {
 
 /// The backups of one server.
 pub fn of_backups(server: &str, status: &Value, now: SystemTime) -> Finding {
-    let (check, location) = (format!("backup of {server}"), text(&status["location"]));
+    let check = format!("backup of {server}");
+    let location = text(&status["location"]);
     let time = |field: &str| timestamp::parse(text(&status[field]));
     let age = time("latest").map(|latest| rounded(now.duration_since(latest).unwrap_or_default()));
     let mut detail = age.map_or_else(|| format!("none at {location}"), |age| format!("{age} old, at {location}"));

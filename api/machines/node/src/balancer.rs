@@ -105,7 +105,8 @@ impl Balancer {
             (false, _) => None,
         };
         let checked = |address: &String| {
-            let (health, address) = (check(address.clone()), address.clone());
+            let health = check(address.clone());
+            let address = address.clone();
             async move { (health.await, address) }
         };
         let mut others = FuturesUnordered::new();
@@ -198,7 +199,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_silent_server_loses_its_connections_to_one_that_is_ready() {
-        let ((a, _a), (b, _b)) = (server(b'a').await, server(b'b').await);
+        let (a, _a) = server(b'a').await;
+        let (b, _b) = server(b'b').await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap();
         let servers = watch::Sender::new(ServerList { addresses: vec![b.clone(), a.clone()], ..Default::default() });

@@ -81,7 +81,8 @@ impl KubeletCertificates {
         let checked = || {
             let leaf = CertificateDer::from_pem_slice(&pem).ok()?;
             let verifier = Verifier::new("CA", authorities.as_bytes()).ok()?.or_common_name(self.user.clone());
-            let (name, now) = (ServerName::try_from("kubelet").ok()?, Duration::from_secs(UnixTime::now().as_secs()));
+            let name = ServerName::try_from("kubelet").ok()?;
+            let now = Duration::from_secs(UnixTime::now().as_secs());
             let is_accepted = |time: UnixTime| {
                 verifier.verify_client_cert(&leaf, &[], time).is_ok()
                     || verifier.verify_server_cert(&leaf, &[], &name, &[], time).is_ok()
@@ -178,7 +179,8 @@ mod tests {
 
     /// Stores a certificate as the kubelet does. It expires at the start of `year`.
     fn issue(own: &KubeletCertificates, kind: &str, issuer: &CertifiedIssuer<'static, KeyPair>, year: i32) {
-        let (mut parameters, key) = (parameters("system:node:a"), KeyPair::generate().unwrap());
+        let mut parameters = parameters("system:node:a");
+        let key = KeyPair::generate().unwrap();
         parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
         let purpose =
             if kind == CLIENT { ExtendedKeyUsagePurpose::ClientAuth } else { ExtendedKeyUsagePurpose::ServerAuth };
@@ -197,7 +199,8 @@ mod tests {
     fn certificates_follow_a_rotation_of_the_ca() {
         let folder = tempfile::tempdir().unwrap();
         let own = KubeletCertificates { folder: folder.path().into(), user: "system:node:a".into() };
-        let (old, new) = (authority("old"), authority("new"));
+        let old = authority("old");
+        let new = authority("new");
         let trusting = info(old.pem() + &new.pem(), old.pem());
         assert!(!own.are_current(&trusting) && !own.are_outdated(&trusting), "the kubelet is about to request them");
         [CLIENT, SERVING].iter().for_each(|kind| issue(&own, kind, &old, 3000));

@@ -90,7 +90,8 @@ async fn delete_tokens(client: &Client, is_selected: impl Fn(&TokenSecret) -> bo
 }
 
 async fn create_token_in(client: &Client, life: Duration, groups: &str, node: Option<&str>) -> Result<String> {
-    let (id, secret) = (random(ID)?, random(SECRET)?);
+    let id = random(ID)?;
+    let secret = random(SECRET)?;
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": PROXY_ACCOUNT}});
     match client.create::<IgnoredAny>(&Gvr::SERVICE_ACCOUNTS, NAMESPACE, &account).await {
         Err(error) if !error.is_already_exists() => return Err(error).context("ServiceAccount kube-proxy"),
@@ -160,7 +161,8 @@ mod tests {
 
     #[test]
     fn tokens_have_the_form_of_kubeadm() {
-        let (one, other) = (random(SECRET).unwrap(), random(SECRET).unwrap());
+        let one = random(SECRET).unwrap();
+        let other = random(SECRET).unwrap();
         assert_eq!(one.len(), SECRET);
         assert!(one.chars().all(|character| character.is_ascii_digit() || character.is_ascii_lowercase()));
         assert_ne!(one, other);

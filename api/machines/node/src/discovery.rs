@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn a_skewed_clock_names_the_remedy() {
-        let (now, minute) = (SystemTime::now(), Duration::from_secs(60));
+        let now = SystemTime::now();
+        let minute = Duration::from_secs(60);
         assert!(check_clock(now, now + MAX_SKEW).is_ok());
         assert!(check_clock(now, now + minute).unwrap_err().to_string().contains("60 s ahead of"));
         assert!(check_clock(now + minute, now).unwrap_err().to_string().contains("timedatectl"));

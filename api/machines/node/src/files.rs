@@ -233,7 +233,8 @@ pub fn containerd(layout: &NodeLayout, machine: &NodeMachine, network_plugins: &
     let quoted = |text: &str| Value::from(text).to_string();
     let path = |path: &str| quoted(&layout.text(path));
     let mut plugins = quoted(&network_plugins.display().to_string());
-    let (mut network_folder, mut template) = (path("config/network"), path("config/network.template"));
+    let mut network_folder = path("config/network");
+    let mut template = path("config/network.template");
     if network == PodNetwork::External {
         // Where network plugins install themselves.
         (network_folder, template) = (quoted("/etc/cni/net.d"), quoted(""));

@@ -37,7 +37,8 @@ fn address(url: &str) -> Option<String> {
 
 impl Follower {
     pub fn new(membership: Membership, layout: &NodeLayout, first_url: &str) -> Follower {
-        let (layout, first_url) = (layout.clone(), first_url.into());
+        let layout = layout.clone();
+        let first_url = first_url.into();
         let follower = Follower { membership, servers: watch::Sender::default(), layout, first_url };
         follower.publish();
         follower

@@ -88,7 +88,8 @@ impl RealNode {
         if settings.features != NodeFeatures::default() {
             checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
         }
-        let (mut tasks, mut follower) = (NodeTasks::default(), None);
+        let mut tasks = NodeTasks::default();
+        let mut follower = None;
         if let Some(membership) = membership {
             let port = self.settings.balancer_port;
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
@@ -122,7 +123,9 @@ impl RealNode {
 
     /// After another failure than a refusal the name may be bound, so the folder keeps the password.
     async fn claim_name(&self, is_new_folder: bool) -> Result<()> {
-        let (layout, machine, bootstrap) = (self.layout.clone(), self.machine.clone(), self.bootstrap.clone());
+        let layout = self.layout.clone();
+        let machine = self.machine.clone();
+        let bootstrap = self.bootstrap.clone();
         let claimed = Claimant { layout, machine, bootstrap }.fetch_certificate().await;
         if is_new_folder && claimed.as_ref().is_err_and(anyhow::Error::is::<Refused>) {
             // The refusal is the error that counts.
@@ -154,7 +157,9 @@ impl RealNode {
             },
             None => self.bootstrap.clone(),
         };
-        let (programs, machine, layout) = (&self.programs, &self.machine, &self.layout);
+        let programs = &self.programs;
+        let machine = &self.machine;
+        let layout = &self.layout;
         Session { programs, machine, layout, settings: self.settings_in(info), bootstrap, has_password: info.is_some() }
     }
 
@@ -169,7 +174,8 @@ impl RealNode {
         if let Some(follower) = &follower {
             follower.membership.save(&self.layout)?;
         }
-        let (mut ready, mut network) = (Some(ready), None);
+        let mut ready = Some(ready);
+        let mut network = None;
         let mut admission = None;
         loop {
             take(&mut tasks.session).stop().await?;
@@ -184,7 +190,8 @@ impl RealNode {
             if network.replace(wanted) != Some(wanted) {
                 self.start_runtime(wanted, &mut tasks.runtime).await?;
             }
-            let (agents, certificates) = (session.start(&mut tasks.session).await?, session.certificates());
+            let agents = session.start(&mut tasks.session).await?;
+            let certificates = session.certificates();
             if let Some(follower) = follower.as_ref().filter(|follower| follower.membership.info.has("tunnel")) {
                 let servers = follower.servers.subscribe();
                 let tunnels = tunnel::agent::keep(servers, certificates.clone(), agents.annotations.clone());
@@ -227,7 +234,8 @@ impl RealNode {
     /// Starts containerd, in place of an earlier one, and imports the images.
     async fn start_runtime(&self, network: PodNetwork, tasks: &mut Tasks) -> Result<()> {
         take(tasks).stop().await?;
-        let (programs, layout) = (&self.programs, &self.layout);
+        let programs = &self.programs;
+        let layout = &self.layout;
         let mtu = match network {
             PodNetwork::Vxlan => Some(network::pod_mtu(programs, self.machine.address).await),
             _ => None,

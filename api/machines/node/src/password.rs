@@ -112,13 +112,15 @@ impl Claimant {
     /// # Errors
     /// [`Refused`], or a failure after which the name may be bound.
     pub async fn fetch_certificate(&self) -> Result<()> {
-        let (grant, file) = (self.claim(&self.bootstrap).await?, self.certificates().previous());
+        let grant = self.claim(&self.bootstrap).await?;
+        let file = self.certificates().previous();
         replace_private(&file, grant.identity).with_context(|| format!("cannot write {}", file.display()))
     }
 
     /// Returns when the kubelet has a certificate to start with.
     pub async fn until_certified(&self) {
-        let (certificates, mut reported) = (self.certificates(), String::new());
+        let certificates = self.certificates();
+        let mut reported = String::new();
         while !certificates.client().exists() && !certificates.previous().exists() {
             if let Err(error) = self.fetch_certificate().await {
                 pause_after(&error, &mut reported).await;
@@ -130,7 +132,8 @@ impl Claimant {
     pub async fn keep(self, nodes: Arc<Informer<NodeView>>) {
         let changes = Changes::default();
         changes.follow_if(&nodes, |old, new| old.metadata.uid != new.metadata.uid);
-        let (mut bound, mut reported) = (None, String::new());
+        let mut bound = None;
+        let mut reported = String::new();
         loop {
             let uid = nodes.get(&self.machine.name).map(|node| node.metadata.uid.clone());
             if uid.is_none() || uid == bound {

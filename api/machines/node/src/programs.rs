@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn the_first_folder_wins() {
-        let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let first = tempfile::tempdir().unwrap();
+        let second = tempfile::tempdir().unwrap();
         let folders = [first.path().to_path_buf(), second.path().to_path_buf()];
         std::fs::write(second.path().join("runc"), "").unwrap();
         assert_eq!(locate(&folders, "runc"), Some(second.path().join("runc")));

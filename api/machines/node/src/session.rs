@@ -91,7 +91,8 @@ impl Session<'_> {
     /// # Errors
     /// A file cannot be written.
     pub fn write_files(&self, info: Option<&ClusterInfo>) -> Result<()> {
-        let (layout, certificates) = (self.layout, self.certificates());
+        let layout = self.layout;
+        let certificates = self.certificates();
         let with_certificate = |file: &Path| json!({"client-certificate": file, "client-key": file});
         let mut first_user = json!({"token": self.bootstrap.token});
         if !membership::is_known(layout, &self.bootstrap) || info.is_some() {
@@ -119,12 +120,15 @@ impl Session<'_> {
     /// # Errors
     /// The CA cannot be used.
     pub async fn start(&self, tasks: &mut Tasks) -> Result<Agents> {
-        let (settings, programs, name) = (&self.settings, self.programs, &self.machine.name);
+        let settings = &self.settings;
+        let programs = self.programs;
+        let name = &self.machine.name;
         let features = settings.features;
         let mut config = Kubeconfig { token: String::new(), ..self.bootstrap.clone() };
         config.options.token_file = Some(self.layout.proxy_token());
         let client = credentials::client(&config)?;
-        let (nodes, annotations) = (Informer::<NodeView>::new(Gvr::NODES), Annotations::default());
+        let nodes = Informer::<NodeView>::new(Gvr::NODES);
+        let annotations = Annotations::default();
         start_loop(tasks, "nodes", nodes.clone().run(client.clone()));
         let annotating = annotations.clone().keep(name.clone(), nodes.clone(), config, self.certificates());
         start_loop(tasks, "annotations", annotating);
@@ -172,7 +176,8 @@ impl Session<'_> {
             // After a boot the kernel has no rules, and no pod may start before they are back.
             enforced.cancelled().await;
         };
-        let (kubelet, stop) = (self.daemon("kubelet", self.kubelet_arguments()), tasks.token());
+        let kubelet = self.daemon("kubelet", self.kubelet_arguments());
+        let stop = tasks.token();
         tasks.start("kubelet", async move {
             match stop.run_until_cancelled(prepared).await {
                 Some(()) => kubelet.run(stop).await,

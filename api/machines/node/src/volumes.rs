@@ -23,7 +23,8 @@ const MAX_REPORTED: usize = 100;
 /// Creates and deletes the folders, and reports the deletions.
 pub async fn keep(client: Client, node: String, annotations: Annotations) {
     let selector = ListParams { label_selector: format!("{VOLUME_NODE}={node}"), ..ListParams::default() };
-    let (volumes, changes) = (Informer::<VolumeView>::selected(VOLUMES, selector), Changes::default());
+    let volumes = Informer::<VolumeView>::selected(VOLUMES, selector);
+    let changes = Changes::default();
     changes.follow(&volumes);
     let work = async {
         volumes.wait_synced().await;
@@ -42,7 +43,8 @@ pub async fn keep(client: Client, node: String, annotations: Annotations) {
 fn reconcile(volumes: &[Arc<VolumeView>]) -> Vec<String> {
     let mut deleted = Vec::new();
     for volume in volumes {
-        let (name, path) = (&*volume.metadata.name, Path::new(&volume.spec.local.path));
+        let name = &*volume.metadata.name;
+        let path = Path::new(&volume.spec.local.path);
         // A label alone must not put any other folder at risk.
         if !name.starts_with("pvc-") || !path.is_absolute() || path.file_name().is_none_or(|last| last != name) {
             continue;
@@ -91,7 +93,8 @@ mod tests {
     #[test]
     fn data_is_deleted_only_for_a_released_volume_that_asks_for_it() {
         let root = tempfile::tempdir().unwrap();
-        let (parent, path) = (root.path().join("volumes"), root.path().join("volumes/pvc-1"));
+        let parent = root.path().join("volumes");
+        let path = root.path().join("volumes/pvc-1");
         assert!(reconcile(&volume(&path, "Delete", "Pending")).is_empty());
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&parent), mode(&path)), (0o700, 0o777));

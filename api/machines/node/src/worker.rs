@@ -103,8 +103,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let address = "192.0.2.1".parse().unwrap();
         let machine = NodeMachine { name: "a".into(), address, has_systemd: false, can_lower_oom_score: false };
-        let (layout, settings) =
-            (NodeLayout { folder: folder.path().join("node") }, NodeSettings::new(crate::dns::DEFAULT_ADDRESS));
+        let layout = NodeLayout { folder: folder.path().join("node") };
+        let settings = NodeSettings::new(crate::dns::DEFAULT_ADDRESS);
         let worker = Worker(RealNode::new(NodePrograms::none(), machine, layout, settings, Kubeconfig::default()));
         let token = JoinToken { ca_hash: "0".repeat(64), credential: "server:secret".into() };
         let running = tokio::spawn(worker.run(String::new(), token, CancellationToken::new(), oneshot::channel().0));

@@ -60,7 +60,8 @@ impl AdminClient {
     /// If it is refused, or has not ended within `timeout`. The servers continue it then.
     pub async fn rotate(&self, kind: RotationKind, timeout: Duration, report: impl Fn(&RotationStatus)) -> Result<()> {
         self.call::<IgnoredAny>(Method::POST, &format!("{ROTATION_PATH}/{}", kind.name())).await?;
-        let (started, mut last) = (Instant::now(), None);
+        let started = Instant::now();
+        let mut last = None;
         loop {
             // The server may restart, or lose its leader.
             let obstacle = match self.call::<Option<RotationStatus>>(Method::GET, ROTATION_PATH).await {

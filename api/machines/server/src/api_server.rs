@@ -52,7 +52,8 @@ fn kubelet_client(credentials: &Credentials) -> KubeletClient {
 
 /// TLS of the API port.
 pub fn tls(options: &ServerOptions, credentials: &Credentials) -> Result<ServerTls> {
-    let (api, keys) = (&options.api, &credentials.keys);
+    let api = &options.api;
+    let keys = &credentials.keys;
     let clients = keys.bundle(|set| &set.cluster);
     let tls = ServerTls::with_groups(&credentials.serving, &clients, &api.tls, &api.key_exchange_groups)?;
     tls.name_proxy_ca(&keys.bundle(|set| &set.proxy))?;
@@ -88,7 +89,8 @@ pub async fn follow(context: Arc<ServerContext>, tls: ServerTls) -> Result<()> {
 }
 
 async fn apply(context: &ServerContext, tls: &ServerTls, credentials: &Credentials) -> Result<()> {
-    let (gateway, keys) = (&context.gateway, &credentials.keys);
+    let gateway = &context.gateway;
+    let keys = &credentials.keys;
     gateway.replace_client_ca(tls, &keys.bundle(|set| &set.cluster))?;
     gateway.replace_proxy_ca(tls, &keys.bundle(|set| &set.proxy))?;
     tls.replace_certificates(&credentials.serving, &context.options.api.tls.named)?;

@@ -80,7 +80,9 @@ impl BackupTask {
         let (status, receiver) = watch::channel(BackupStatus { location, ..BackupStatus::default() });
         let cluster = records.known.borrow().cluster_id.chars().take(CLUSTER_DIGITS).collect();
         let latest = BackupName { time: 0, server: server.into(), cluster };
-        let (settings, node, records) = (settings.clone(), node.clone(), records.clone());
+        let settings = settings.clone();
+        let node = node.clone();
+        let records = records.clone();
         (
             BackupTask { settings, node, records, latest, requests, status },
             BackupHandle { requests: sender, status: receiver },
@@ -156,7 +158,9 @@ impl BackupTask {
         let keys = self.records.keys().await.context("most servers must run")?.keys;
         let name = BackupName { time: now(), ..self.latest.clone() };
         let scratch = self.node.data_dir().context("the store has no directory")?.to_owned();
-        let (node, folder, dropped) = (self.node.clone(), scratch.clone(), CancellationToken::new());
+        let node = self.node.clone();
+        let folder = scratch.clone();
+        let dropped = CancellationToken::new();
         let _guard = dropped.clone().drop_guard();
         let save = move || kelson_etcd::backup::snapshot(&node, &folder, &|| !dropped.is_cancelled());
         let snapshot = tokio::task::spawn_blocking(save).await??;

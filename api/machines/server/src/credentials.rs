@@ -208,7 +208,9 @@ mod tests {
 
     #[test]
     fn certificates_are_due_at_half_of_their_life_and_after_the_clock_was_set_back() {
-        let (issued, life, second) = (SystemTime::now(), Duration::from_secs(120), Duration::from_secs(1));
+        let issued = SystemTime::now();
+        let life = Duration::from_secs(120);
+        let second = Duration::from_secs(1);
         assert!(!is_due(issued, life, issued) && !is_due(issued, life, issued + 59 * second));
         assert!(is_due(issued, life, issued + 60 * second) && is_due(issued, life, issued - second));
     }

@@ -149,7 +149,8 @@ mod tests {
 
     /// The result of a join whose first attempt is refused with `status`, and the number of attempts.
     async fn refused_once(status: u16, patience: Duration, stop: &CancellationToken) -> (Result<(), String>, u32) {
-        let (status, mut attempts) = (StatusCode::from_u16(status).unwrap(), 0);
+        let status = StatusCode::from_u16(status).unwrap();
+        let mut attempts = 0;
         let request = || {
             attempts += 1;
             std::future::ready(if attempts == 1 {
@@ -164,7 +165,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_join_is_repeated_only_while_the_cluster_is_unavailable_and_not_for_ever() {
-        let (stop, refused) = (CancellationToken::new(), (Err("why".to_owned()), 1));
+        let stop = CancellationToken::new();
+        let refused = (Err("why".to_owned()), 1);
         assert_eq!(refused_once(503, PATIENCE, &stop).await, (Ok(()), 2));
         assert_eq!(refused_once(503, Duration::ZERO, &stop).await, refused);
         assert_eq!(refused_once(409, PATIENCE, &stop).await, refused);

@@ -37,7 +37,8 @@ async fn supervise(context: &ServerContext, factory: &NodeFactory, stop: &Cancel
 }
 
 async fn run_once(context: &ServerContext, factory: &NodeFactory, stop: &CancellationToken) -> Result<()> {
-    let (worker, admin) = (factory()?, context.admin());
+    let worker = factory()?;
+    let admin = context.admin();
     let Some(credential) = stop.run_until_cancelled(create_server_token(&admin, TOKEN_LIFE)).await else {
         return Ok(());
     };

@@ -52,7 +52,8 @@ pub async fn open(
     tasks: &mut Tasks,
 ) -> Result<Node> {
     let dir = &options.data_dir;
-    let (identity, authority) = (dir.store_identity(), Some(dir.store_bundle()));
+    let identity = dir.store_identity();
+    let authority = Some(dir.store_bundle());
     let dialing = PeerTls { identity: Some((identity.clone(), identity.clone())), authority: authority.clone() };
     let tls = TlsFiles::load(TlsOptions { client_authority: authority, ..TlsOptions::new(&identity, &identity) })?;
     let node = Node::open(Config {

@@ -110,8 +110,8 @@ impl ServerOptions {
 
     /// The settings of a cluster that this server founds.
     pub(crate) fn new_settings(&self) -> Result<ClusterSettings> {
-        let (pods, services) =
-            (self.cluster_cidr.unwrap_or(DEFAULT_PODS), self.service_cidr.unwrap_or(DEFAULT_SERVICES));
+        let pods = self.cluster_cidr.unwrap_or(DEFAULT_PODS);
+        let services = self.service_cidr.unwrap_or(DEFAULT_SERVICES);
         ensure!(
             !pods.contains(&services) && !services.contains(&pods),
             "the ranges of pods ({pods}) and Services ({services}) overlap: change --cluster-cidr or --service-cidr"

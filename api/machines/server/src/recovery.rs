@@ -16,7 +16,8 @@ use crate::{member, records};
 /// # Errors
 /// If the snapshot is not of such a cluster, or the token does not open its keys. No file is added then.
 pub async fn adopt_restored(dir: &DataDir, token: &JoinToken) -> Result<()> {
-    let (_lock, secret) = (dir.lock()?, server_secret(token)?);
+    let _lock = dir.lock()?;
+    let secret = server_secret(token)?;
     let node = Node::open(Config { keep_ids: true, ..Config::new("restored", Data::Dir(dir.store())) }).await?;
     let read = async {
         ensure!(node.members().len() == 1, "the restored store must have one member");
@@ -26,11 +27,13 @@ pub async fn adopt_restored(dir: &DataDir, token: &JoinToken) -> Result<()> {
         let keys = ClusterKeys::unseal(&sealed.value, secret);
         keys.context("use the token that `kelson server token` printed at the time of the backup")
     };
-    let (keys, status) = (read.await, node.status());
+    let keys = read.await;
+    let status = node.status();
     node.shutdown().await?;
     dir.save_keys(&keys?)?;
     // The first start sets the name and the address.
-    let (id, store_id) = (status.member_id, status.cluster_id);
+    let id = status.member_id;
+    let store_id = status.cluster_id;
     dir.save_member(&MemberRecord { id, store_id, has_store: true, ..MemberRecord::default() })
 }
 

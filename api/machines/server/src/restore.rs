@@ -19,7 +19,8 @@ use crate::recovery::adopt_restored;
 /// # Errors
 /// If a server runs in `dir` or has data there, or there is no intact backup that the token opens.
 pub async fn restore(dir: &DataDir, source: &BackupSource, token: &JoinToken, replace: bool) -> Result<String> {
-    let (lock, secret) = (dir.lock()?, server_secret(token)?);
+    let lock = dir.lock()?;
+    let secret = server_secret(token)?;
     ensure!(
         replace || dir.member()?.is_none(),
         "{} has the data of a cluster: add --replace to delete it, or change --data-dir",

@@ -213,7 +213,8 @@ async fn take_part(node: &Node, options: &ServerOptions, record: &mut MemberReco
         }
         anyhow::Ok(())
     };
-    let (mut voting, mut waited) = (std::pin::pin!(voting), Duration::ZERO);
+    let mut voting = std::pin::pin!(voting);
+    let mut waited = Duration::ZERO;
     while timeout(REPORT_INTERVAL, &mut voting).await.ok().transpose()?.is_none() {
         waited += REPORT_INTERVAL;
         if !record.is_joining {

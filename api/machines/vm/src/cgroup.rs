@@ -71,8 +71,12 @@ fn parse(mounts: &str, memberships: &str) -> Vec<Hierarchy> {
         memberships.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')).collect();
     let hierarchy = |line: &str| {
         let (mount, source) = line.split_once(" - ")?;
-        let (mut mount, mut source) = (mount.split(' '), source.split(' '));
-        let (root, mount_point, kind, options) = (mount.nth(3)?, mount.next()?, source.next()?, source.nth(1)?);
+        let mut mount = mount.split(' ');
+        let mut source = source.split(' ');
+        let root = mount.nth(3)?;
+        let mount_point = mount.next()?;
+        let kind = source.next()?;
+        let options = source.nth(1)?;
         let is_mounted = |names: &str| match kind {
             "cgroup" => names.split(',').all(|name| options.split(',').any(|option| option == name)),
             _ => kind == "cgroup2" && names.is_empty(),

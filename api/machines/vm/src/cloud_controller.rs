@@ -47,7 +47,8 @@ pub async fn run(client: Client, router: Arc<Router>, applied: Arc<Mutex<Applied
     let mut reported = String::new();
     loop {
         let plan = RouterPlan::new(router.pods, &nodes.all(), &services.all(), &slices.all());
-        let (router, mut applied) = (router.clone(), applied.clone().lock_owned().await);
+        let router = router.clone();
+        let mut applied = applied.clone().lock_owned().await;
         // In a task of its own, so that `applied` stays true when this future is dropped.
         match tokio::spawn(async move { router.apply(plan, &mut applied).await }).await {
             Ok(Err(error)) => {

@@ -55,7 +55,8 @@ impl Sandbox {
         let mut child = command.spawn().context("cannot start unshare")?;
         groups.delegate(&settings.vm.node.name)?;
         let (Some(mut input), Some(output)) = (child.stdin.take(), child.stdout.take()) else { bail!("no pipes") };
-        let (mut output, mut answer) = (BufReader::new(output), String::new());
+        let mut output = BufReader::new(output);
+        let mut answer = String::new();
         let line = serde_json::to_string(settings)? + "\n";
         let booted = async {
             // A process that has ended gives no answer.

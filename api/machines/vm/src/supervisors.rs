@@ -97,7 +97,8 @@ impl Supervisors {
         if !folder.lock().exists() {
             return Ok(());
         }
-        let (begun, mut sent) = (Instant::now(), None);
+        let begun = Instant::now();
+        let mut sent = None;
         let _lock = loop {
             if let Some(lock) = try_lock(&folder)? {
                 break lock;
@@ -154,7 +155,8 @@ async fn deliver(folder: &ClusterFolder, line: &str) -> Result<()> {
 
 /// Connects to the supervisor, and starts one if none runs.
 async fn connect(folder: &ClusterFolder) -> Result<UnixStream> {
-    let (deadline, mut child) = (Instant::now() + START, None);
+    let deadline = Instant::now() + START;
+    let mut child = None;
     loop {
         let error = match UnixStream::connect(folder.control()).await {
             Ok(stream) => return Ok(stream),

@@ -29,7 +29,10 @@ pub fn enter_network(namespace: RawFd) -> io::Result<()> {
 }
 
 fn mount_with(source: &Path, target: &Path, kind: &str, flags: libc::c_ulong, options: &str) -> io::Result<()> {
-    let (source, target, kind, options) = (c_string(source)?, c_string(target)?, c_string(kind)?, c_string(options)?);
+    let source = c_string(source)?;
+    let target = c_string(target)?;
+    let kind = c_string(kind)?;
+    let options = c_string(options)?;
     // SAFETY: all four strings end with a zero and outlive the call.
     let result =
         unsafe { libc::mount(source.as_ptr(), target.as_ptr(), kind.as_ptr(), flags, options.as_ptr().cast()) };

@@ -161,7 +161,8 @@ fn next_midnight<Z: TimeZone>(at: Seconds, now: &DateTime<Z>, zone: &Z) -> Optio
 
 /// Returns the values of a field as bits, and whether it is `*`.
 fn bits(text: &str, range: &FieldRange) -> Result<(u64, bool), String> {
-    let (mut bits, mut is_any) = (0, false);
+    let mut bits = 0;
+    let mut is_any = false;
     for part in text.split(',').filter(|part| !part.is_empty()) {
         let (part_bits, is_wildcard) = part_bits(part, range)?;
         bits |= part_bits;
@@ -228,7 +229,8 @@ mod tests {
 
     /// Returns the next times of a schedule.
     fn times(schedule: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
-        let (schedule, zone) = (CronSchedule::parse(schedule).unwrap(), zone.parse::<Tz>().unwrap());
+        let schedule = CronSchedule::parse(schedule).unwrap();
+        let zone = zone.parse::<Tz>().unwrap();
         let mut at = DateTime::parse_from_rfc3339(after).unwrap().timestamp();
         let mut times = Vec::new();
         while times.len() < count

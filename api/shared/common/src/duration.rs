@@ -101,7 +101,8 @@ fn scaled(number: &str, scale: i64) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let whole: i128 = if whole.is_empty() { 0 } else { whole.parse::<u64>().ok()?.into() };
     // Go computes the fraction in floating point, from the digits that fit into 63 bits.
-    let (mut numerator, mut denominator) = (0_i64, 1.0);
+    let mut numerator = 0_i64;
+    let mut denominator = 1.0;
     for digit in fraction.bytes() {
         let Some(next) = numerator.checked_mul(10).and_then(|tens| tens.checked_add((digit - b'0').into())) else {
             break;
@@ -131,7 +132,8 @@ impl std::fmt::Display for GoDuration {
             1_000..1_000_000 => write!(f, "{}µs", decimal(nanos, 1_000)),
             1_000_000..1_000_000_000 => write!(f, "{}ms", decimal(nanos, 1_000_000)),
             _ => {
-                let (minutes, left) = (nanos / (60 * second), nanos % (60 * second));
+                let minutes = nanos / (60 * second);
+                let left = nanos % (60 * second);
                 if minutes >= 60 {
                     write!(f, "{}h", minutes / 60)?;
                 }

@@ -54,7 +54,9 @@ pub fn string_end(text: &[u8], at: usize) -> Option<usize> {
 /// that depends on the lengths of strings.
 #[cfg(any(test, not(target_arch = "x86_64")))]
 fn container_end_by_words(text: &[u8], at: usize) -> Option<usize> {
-    let (mut at, mut depth, mut in_string) = (at + 1, 1, false);
+    let mut at = at + 1;
+    let mut depth = 1;
+    let mut in_string = false;
     loop {
         while let Some(word) = word_at(text, at) {
             // The product has the number of quotes up to each byte.
@@ -188,7 +190,9 @@ impl<'a> Cursor<'a> {
             return Some(());
         }
         loop {
-            let (start, copied, kept) = (self.at, self.copied, self.kept.len());
+            let start = self.at;
+            let copied = self.copied;
+            let kept = self.kept.len();
             let retention = read(self)?;
             let is_last = self.take(b',').is_none();
             if retention == Retention::Omit {

@@ -16,10 +16,12 @@ pub fn compare(cases: &[u8], known: &str, input: &str, outcome: impl Fn(&Value) 
     flate2::read::GzDecoder::new(cases).read_to_string(&mut text).unwrap();
     let listed = known.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let listed: BTreeSet<String> = listed.map(|line| serde_json::from_str(line).unwrap()).collect();
-    let (mut unused, mut unexpected) = (listed.clone(), Vec::new());
+    let mut unused = listed.clone();
+    let mut unexpected = Vec::new();
     for line in text.lines() {
         let case: Value = serde_json::from_str(line).unwrap();
-        let (name, found) = (case[input].as_str().unwrap(), outcome(&case));
+        let name = case[input].as_str().unwrap();
+        let found = outcome(&case);
         if found != case["want"] {
             unused.remove(name);
             if !listed.contains(name) {

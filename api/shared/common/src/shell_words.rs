@@ -26,7 +26,8 @@ pub enum SplitError {
 /// # Errors
 /// If a quote stays open, or the line has an operator that is refused.
 pub fn split(line: &str, operators: Operators) -> Result<Vec<String>, SplitError> {
-    let (mut words, mut word) = (Vec::new(), None::<String>);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match letter {

@@ -16,7 +16,8 @@ pub const TICK: Duration = Duration::from_millis(50);
 
 /// A whole second of the system's clock, so that the processes of a machine have the same ticks.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(|| {
-    let (now, since_1970) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let now = Instant::now();
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     now.checked_sub(Duration::from_nanos(since_1970.subsec_nanos().into())).unwrap_or(now)
 });
 

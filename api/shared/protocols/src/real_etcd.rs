@@ -36,7 +36,8 @@ impl RealEtcd {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let data = std::env::temp_dir().join(format!("kelson-real-etcd-{}-{number}", std::process::id()));
         let [client, peer] = free_ports();
-        let (client, peer) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
+        let client = format!("http://127.0.0.1:{client}");
+        let peer = format!("http://127.0.0.1:{peer}");
         let process = Command::new(binary)
             .args(["--name", "real", "--log-level", "error", "--data-dir"])
             .arg(&data)

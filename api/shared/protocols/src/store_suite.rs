@@ -296,7 +296,9 @@ async fn watch_prefixes(store: &dyn Store) {
     let mut a = store.watch(key("/suite/two/a"), 0).await.unwrap();
     let mut b = store.watch(key("/suite/two/b"), 0).await.unwrap();
     let mut both = store.watch(key("/suite/two/"), 0).await.unwrap();
-    let (mut of_a, mut of_b, mut of_both) = (Vec::new(), Vec::new(), Vec::new());
+    let mut of_a = Vec::new();
+    let mut of_b = Vec::new();
+    let mut of_both = Vec::new();
     for i in 0..10 {
         for (side, list) in [("a", &mut of_a), ("b", &mut of_b)] {
             let name = format!("/suite/two/{side}{i}");

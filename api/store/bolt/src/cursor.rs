@@ -146,7 +146,9 @@ impl<'a> Cursor<'a> {
         }
         let Some((node, next)) = self.stack.last() else { return Ok(None) };
         let index = next - 1;
-        let (key, value, is_bucket) = (node.key(index), node.value(index), node.is_bucket(index));
+        let key = node.key(index);
+        let value = node.value(index);
+        let is_bucket = node.is_bucket(index);
         Ok(Some(Item { key, value, is_bucket, page: node.id, db: self.db }))
     }
 

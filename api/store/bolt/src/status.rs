@@ -31,7 +31,8 @@ impl Db {
         let mut hash = 0;
         let mut status = Status { total_size: self.size(), ..Status::default() };
         let mut keys: HashSet<Box<[u8]>> = HashSet::new();
-        let (mut read, mut told) = (0_u64, 0_u64);
+        let mut read = 0_u64;
+        let mut told = 0_u64;
         let root = self.root();
         let mut buckets = self.cursor_marking(&root, &marks);
         while let Some(item) = buckets.next()? {

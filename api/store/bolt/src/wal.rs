@@ -61,7 +61,8 @@ impl Wal {
             let start = at + HEAD;
             // The highest byte has the length of the padding and a flag for it.
             let length = u64::from_le_bytes(*head);
-            let (bytes, padding) = (length & (u64::MAX >> 8), if length >> 63 == 1 { length >> 56 & 7 } else { 0 });
+            let bytes = length & (u64::MAX >> 8);
+            let padding = if length >> 63 == 1 { length >> 56 & 7 } else { 0 };
             let end = usize::try_from(bytes).ok().and_then(|bytes| start.checked_add(bytes));
             let Some(record) = end.and_then(|end| content.get(start..end)) else {
                 // The write of the last record was interrupted, so it was never acknowledged.
@@ -79,7 +80,9 @@ impl Wal {
     }
 
     fn record(&mut self, record: &[u8], checksum: &mut u32) -> Result<(), &'static str> {
-        let (mut kind, mut stored, mut data) = (0, 0, &[][..]);
+        let mut kind = 0;
+        let mut stored = 0;
+        let mut data = &[][..];
         let mut fields = Fields(record);
         while let Some((number, value)) = fields.next()? {
             match number {
@@ -100,7 +103,8 @@ impl Wal {
         }
         *checksum = found;
         let mut fields = Fields(data);
-        let (mut is_normal, mut index) = (true, 0);
+        let mut is_normal = true;
+        let mut index = 0;
         while let Some((number, value)) = fields.next()? {
             match (kind, number) {
                 (METADATA, 1) => self.member = value.number()?,

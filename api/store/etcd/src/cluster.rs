@@ -80,7 +80,8 @@ impl ClusterService {
             }
         }
         let id = rand::random_range(1..=u64::MAX);
-        let (peer_urls, learner) = (request.peer_ur_ls.clone(), request.is_learner);
+        let peer_urls = request.peer_ur_ls.clone();
+        let learner = request.is_learner;
         let members = self.change(Change::Add { id, peer_urls, learner }).await?;
         let member = members.iter().find(|member| member.id == id).cloned();
         Ok(MemberAddResponse { header: self.context.header(0), member, members })

@@ -45,7 +45,8 @@ pub(crate) fn note_small_request() {
 /// Yields the core if small requests were answered recently. Without that condition a large list would be a fifth
 /// slower. Threads with much work call it every 100 us.
 pub(crate) fn yield_core() {
-    let (small, (before, left)) = (SMALL_REQUESTS.load(Ordering::Relaxed), YIELD_STATE.get());
+    let small = SMALL_REQUESTS.load(Ordering::Relaxed);
+    let (before, left) = YIELD_STATE.get();
     let left = if small == before { left } else { YIELDS_PER_REQUEST };
     YIELD_STATE.set((small, left.saturating_sub(1)));
     if left > 0 {

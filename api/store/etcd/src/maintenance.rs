@@ -181,7 +181,8 @@ impl MaintenanceService {
 fn parse_version(text: &str) -> Option<(u64, u64)> {
     let core = text.split(['-', '+']).next()?;
     let mut numbers = core.split('.').map(|part| part.parse::<u64>().ok());
-    let (major, minor) = (numbers.next()??, numbers.next()??);
+    let major = numbers.next()??;
+    let minor = numbers.next()??;
     // The patch number is optional.
     numbers.next().is_none_or(|patch| patch.is_some()).then_some(())?;
     numbers.next().is_none().then_some((major, minor))

@@ -171,7 +171,8 @@ impl Router {
     /// Handles a gRPC request. `method`: index in [`metrics::METHODS`]; `None` for an unknown method.
     pub(crate) async fn serve_grpc(&self, method: Option<usize>, mut request: Request<RequestBody>) -> Response<Body> {
         let mut path = request.uri().path().splitn(3, '/').skip(1);
-        let (service, name) = (path.next().unwrap_or_default(), path.next().unwrap_or_default());
+        let service = path.next().unwrap_or_default();
+        let name = path.next().unwrap_or_default();
         let Some(method) = method else {
             return Status::unimplemented(match metrics::is_service(service) {
                 true => format!("unknown method {name} for service {service}"),

@@ -143,9 +143,11 @@ fn first_bytes(content: &[u8]) -> u64 {
 
 /// The peer URLs that are advertised must be those of `initial-cluster`, by their text or by what they resolve to.
 fn advertised(settings: &MemberSettings, urls: &[Url]) -> Result<(), String> {
-    let (name, advertised) = (&settings.name, &settings.advertise_peer_urls);
+    let name = &settings.name;
+    let advertised = &settings.advertise_peer_urls;
     let texts = |urls: &[Url]| urls.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let (ours, theirs) = (texts(advertised), texts(urls));
+    let ours = texts(advertised);
+    let theirs = texts(urls);
     if ours == theirs || same_places(advertised, urls) {
         return Ok(());
     }

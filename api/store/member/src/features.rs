@@ -42,7 +42,8 @@ impl Features {
             let Some((name, value)) = pair.split_once('=') else {
                 return Err(format!("missing bool value for {pair}"));
             };
-            let (name, value) = (name.trim(), value.trim());
+            let name = name.trim();
+            let value = value.trim();
             let Some(on) = parse_bool(value) else {
                 return Err(format!(
                     "invalid value of {name}={value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax"

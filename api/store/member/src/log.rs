@@ -123,7 +123,8 @@ fn render(console: bool, level: Level, ts: &str, caller: &str, message: &str, fi
             line.push('}');
         }
     } else {
-        let (level, message) = (level.name(), Json::from(message));
+        let level = level.name();
+        let message = Json::from(message);
         let _ = write!(line, r#"{{"level":"{level}","ts":"{ts}","caller":"{caller}","msg":{message}"#);
         pairs(&mut line);
         line.push('}');

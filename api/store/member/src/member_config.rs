@@ -114,7 +114,8 @@ pub fn server_options(settings: &MemberSettings) -> Result<ServerOptions, String
     options.corruption.newest = Some(settings.corrupt_check.std()).filter(|every| !every.is_zero());
     let compactions = settings.compact_hash_check.std();
     options.corruption.compactions = settings.features.enabled("CompactHashCheck").then_some(compactions);
-    let (every, timeout) = (settings.keepalive_interval.std(), settings.keepalive_timeout.std());
+    let every = settings.keepalive_interval.std();
+    let timeout = settings.keepalive_timeout.std();
     options.keep_alive = Some(every).filter(|every| !every.is_zero() && !timeout.is_zero());
     options.keep_alive_timeout = timeout;
     if let Some(files) = file_limit() {

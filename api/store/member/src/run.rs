@@ -95,7 +95,8 @@ async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Op
     let mut tasks = Tasks::default();
     let listeners = listeners.into_iter().map(|bound| bound.listener).collect();
     tasks.start("server", kelson_etcd::serve_all(node.clone(), listeners, options, tasks.token()));
-    let (joining, stopped) = (node.clone(), node.clone());
+    let joining = node.clone();
+    let stopped = node.clone();
     let failed = |error: kelson_raft::Error| match error {
         kelson_raft::Error::Replaced => RunEnd::Replaced,
         kelson_raft::Error::Removed => RunEnd::Removed,

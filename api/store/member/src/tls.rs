@@ -73,7 +73,8 @@ fn self_signed(folder: &Path, urls: &[Url], years: u64) -> Result<(PathBuf, Path
     let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
     made.map_err(|error| failed(folder, &error))?;
     let folder = folder.canonicalize().map_err(|error| failed(folder, &error))?;
-    let (cert, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+    let cert = folder.join("cert.pem");
+    let key = folder.join("key.pem");
     if cert.exists() && key.exists() {
         let Err(error) = TlsFiles::load(TlsOptions::new(&cert, &key)) else { return Ok((cert, key)) };
         // An etcd that was here before has generated one for a curve that is not supported.
@@ -124,18 +125,21 @@ pub fn source(settings: &MemberSettings, side: TlsSide) -> Result<Option<Arc<dyn
     if tls.is_empty() {
         return Ok(None);
     }
-    let (cert, key) = (&tls.cert_file, &tls.key_file);
+    let cert = &tls.cert_file;
+    let key = &tls.key_file;
     if cert.is_empty() || key.is_empty() {
         return Err(format!("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"));
     }
-    let (client_cert, client_key) = (&tls.client_cert_file, &tls.client_key_file);
+    let client_cert = &tls.client_cert_file;
+    let client_key = &tls.client_key_file;
     if client_cert.is_empty() != client_key.is_empty() {
         return Err(format!(
             "ClientKeyFile and ClientCertFile must both be present or both absent: key: {client_key}, cert: {client_cert}"
         ));
     }
     if !tls.allowed_cn.is_empty() && !tls.allowed_hostname.is_empty() {
-        let (names, hosts) = (&tls.allowed_cn, &tls.allowed_hostname);
+        let names = &tls.allowed_cn;
+        let hosts = &tls.allowed_hostname;
         return Err(format!(
             "AllowedCNs and AllowedHostnames are mutually exclusive (cns={names:?}, hostnames={hosts:?})"
         ));

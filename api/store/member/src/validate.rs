@@ -86,7 +86,8 @@ fn bootstrap(settings: &MemberSettings) -> Result<(), String> {
 }
 
 fn times(settings: &MemberSettings) -> Result<(), String> {
-    let (heartbeat, election) = (settings.heartbeat_ms, settings.election_ms);
+    let heartbeat = settings.heartbeat_ms;
+    let election = settings.election_ms;
     if heartbeat == 0 {
         return Err(format!("--heartbeat-interval must be >0 (set to {heartbeat}ms)"));
     }
@@ -107,7 +108,8 @@ fn times(settings: &MemberSettings) -> Result<(), String> {
 }
 
 fn versions(settings: &MemberSettings) -> Result<(), String> {
-    let (min, max) = (&settings.tls_min_version, &settings.tls_max_version);
+    let min = &settings.tls_min_version;
+    let max = &settings.tls_max_version;
     for version in [min, max] {
         if !matches!(version.as_str(), "" | "TLS1.2" | "TLS1.3") {
             return Err(format!("unexpected TLS version {version:?} (must be one of: TLS1.2, TLS1.3)"));

@@ -104,7 +104,8 @@ impl Masters {
         );
         let mut all: Vec<Master> = Vec::new();
         for index in 0..count {
-            let (name, address) = (format!("master-{index}"), address(folder, index));
+            let name = format!("master-{index}");
+            let address = address(folder, index);
             let master = Master { folder: folder.join(&name), name, url: format!("https://{address}:{API_PORT}") };
             create(&master.folder)?;
             let mut config = shared.clone();

@@ -22,7 +22,8 @@ pub enum DiffLine<'a> {
 
 /// Compares two texts line by line, with three equal lines around each change.
 pub fn lines<'a>(before: &'a str, after: &'a str) -> Vec<DiffLine<'a>> {
-    let (old, new): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
+    let old: Vec<&str> = before.lines().collect();
+    let new: Vec<&str> = after.lines().collect();
     let operations = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + SEARCH_TIMEOUT));
     let changes = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new));
     let all = changes.map(|change| match change.tag() {
@@ -79,7 +80,9 @@ mod tests {
     #[test]
     fn large_texts_without_a_common_line_are_one_block() {
         let text = |word: &str| (0..100_000).map(|number| format!("{word} {number}\n")).collect::<String>();
-        let (before, after, begun) = (text("old"), text("new"), Instant::now());
+        let before = text("old");
+        let after = text("new");
+        let begun = Instant::now();
         let shown = lines(&before, &after);
         assert!(begun.elapsed() < Duration::from_secs(30));
         assert!(shown[..100_000].iter().copied().eq(before.lines().map(DiffLine::Removed)));

@@ -57,7 +57,8 @@ pub fn memory(bytes: f64) -> String {
 /// `Pods`, `Deployments`.
 pub fn title(resource: &Resource) -> String {
     // The plural of the kind, in the kind's capitals: NetworkPolicy and networkpolicies make NetworkPolicies.
-    let (kind, plural) = (&resource.kind, &resource.plural);
+    let kind = &resource.kind;
+    let plural = &resource.plural;
     let common = kind.bytes().zip(plural.bytes()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
     let end = plural.get(common..).unwrap_or_default();
     format!("{}{end}", kind.get(..common).unwrap_or(kind))

@@ -75,7 +75,8 @@ pub fn region_stream(request: &RegionRequest) -> Result<Reply, Failure> {
 }
 
 fn events(call: &Call, tables: Vec<Arc<Table>>, changes: Vec<watch::Receiver<()>>, max_age: Option<Duration>) -> Reply {
-    let (shared, cookie) = (call.shared.clone(), call.cookie.clone());
+    let shared = call.shared.clone();
+    let cookie = call.cookie.clone();
     let viewer = Viewer { shared, cookie, _tables: tables, changes, max_age, last: Instant::now() };
     let body = StreamBody::new(stream::unfold((viewer, true), |(mut viewer, is_first)| async move {
         let event = if is_first { "retry: 1000\n\n" } else { viewer.next().await? };

@@ -61,7 +61,9 @@ pub struct Portal {
 impl Portal {
     pub fn new(config: Config) -> Portal {
         let assets = Assets::new(config.assets.clone());
-        let (sessions, tables, binding_reader) = (Sessions::default(), Arc::default(), OnceLock::new());
+        let sessions = Sessions::default();
+        let tables = Arc::default();
+        let binding_reader = OnceLock::new();
         let shared = Arc::new(PortalState { config, sessions, assets, tables, binding_reader });
         Portal { shared, tls: None, limits: ConnectionLimits::default(), budget: ResponseBudget::default() }
     }
@@ -272,7 +274,8 @@ impl Visit {
         };
         match account.cluster(&group, &name).boxed().await {
             Ok(cluster) => {
-                let (base, path) = (cluster_url(&group, &name), call.path[3..].to_vec());
+                let base = cluster_url(&group, &name);
+                let path = call.path[3..].to_vec();
                 self.cluster_page(cluster, Call { base, path, ..call }, url).await
             }
             Err(failure) => {

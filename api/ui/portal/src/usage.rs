@@ -81,7 +81,10 @@ struct PodStatus {
 /// Reads of the metadata only what identifies a pod: there may be 100,000 of them.
 fn identity<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<ObjectMeta, D::Error> {
     let full = ObjectMeta::deserialize(deserializer)?;
-    let (name, namespace, uid, resource_version) = (full.name, full.namespace, full.uid, full.resource_version);
+    let name = full.name;
+    let namespace = full.namespace;
+    let uid = full.uid;
+    let resource_version = full.resource_version;
     Ok(ObjectMeta { name, namespace, uid, resource_version, ..ObjectMeta::default() })
 }
 
@@ -186,9 +189,11 @@ impl Drop for NodeUsage {
 impl NodeUsage {
     pub fn open(transport: Arc<dyn Transport>) -> NodeUsage {
         let client = Client::new(transport, "kelson-portal");
-        let (nodes, pods) = (Cache::new(), Cache::new());
+        let nodes = Cache::new();
+        let pods = Cache::new();
         let loads = Arc::new(Mutex::default());
-        let (cache, sums) = (pods.clone(), loads.clone());
+        let cache = pods.clone();
+        let sums = loads.clone();
         let reflector = Reflector::all(client.clone(), Gvr::PODS);
         let changed = move |deltas: Vec<Delta<PodView>>| apply(&mut sums.lock(), &deltas);
         let tasks = [

@@ -93,8 +93,10 @@ impl Browser {
             .stderr(Stdio::null())
             .kill_on_drop(true);
         let mut process = command.spawn().unwrap();
-        let (input, output) = (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()));
-        let (session, errors) = (String::new(), Vec::new());
+        let input = process.stdin.take().unwrap();
+        let output = BufReader::new(process.stdout.take().unwrap());
+        let session = String::new();
+        let errors = Vec::new();
         let mut browser = Browser { _process: process, _profile: profile, input, output, session, calls: 0, errors };
         let target = browser.call("Target.createTarget", json!({"url": "about:blank"})).await;
         let attach = json!({"targetId": target["targetId"], "flatten": true});
@@ -162,7 +164,8 @@ impl Browser {
 
     /// Waits until a JavaScript expression is true in a settled page: never in the one that a click is leaving.
     pub async fn wait(&mut self, expression: &str) {
-        let (poll, condition) = (Poll::new(), format!("{IS_SETTLED} && ({expression})"));
+        let poll = Poll::new();
+        let condition = format!("{IS_SETTLED} && ({expression})");
         loop {
             let found = self.try_eval(&condition).await;
             if found == Ok(Value::Bool(true)) {
@@ -246,7 +249,8 @@ impl Browser {
     /// Clicks with the mouse into the middle of the first element that a selector finds, once it is visible. A click
     /// that misses, because a live update moved the element, has no effect and is repeated.
     pub async fn click(&mut self, selector: &str) {
-        let (poll, selector) = (Poll::new(), json!(selector));
+        let poll = Poll::new();
+        let selector = json!(selector);
         let aim = format!(
             "(() => {{ window.aim = {selector}; const e = document.querySelector(aim); if (!e) return [0, 0]; \
              e.scrollIntoView({{block: 'center'}}); const r = e.getClientRects()[0]; \

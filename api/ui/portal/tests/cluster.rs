@@ -85,7 +85,8 @@ impl Cluster {
     /// Creates a ready node with 4 CPUs, or makes it take no new pods.
     pub async fn node(&self, name: &str, is_cordoned: bool) {
         let labels = json!({"agentpool": "pool", "node.kubernetes.io/instance-type": "Standard_D4ds_v5"});
-        let (path, metadata) = ("/api/v1/nodes", json!({"name": name, "labels": labels}));
+        let path = "/api/v1/nodes";
+        let metadata = json!({"name": name, "labels": labels});
         if is_cordoned {
             let mut node = self.send(Method::GET, &format!("{path}/{name}"), Value::Null).await;
             node["spec"]["unschedulable"] = true.into();

@@ -113,7 +113,8 @@ impl Region {
             "/subscriptions" => list(json!([{"id": "/subscriptions/s"}])),
             "/v1/workspaces/-/query" => query(body["query"].as_str().unwrap_or_default()),
             _ if path.ends_with("/simulate") => {
-                let (now, then) = (self.nodes() as i64, body["pools"]["nodepool1"]["count"].as_i64().unwrap_or(0));
+                let now = self.nodes() as i64;
+                let then = body["pools"]["nodepool1"]["count"].as_i64().unwrap_or(0);
                 let cost = |nodes: i64| format!("{}.00", nodes * NODE);
                 (200, json!({"podsWithoutNode": 0, "monthlyCost": {"now": cost(now), "then": cost(then)}}))
             }
@@ -164,7 +165,8 @@ fn query(text: &str) -> (u16, Value) {
 #[async_trait::async_trait]
 impl Transport for Region {
     async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
-        let (path, access) = (request.uri().path().to_string(), self.state.lock().access);
+        let path = request.uri().path().to_string();
+        let access = self.state.lock().access;
         let respond = |status: u16, body: Value| -> Result<Response<Body>, BoxError> {
             Ok(Response::builder().status(status).body(full(body.to_string()))?)
         };

@@ -23,7 +23,9 @@ impl Run<'_> {
         let pace = |seconds: f64| Pacing::Open { rate, operations: ((rate * seconds) as u64).max(1) };
         let (idle, sources) = self.load("writes without the member", pace(seconds), sources)?;
 
-        let (caught_up, began, least) = (AtomicBool::new(false), Instant::now(), Duration::from_secs_f64(seconds));
+        let caught_up = AtomicBool::new(false);
+        let began = Instant::now();
+        let least = Duration::from_secs_f64(seconds);
         let load = self.usual(pace(self.bench.deadline.as_secs_f64()));
         let deadline = self.bench.deadline;
         let Run { bench, server, pool, .. } = self;

@@ -24,7 +24,8 @@ impl Run<'_> {
     pub fn growth(&mut self) -> Result<Figures> {
         let Workload { keys: most, length, clients: count, operations, .. } = self.workload;
         let mut figures = Figures::default();
-        let (mut filled, mut first) = (0, None);
+        let mut filled = 0;
+        let mut first = None;
         for keys in stages(most) {
             self.fill(filled, keys)?;
             filled = keys;

@@ -47,7 +47,8 @@ impl Run<'_> {
         let (idle, sources) = self.load("writes alone", pace, sources)?;
         let alone = self.cost(&meter)?;
 
-        let (done, meter) = (AtomicBool::new(false), self.meter()?);
+        let done = AtomicBool::new(false);
+        let meter = self.meter()?;
         let load = self.usual(Pacing::Closed { operations: u64::MAX });
         let stop = self.bench.stop.clone();
         let (busy, lists) = std::thread::scope(|scope| {

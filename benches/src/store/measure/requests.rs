@@ -19,7 +19,8 @@ impl Run<'_> {
     /// Warm-up, closed loop, open loop.
     pub fn requests(&mut self, rate: Option<f64>) -> Result<Figures> {
         let Workload { kind, keys, length, clients: count, operations, seconds, .. } = self.workload;
-        let (written, folder) = (Arc::new(AtomicU64::new(0)), FOLDER);
+        let written = Arc::new(AtomicU64::new(0));
+        let folder = FOLDER;
         if matches!(kind, Kind::Get { .. } | Kind::Mixed) {
             self.fill(0, keys)?;
         }
@@ -36,11 +37,13 @@ impl Run<'_> {
             }
             _ => clients(count, |_| Put { folder, keys, length }),
         };
-        let (first_revision, first) = (revision(&self.pool)?, self.next);
+        let first_revision = revision(&self.pool)?;
+        let first = self.next;
         let (_, sources) =
             self.load("warming up", Pacing::Closed { operations: operations.div_ceil(WARM_UP) }, sources)?;
 
-        let (meter, begun) = (self.meter()?, self.next);
+        let meter = self.meter()?;
+        let begun = self.next;
         let (peak, sources) = self.load("closed loop", Pacing::Closed { operations }, sources)?;
         let cost = self.cost(&meter)?;
         let mut figures = Figures::default();

@@ -38,13 +38,15 @@ impl Run<'_> {
         let watching = self.pool.watch(watch, self.bench.deadline)?;
         let sources = clients(count, |_| Put { folder: FOLDER, keys, length });
 
-        let (meter, began) = (self.meter()?, Instant::now());
+        let meter = self.meter()?;
+        let began = Instant::now();
         let load = self.usual(Pacing::Closed { operations });
         self.next += operations;
         let told = self.pool.run_in_step(load, sources, &watching, &mut self.tick("closed loop", operations));
         let (_, sources) = told.context("closed loop (see --deadline and --scale)")?;
         self.await_events(&watching, each * operations)?;
-        let (cost, took) = (self.cost(&meter)?, began.elapsed());
+        let cost = self.cost(&meter)?;
+        let took = began.elapsed();
         let events = (each * operations) as f64;
         let mut figures = Figures::default();
         figures.set("operations", events);

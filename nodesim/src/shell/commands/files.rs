@@ -100,7 +100,8 @@ impl Session {
     }
 
     fn copy(&mut self, source: &str, target: &str, recursive: bool) -> Result<(), FileError> {
-        let (from, mut to) = (self.path(source), self.path(target));
+        let from = self.path(source);
+        let mut to = self.path(target);
         if self.files.lock().is_directory(&to) {
             to = absolute(&to, program_name(&from));
         }
@@ -211,7 +212,8 @@ impl Session {
         let names = args.iter().take_while(|arg| !arg.starts_with('-')).count();
         let option =
             |name: &str| args.iter().position(|arg| arg == name).and_then(|at| args.get(at + 1)).map(String::as_str);
-        let (pattern, kind) = (option("-name"), option("-type"));
+        let pattern = option("-name");
+        let kind = option("-type");
         let starts: Vec<&str> = if names == 0 { vec!["."] } else { args[..names].iter().map(String::as_str).collect() };
         let mut out = String::new();
         for start in starts {

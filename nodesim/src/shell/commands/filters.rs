@@ -151,7 +151,9 @@ pub(super) fn uniq(_: &FilterArguments<'_>, input: &[u8]) -> Option<FilterOutput
 
 pub(super) fn grep(arguments: &FilterArguments<'_>, input: &[u8]) -> Option<FilterOutput> {
     let pattern = arguments.value("-e").or(arguments.operands.first().copied())?;
-    let (ignores_case, is_inverted, is_fixed) = (arguments.has('i'), arguments.has('v'), arguments.has('F'));
+    let ignores_case = arguments.has('i');
+    let is_inverted = arguments.has('v');
+    let is_fixed = arguments.has('F');
     let fold = |text: &str| if ignores_case { text.to_lowercase() } else { text.to_string() };
     let pattern = fold(pattern);
     let is_match = |line: &str| if is_fixed { line.contains(&pattern) } else { matches(&pattern, line) };
@@ -213,7 +215,9 @@ fn awk_field<'a>(line: &'a str, field: &str, separator: Option<&str>) -> Option<
 }
 
 pub(super) fn wc(arguments: &FilterArguments<'_>, input: &[u8]) -> Option<FilterOutput> {
-    let (lines, words, bytes) = (arguments.has('l'), arguments.has('w'), arguments.has('c'));
+    let lines = arguments.has('l');
+    let words = arguments.has('w');
+    let bytes = arguments.has('c');
     let all = !(lines || words || bytes);
     let text = String::from_utf8_lossy(input);
     let counts = [
@@ -227,7 +231,8 @@ pub(super) fn wc(arguments: &FilterArguments<'_>, input: &[u8]) -> Option<Filter
 
 /// `tr a b` for single letters and ranges such as `a-z`, and `tr -d a`.
 pub(super) fn tr(arguments: &FilterArguments<'_>, input: &[u8]) -> Option<FilterOutput> {
-    let (sets, deletes) = (&arguments.operands, arguments.has('d'));
+    let sets = &arguments.operands;
+    let deletes = arguments.has('d');
     let text = String::from_utf8_lossy(input);
     let expand = |set: &str| {
         let letters: Vec<char> = unescape(set).chars().collect();

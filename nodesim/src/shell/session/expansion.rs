@@ -94,7 +94,8 @@ impl Session {
 
 /// Matches `*` and `?`, in time proportional to the product of the lengths.
 pub(in crate::shell) fn is_match(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut position) = (0, 0);
+    let mut at = 0;
+    let mut position = 0;
     let mut retry = None;
     while position < text.len() {
         match pattern.get(at) {

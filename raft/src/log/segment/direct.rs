@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn a_buffer_keeps_its_content_when_it_moves_to_huge_pages() {
-        let (mut buffer, mut expected) = (Buffer::new(ALIGNMENT), Vec::new());
+        let mut buffer = Buffer::new(ALIGNMENT);
+        let mut expected = Vec::new();
         for (fill, more) in [(1, 100), (2, SMALL_BUFFER - 100), (3, 1), (4, HUGE_PAGE), (5, 1)] {
             reserve(&mut buffer, more);
             assert!(buffer.capacity() >= buffer.len() + more);

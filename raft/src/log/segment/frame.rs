@@ -189,7 +189,8 @@ pub(super) fn next(raw: &[u8], number: u64) -> Result<Found, String> {
         }
         _ => {}
     }
-    let (mut torn, mut at) = (0, 0);
+    let mut torn = 0;
+    let mut at = 0;
     for sector in raw.chunks(SECTOR) {
         at += sector.len();
         if sector.len() < SECTOR {

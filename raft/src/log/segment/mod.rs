@@ -134,7 +134,8 @@ impl SegmentDisk {
             preparation: None,
             failed: false,
         };
-        let (writer, shared) = (Mutex::new(writer), RwLock::new(shared));
+        let writer = Mutex::new(writer);
+        let shared = RwLock::new(shared);
         SegmentDisk { dir: dir.to_owned(), fsync: true, writer, shared, mark: None }
     }
 
@@ -390,7 +391,8 @@ impl Disk for SegmentDisk {
             }
         }
         let read = |(index, place, file): (u64, RecordLocation, Arc<File>)| {
-            let (from, length) = ((place.at % DATA as u64) as usize, place.length as usize);
+            let from = (place.at % DATA as u64) as usize;
+            let length = place.length as usize;
             let start = frame::offset(place.at - from as u64);
             let mut raw = vec![0; (from + length).div_ceil(DATA) * SECTOR];
             file.read_exact_at(&mut raw, start).map_err(|e| self.failed(place.file, &e))?;

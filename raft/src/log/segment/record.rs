@@ -88,7 +88,8 @@ pub(super) fn decode<'a>(body: &'a [u8], each: &mut dyn FnMut(Read<'a>)) -> Resu
     while !left.is_empty() {
         each(match number(&mut left, 1)? as u8 {
             PUT => {
-                let (index, length) = (number(&mut left, 8)?, number(&mut left, 4)? as usize);
+                let index = number(&mut left, 8)?;
+                let length = number(&mut left, 4)? as usize;
                 let at = body.len() - left.len();
                 take(&mut left, length)?;
                 Read::Put { index, at, length }
@@ -96,7 +97,8 @@ pub(super) fn decode<'a>(body: &'a [u8], each: &mut dyn FnMut(Read<'a>)) -> Resu
             TRUNCATE => Read::Truncate { from: number(&mut left, 8)? },
             PURGE => Read::Purge { upto: number(&mut left, 8)? },
             META => {
-                let (name, length) = (number(&mut left, 1)? as usize, number(&mut left, 4)? as usize);
+                let name = number(&mut left, 1)? as usize;
+                let length = number(&mut left, 4)? as usize;
                 let name = *METAS.get(name).ok_or_else(|| format!("unknown small record {name}"))?;
                 Read::Meta { name, record: take(&mut left, length)? }
             }

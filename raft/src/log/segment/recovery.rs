@@ -108,7 +108,9 @@ pub(super) fn inspect(dir: &Path) -> io::Result<Option<InspectedLog>> {
     let mut obsolete = numbers[..gap].to_vec();
     let mut found = Replay { index: Index::default(), next: 1 };
     let mut files = VecDeque::<LogFile>::new();
-    let (mut used, mut torn, mut length) = (0, 0, 0);
+    let mut used = 0;
+    let mut torn = 0;
+    let mut length = 0;
     for (at, &number) in numbers[gap..].iter().enumerate() {
         let path = dir.join(spare::file_name(number));
         let raw = fs::read(&path)?;
@@ -129,7 +131,8 @@ pub(super) fn inspect(dir: &Path) -> io::Result<Option<InspectedLog>> {
         files.push_back(LogFile { number, file: Arc::new(spare::open(&path)?) });
     }
     let Some(LogFile { number, file }) = files.back() else { return Ok(None) };
-    let (end, file) = (LogEnd { frames: found.next.saturating_sub(1), file: *number, length }, file.clone());
+    let end = LogEnd { frames: found.next.saturating_sub(1), file: *number, length };
+    let file = file.clone();
     let disk = SegmentDisk::of(dir, Shared { index: found.index, files, end }, file, used);
     Ok(Some(InspectedLog { disk, used, torn, obsolete }))
 }
@@ -158,7 +161,8 @@ impl InspectedLog {
     }
 
     fn remove_remains(&self, mark: Option<PathBuf>) -> io::Result<Option<EndMark>> {
-        let (dir, end) = (&self.disk.dir, self.disk.shared.read().end);
+        let dir = &self.disk.dir;
+        let end = self.disk.shared.read().end;
         let file = self.disk.writer.lock().file.clone();
         // A process that was killed between a write and its sync leaves data that can be read but is not on disk. It
         // must be durable before the node uses it.

@@ -164,7 +164,8 @@ fn tear(before: &Image, after: &Image, torn: &Path, arrived: &[bool]) {
         if was.is_some_and(|(old, ..)| old != name && old != spare::SPARE) {
             continue;
         }
-        let (mut bytes, nothing) = (bytes.clone(), Vec::new());
+        let mut bytes = bytes.clone();
+        let nothing = Vec::new();
         let old = was.map_or(&nothing, |(_, _, old)| old);
         for (at, sector) in bytes.chunks_mut(SECTOR).enumerate() {
             let old = old.get(at * SECTOR..).map_or(&[][..], |old| &old[..old.len().min(sector.len())]);
@@ -241,7 +242,8 @@ proptest! {
             pair.step(step, seed, dir.path());
         }
         pair.step(&Step::Note(7), 0, dir.path());
-        let (model, files) = (pair.model.clone(), pair.disk.shared.read().files.len());
+        let model = pair.model.clone();
+        let files = pair.disk.shared.read().files.len();
         let number = pair.disk.shared.read().files[file.index(files)].number;
         drop(pair);
         let path = dir.path().join(spare::file_name(number));
@@ -321,7 +323,8 @@ fn a_defragmentation_can_end_after_the_removal_of_any_old_file() {
     let disk = SegmentDisk::open(dir.path()).unwrap().with_fsync(false);
     (1..=60).for_each(|index| disk.write(&puts(index..=index, 3_000), true).unwrap());
     copy(dir.path(), old.path());
-    let (expected, last) = (content(&disk), disk.writer.lock().number);
+    let expected = content(&disk);
+    let last = disk.writer.lock().number;
     disk.compact().unwrap();
     drop(disk);
     assert!(last >= 3, "{last} files");

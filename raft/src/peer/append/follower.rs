@@ -45,11 +45,14 @@ where
     let (frames, mut into) = frames.split();
     let broke = Arc::new(parking_lot::Mutex::new(None));
     let taken = Arc::new(AtomicU64::new(0));
-    let (raft, transport) = (handles.raft.clone(), handles.transport.clone());
+    let raft = handles.raft.clone();
+    let transport = handles.transport.clone();
     let input = stream::unfold((frames, handles), {
-        let (failed, taken) = (broke.clone(), taken.clone());
+        let failed = broke.clone();
+        let taken = taken.clone();
         move |(mut frames, handles)| {
-            let (failed, taken) = (failed.clone(), taken.clone());
+            let failed = failed.clone();
+            let taken = taken.clone();
             async move {
                 let read = next_append(&mut frames, &handles).await.transpose()?;
                 match read {
@@ -88,7 +91,8 @@ where
                 }
             }
             _ = signs.tick() => {
-                let (now, working) = (arrivals.bytes(), taken.load(Ordering::Relaxed) > answered);
+                let now = arrivals.bytes();
+                let working = taken.load(Ordering::Relaxed) > answered;
                 if receipts && (working || now > last) {
                     frame::write(&mut into, arrivals.receipt()).await?;
                 }

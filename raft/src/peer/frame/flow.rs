@@ -93,7 +93,8 @@ impl Flow {
             return Ok(());
         }
         let begin = self.written.load(Ordering::Relaxed);
-        let (mut at, mut rest) = (begin, VecDeque::from(frame.finish()?));
+        let mut at = begin;
+        let mut rest = VecDeque::from(frame.finish()?);
         while at < begin + length as u64 {
             let room = usize::try_from(self.wait_for_window(begin, at).await).unwrap_or(usize::MAX);
             let next = take(&mut rest, room);

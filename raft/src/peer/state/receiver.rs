@@ -200,7 +200,9 @@ where
     let mut over = pin!(over);
     // A large piece on a slow link takes longer than the sender's timeout.
     let receipts = frames.agreed().version >= RECEIPTS;
-    let (arrivals, mut signs, mut acknowledged) = (frames.arrivals(), interval(PATIENCE / SIGNS), 0);
+    let arrivals = frames.arrivals();
+    let mut signs = interval(PATIENCE / SIGNS);
+    let mut acknowledged = 0;
     loop {
         tokio::select! {
             biased;

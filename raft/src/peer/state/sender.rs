@@ -114,7 +114,8 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     pub(super) fn new(ready: mpsc::Receiver<Option<Bytes>>, rate: u64) -> Self {
-        let (window, due) = (VecDeque::with_capacity(WINDOW), Instant::now());
+        let window = VecDeque::with_capacity(WINDOW);
+        let due = Instant::now();
         Outgoing { ready, window, stored: 0, crc: 0, whole: false, rate, due, sent: 0 }
     }
 
@@ -124,7 +125,8 @@ impl Outgoing {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         frame::write(stream.stream(), Frame::with(BEGIN, head)).await?;
-        let (mut ready, mut ended) = (false, false);
+        let mut ready = false;
+        let mut ended = false;
         // Index of the first piece in the window that was not sent on this stream.
         let mut next = 0;
         loop {

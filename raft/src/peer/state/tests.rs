@@ -87,7 +87,9 @@ struct Receiver {
 
 impl Receiver {
     fn receive(&self, stream: DuplexStream) -> JoinHandle<io::Result<bool>> {
-        let (staging, receiving, applied) = (self.staging.clone(), self.receiving.clone(), self.applied.clone());
+        let staging = self.staging.clone();
+        let receiving = self.receiving.clone();
+        let applied = self.applied.clone();
         let applied = move || applied.load(Ordering::Relaxed);
         tokio::spawn(async move { receive(agreed(stream), applied, staging, &receiving).await })
     }
@@ -124,7 +126,8 @@ impl Receiver {
 
 /// Both ends of a stream that breaks after `after` bytes from the first end.
 fn cut(after: u64) -> (DuplexStream, DuplexStream) {
-    let ((near, left), (right, far)) = (duplex(1 << 10), duplex(1 << 10));
+    let (near, left) = duplex(1 << 10);
+    let (right, far) = duplex(1 << 10);
     tokio::spawn(async move {
         let (from_near, mut to_near) = tokio::io::split(left);
         let (mut from_far, mut to_far) = tokio::io::split(right);
@@ -149,7 +152,8 @@ async fn a_state_that_is_kept_restarts_the_node_though_its_sender_is_gone() {
 
 #[tokio::test]
 async fn a_state_goes_on_where_its_stream_broke() {
-    let (mut member, state) = (Receiver::default(), state());
+    let mut member = Receiver::default();
+    let state = state();
     let mut sending = outgoing(state.clone());
     // Each stream carries only a part of the snapshot, and the last one breaks before the response.
     for _ in 0..PIECES {
@@ -169,7 +173,8 @@ async fn a_state_goes_on_where_its_stream_broke() {
 
 #[tokio::test]
 async fn a_state_that_is_kept_is_not_overwritten_before_the_member_starts_from_it() {
-    let (member, kept) = (Receiver::default(), state());
+    let member = Receiver::default();
+    let kept = state();
     assert!(member.sends(&mut outgoing(kept.clone()), &head(1, 0)).await.is_err());
     assert!(member.sends(&mut outgoing(state()), &head(2, 1)).await.is_err());
     let (mut later, _received) = member.with(&head(3, 2), &[]).await;
@@ -199,7 +204,9 @@ async fn who_lost_what_it_had_gets_a_new_state() {
 
 #[tokio::test]
 async fn a_sender_need_not_wait_for_one_that_fell_silent() {
-    let (member, old, new) = (Receiver::default(), [Bytes::new(), Bytes::new()], state());
+    let member = Receiver::default();
+    let old = [Bytes::new(), Bytes::new()];
+    let new = state();
     let (mut silent, received) = member.with(&head(1, 0), &old).await;
     assert!(member.sends(&mut outgoing(new.clone()), &head(2, 0)).await.is_err());
     assert!(member.has(&new), "nothing of the other one's is in it");
@@ -209,7 +216,8 @@ async fn a_sender_need_not_wait_for_one_that_fell_silent() {
 
 #[tokio::test]
 async fn a_leader_of_before_does_not_get_in_the_way() {
-    let (member, new) = (Receiver::default(), state());
+    let member = Receiver::default();
+    let new = state();
     let pieces = all(&*new);
     let (mut sender, received) = member.with(&head(2, 0), &pieces).await;
     let ended = member.sends(&mut outgoing(state()), &head(1, 0)).await.unwrap();

@@ -25,8 +25,10 @@ const CHECKS: u32 = 8;
 
 /// Runs until raft has stopped.
 pub(super) async fn run(raft: Raft, transport: Arc<Transport>) {
-    let (metrics, election) = (raft.metrics(), transport.timing.stall);
-    let (mut server, mut answers_of_voters) = (raft.server_metrics(), VoterAnswers::default());
+    let metrics = raft.metrics();
+    let election = transport.timing.stall;
+    let mut server = raft.server_metrics();
+    let mut answers_of_voters = VoterAnswers::default();
     loop {
         sole_member::wait_for_others(&mut server).await;
         tokio::time::sleep(election / CHECKS).await;

@@ -27,7 +27,9 @@ const CHECKS: u32 = 4;
 
 /// Runs until raft has stopped.
 pub(super) async fn run(raft: Raft, transport: Arc<Transport>) {
-    let (metrics, mut server, mut callers) = (raft.metrics(), raft.server_metrics(), Callers::default());
+    let metrics = raft.metrics();
+    let mut server = raft.server_metrics();
+    let mut callers = Callers::default();
     loop {
         sole_member::wait_for_others(&mut server).await;
         tokio::time::sleep((prober::INTERVAL + transport.timing.stall) / 2).await;

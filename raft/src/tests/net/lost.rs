@@ -147,7 +147,8 @@ async fn a_read_that_waits_for_a_silent_leader_turns_to_the_next_one() {
 async fn a_change_of_voters_that_stops_after_its_first_step_is_completed() {
     let cluster = Cluster::found(&THREE, |config| config).await;
     let leader = cluster.leader(&THREE).await;
-    let (node, leaving) = (cluster.node(leader), leader % 3 + 1);
+    let node = cluster.node(leader);
+    let leaving = leader % 3 + 1;
     let voters = |node: &Node| node.inner.metrics.borrow_watched().membership_config.get_joint_config().clone();
     let has_begun = |node: &Node| voters(node) != [BTreeSet::from(THREE)];
     let mut next_attempt = Instant::now();

@@ -31,7 +31,8 @@ async fn start_patient(cluster: &mut Cluster, id: u64) {
 async fn lead_twice() -> (Cluster, Parts) {
     let mut cluster = Cluster::found(&THREE, |config| Config { election: Duration::from_secs(1), ..config }).await;
     let witness = cluster.leader(&THREE).await;
-    let (restored, absent) = (witness % 3 + 1, (witness + 1) % 3 + 1);
+    let restored = witness % 3 + 1;
+    let absent = (witness + 1) % 3 + 1;
     cluster.stop(absent).await.unwrap();
     write(&cluster.node(restored), "order", "open").await;
     let copy = Medium { disk: Arc::new(cluster.media[&restored].disk.crashed(0)), ..Medium::default() };

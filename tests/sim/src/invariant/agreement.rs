@@ -54,7 +54,8 @@ pub fn applied(
             false
         }
     };
-    let (at, tick) = (world.now(), world.tick());
+    let at = world.now();
+    let tick = world.tick();
     for group in events.chunk_by(|(one, _), (other, _)| one == other) {
         let revision = group[0].0;
         let changes: Vec<Change> = group.iter().map(|(_, change)| change.clone()).collect();

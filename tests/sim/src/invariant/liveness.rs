@@ -107,7 +107,9 @@ fn states(world: &World) -> String {
         None => format!("{}: down", member.id),
         Some((node, _)) => {
             let status = node.status();
-            let (index, applied, leader) = (status.index, status.applied, status.leader);
+            let index = status.index;
+            let applied = status.applied;
+            let leader = status.leader;
             let members: Vec<u64> = node.members().iter().map(|member| member.id).collect();
             format!(
                 "{}: leader {leader} term {} index {index} applied {applied} of {members:?}",
@@ -141,7 +143,8 @@ async fn serves(world: &Arc<World>, member: &Member) {
             if node.is_learner() {
                 return Ok(());
             }
-            let (key, value) = (format!("serves/{}", member.id).into(), "yes".into());
+            let key = format!("serves/{}", member.id).into();
+            let value = "yes".into();
             let written = node.propose(Command::Put(Put { key, value, ..Put::default() })).await;
             match if written.is_ok() { node.read_barrier().await } else { written.map(drop) } {
                 // A member that has just started may learn only now that it is a learner.
@@ -166,7 +169,8 @@ async fn carries(world: &Arc<World>) {
     const LARGE: usize = 1_000_000;
     let written = async {
         loop {
-            let (key, value) = ("serves/large".into(), vec![b'x'; LARGE].into());
+            let key = "serves/large".into();
+            let value = vec![b'x'; LARGE].into();
             let put = Command::Put(Put { key, value, ..Put::default() });
             match leader(world) {
                 Some((node, _)) if node.propose(put).await.is_ok() => return,

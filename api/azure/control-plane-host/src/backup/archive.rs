@@ -126,7 +126,8 @@ impl Archive {
     pub(super) fn prune(&self, policy: BackupPolicy, now: SystemTime) -> Result<()> {
         let oldest = now.checked_sub(policy.retention).map_or(0, micros);
         let backups = self.list()?;
-        let (mut counted, mut bytes) = (HashSet::new(), 0);
+        let mut counted = HashSet::new();
+        let mut bytes = 0;
         // An end in the future is of a wrong clock. The backup had ended when a later one began.
         let now = micros(now);
         let mut next_begin = now;

@@ -69,7 +69,8 @@ async fn apply(store: &dyn Store, prefix: Bytes, rule: Rule) -> Result<()> {
 }
 
 async fn edit(store: &dyn Store, object: Object, rule: Rule) -> Result<()> {
-    let (key, revision) = (object.key.clone(), object.mod_revision);
+    let key = object.key.clone();
+    let revision = object.mod_revision;
     let written = match rule(&object.value) {
         Edit::Keep => return Ok(()),
         Edit::Replace(value) => store.put(key, value.to_string().into(), revision, 0).await?,

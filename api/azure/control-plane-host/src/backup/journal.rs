@@ -77,7 +77,8 @@ impl<R: Read> JournalReader<R> {
         self.input.read_exact(&mut header)?;
         let word = |at: usize| u32::from_le_bytes(std::array::from_fn(|byte| header[at + byte]));
         let long = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| header[at + byte]));
-        let (key_length, length) = (word(21) as usize, word(21) as usize + word(25) as usize);
+        let key_length = word(21) as usize;
+        let length = word(21) as usize + word(25) as usize;
         let kinds = [RecordKind::Progress, RecordKind::Put, RecordKind::Delete];
         let kind = kinds.get(usize::from(header[4])).filter(|_| length <= MAX_RECORD).ok_or_else(damaged)?;
         let mut body = vec![0; length];

@@ -169,7 +169,8 @@ impl Recorder {
 
     /// The checkpoint can be ahead of the backup's revision: a restore skips the changes that it has.
     async fn back_up(&self, clock: &Clock) -> Result<OpenJournal> {
-        let (revision, archive) = (self.store.get(PREFIX).await?.revision, self.archive.clone());
+        let revision = self.store.get(PREFIX).await?.revision;
+        let archive = self.archive.clone();
         (self.checkpoint)(blocking(move || archive.begin(true)).await?).await?;
         let archive = self.archive.clone();
         let time = now(clock);
@@ -214,7 +215,8 @@ impl Recorder {
 fn open_at_end(path: PathBuf) -> Result<(File, Option<Record>, u64)> {
     let file = OpenOptions::new().read(true).append(true).create(true).open(&path);
     let file = file.with_context(|| format!("cannot open {}", path.display()))?;
-    let (mut reader, mut last) = (JournalReader::new(BufReader::new(&file)), None);
+    let mut reader = JournalReader::new(BufReader::new(&file));
+    let mut last = None;
     loop {
         match reader.read() {
             Ok(Some(record)) => last = Some(record),
@@ -232,7 +234,8 @@ fn open_at_end(path: PathBuf) -> Result<(File, Option<Record>, u64)> {
 impl OpenJournal {
     /// Writes all changes that the store has made so far, and syncs them.
     async fn catch_up(&mut self, store: &dyn Store) -> Result<()> {
-        let (deadline, target) = (Instant::now() + CATCH_UP, store.get(PREFIX).await?.revision);
+        let deadline = Instant::now() + CATCH_UP;
+        let target = store.get(PREFIX).await?.revision;
         ensure!(self.revision <= target, StoreError::Future);
         while self.revision < target {
             ensure!(Instant::now() < deadline, "the changes up to revision {target} do not arrive");
@@ -242,7 +245,9 @@ impl OpenJournal {
             }
         }
         self.time = self.time.max(now(&self.clock));
-        let (time, revision, mut bytes) = (self.time, self.revision, Vec::new());
+        let time = self.time;
+        let revision = self.revision;
+        let mut bytes = Vec::new();
         Record { kind: RecordKind::Progress, time, revision, key: Bytes::new(), value: Bytes::new() }
             .encode(&mut bytes);
         self.write(&bytes)?;
@@ -252,7 +257,9 @@ impl OpenJournal {
 
     /// Writes to the page cache, without a point at which a cancelled caller could lose changes.
     fn append(&mut self, batches: Option<Vec<Result<Vec<Change>, StoreError>>>) -> Result<()> {
-        let (time, mut revision, mut bytes) = (self.time.max(now(&self.clock)), self.revision, Vec::new());
+        let time = self.time.max(now(&self.clock));
+        let mut revision = self.revision;
+        let mut bytes = Vec::new();
         for batch in batches.context("the store has closed the watch")? {
             for change in batch? {
                 let is_under = |key: &[u8], prefixes: [&[u8]; 2]| prefixes.iter().any(|prefix| key.starts_with(prefix));

@@ -92,7 +92,8 @@ impl StagedSeed {
 }
 
 fn last_changes(journal: &Path, until: Micros) -> Result<Vec<u8>> {
-    let (mut reader, mut last) = (JournalReader::new(BufReader::new(File::open(journal)?)), HashMap::new());
+    let mut reader = JournalReader::new(BufReader::new(File::open(journal)?));
+    let mut last = HashMap::new();
     while let Some(record) = reader.read()?.filter(|record| record.time <= until) {
         if record.kind != RecordKind::Progress {
             last.insert(Bytes::copy_from_slice(&record.key), record);
@@ -130,7 +131,9 @@ impl PendingSeed {
     /// Completes a store that was made from the checkpoint, which had `revision`, and removes the seed.
     pub async fn apply(&self, store: &dyn Store, revision: i64) -> Result<()> {
         if let Some(file) = files::unless_absent(File::open(self.folder.join(CHANGES)))? {
-            let (mut reader, mut batch, mut bytes) = (JournalReader::new(BufReader::new(file)), Vec::new(), 0);
+            let mut reader = JournalReader::new(BufReader::new(file));
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             while let Some(record) = reader.read().context("the changes of the seed")? {
                 bytes += record.value.len();
                 batch.extend(Some(record).filter(|record| record.revision > revision));

@@ -47,7 +47,8 @@ impl Recording {
                 files::write_json(&path.join("content"), &content(&*store).await)
             })
         });
-        let ((syncs, asked), stop) = (mpsc::channel(1), CancellationToken::new());
+        let (syncs, asked) = mpsc::channel(1);
+        let stop = CancellationToken::new();
         let recorder = Recorder { archive: Archive::of(folder), store: store.clone(), checkpoint };
         Recording { syncs, task: tokio::spawn(recorder.run(asked, stop.clone())), stop }
     }
@@ -71,7 +72,8 @@ impl Recording {
 /// The content of a store that starts from a seed.
 async fn grown(folder: &Path, staged: &StagedSeed, is_fork: bool) -> Content {
     staged.commit(SeedOptions { min_revision: 0, is_fork }).unwrap();
-    let (seed, store) = (PendingSeed::find(folder).unwrap().unwrap(), ModelStore::new());
+    let seed = PendingSeed::find(folder).unwrap().unwrap();
+    let store = ModelStore::new();
     let checkpoint = seed.checkpoint().and_then(|state| files::read_json(&state.join("content")).unwrap());
     let (revision, keys): (i64, Content) = checkpoint.unwrap_or_default();
     for (key, value) in &keys {
@@ -90,7 +92,8 @@ async fn restored(folder: &Path, time: Micros) -> anyhow::Result<Content> {
 
 #[tokio::test]
 async fn each_time_is_restored_across_checkpoints_restarts_and_torn_writes() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Arc::new(ModelStore::new()));
+    let folder = tempfile::tempdir().unwrap();
+    let store = Arc::new(ModelStore::new());
     let (folder, archive) = (folder.path(), Archive::of(folder.path()));
     let mut recording = Recording::start(folder, &store);
     let mut states = Vec::new();
@@ -122,7 +125,8 @@ async fn each_time_is_restored_across_checkpoints_restarts_and_torn_writes() {
 
 #[tokio::test]
 async fn a_journal_ends_where_the_history_of_the_store_is_gone() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Arc::new(ModelStore::new()));
+    let folder = tempfile::tempdir().unwrap();
+    let store = Arc::new(ModelStore::new());
     let recording = Recording::start(folder.path(), &store);
     let covered = recording.sync().await;
     recording.stop().await;
@@ -195,7 +199,8 @@ fn retention_keeps_named_backups_and_what_its_times_need() {
         std::fs::create_dir(archive.begin(name != "named").unwrap()).unwrap();
         archive.finish(name, 1).unwrap();
     }
-    let (policy, now) = (BackupPolicy::default(), SystemTime::now());
+    let policy = BackupPolicy::default();
+    let now = SystemTime::now();
     let left = |policy, now| {
         archive.prune(policy, now).unwrap();
         archive.list().unwrap().into_iter().map(|backup| backup.name).collect::<Vec<_>>()

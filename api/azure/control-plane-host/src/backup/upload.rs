@@ -96,7 +96,8 @@ fn record(folder: &str, mut object: Value) -> Result<Record> {
     let metadata = object.get_mut("metadata").and_then(Value::as_object_mut).context("an object has no metadata")?;
     metadata.remove("resourceVersion");
     let text = |field: &str| metadata.get(field).and_then(Value::as_str).unwrap_or_default();
-    let (namespace, name) = (text("namespace"), text("name"));
+    let namespace = text("namespace");
+    let name = text("name");
     ensure!(is_segment(name) && !namespace.contains('/'), "{namespace:?} and {name:?} name no object");
     let key = format!("/registry/{folder}/{namespace}{}{name}", if namespace.is_empty() { "" } else { "/" });
     let value = object.to_string();

@@ -40,7 +40,8 @@ impl<'a> QueryRun<'a> {
         plan: &mut QueryPlan<'r>,
     ) -> Result<(), KqlError> {
         let right = self.plan(right)?;
-        let (mut left_keys, mut right_keys) = (Vec::new(), Vec::new());
+        let mut left_keys = Vec::new();
+        let mut right_keys = Vec::new();
         for (left, other) in on {
             left_keys.push(self.compile(left, &scope(plan))?.expr);
             right_keys.push(self.compile(other, &scope(&right))?.expr);
@@ -86,7 +87,9 @@ impl Join<'_> {
     /// Reads the right side.
     fn read(&mut self) -> Result<(), KqlError> {
         let Some(plan) = self.plan.take() else { return Ok(()) };
-        let (keys, by_key, right) = (&self.right_keys, &mut self.by_key, &mut self.right);
+        let keys = &self.right_keys;
+        let by_key = &mut self.by_key;
+        let right = &mut self.right;
         let budget = &self.run.budget;
         self.run.execute(plan, TimeRange::ALL, &mut |row| {
             let key = key(keys, &row);

@@ -186,7 +186,8 @@ impl<'a> QueryRun<'a> {
         let mut orders = Vec::new();
         for key in keys {
             let typed = self.compile(&key.item.expr, &scope(plan))?;
-            let (is_descending, nulls_first) = (key.is_descending, key.nulls_first);
+            let is_descending = key.is_descending;
+            let nulls_first = key.nulls_first;
             orders.push(crate::stages::Order { key: typed.expr, is_descending, nulls_first });
         }
         plan.stages.push(Box::new(Sort { orders, most, rows: Vec::new(), budget: &self.budget }));

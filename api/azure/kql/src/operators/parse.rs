@@ -62,7 +62,8 @@ impl<'a> QueryRun<'a> {
 impl Parse {
     /// Values by the places of their columns, `None` if the text does not fit.
     fn values(&self, text: &str) -> Option<Vec<(usize, Value)>> {
-        let (mut rest, mut values) = (text, Vec::new());
+        let mut rest = text;
+        let mut values = Vec::new();
         // What is open takes the text up to the next fixed part.
         let mut open: Option<&Part> = None;
         for part in &self.parts {

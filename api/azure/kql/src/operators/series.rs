@@ -34,8 +34,8 @@ struct MakeSeries<'r> {
 impl<'a> QueryRun<'a> {
     pub fn make_series<'r>(&'r self, series: &Series, place: Place, plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
         let constant = |expr| self.compile(expr, &NO_COLUMNS).map(|typed| typed.expr.of(&Row::new()));
-        let (from, to) =
-            (series.from.as_ref().map(constant).transpose()?, series.to.as_ref().map(constant).transpose()?);
+        let from = series.from.as_ref().map(constant).transpose()?;
+        let to = series.to.as_ref().map(constant).transpose()?;
         let step = constant(&series.step)?;
         if step.to_real().is_none_or(|step| step <= 0.0) {
             return Err(place.error("the step of make-series must be above 0"));

@@ -84,14 +84,16 @@ impl Parser {
             if how == Match::Regex {
                 self.expect("regex")?;
             }
-            let (value, pattern) = (Box::new(value), Box::new(self.sum()?));
+            let value = Box::new(value);
+            let pattern = Box::new(self.sum()?);
             return Ok(Expr::Match { how, is_negated, ignores_case, value, pattern, place });
         }
         let value = Box::new(value);
         match word.as_str() {
             "in" | "!in" | "in~" | "!in~" => {
                 self.at += 1;
-                let (is_negated, ignores_case) = (word.starts_with('!'), word.ends_with('~'));
+                let is_negated = word.starts_with('!');
+                let ignores_case = word.ends_with('~');
                 Ok(Expr::In { is_negated, ignores_case, value, list: self.values()? })
             }
             "has_any" | "has_all" => {

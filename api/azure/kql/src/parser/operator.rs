@@ -258,7 +258,8 @@ impl Parser {
         })?;
         self.expect("on")?;
         let on = self.item()?;
-        let (mut from, mut to) = (None, None);
+        let mut from = None;
+        let mut to = None;
         let step;
         if self.accept("in") {
             self.expect("range")?;

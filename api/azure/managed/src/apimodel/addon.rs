@@ -139,7 +139,8 @@ fn read_addon(field: &Field, pools: &[Pool], mut addon: Addon) -> Result<Addon, 
             return Err(name.error(format!("there is no pool {}", name.text()?)));
         }
         let config = pool.required("config")?;
-        let (least, most) = (config.required("min-nodes")?.number()?, config.required("max-nodes")?);
+        let least = config.required("min-nodes")?.number()?;
+        let most = config.required("max-nodes")?;
         if most.number()? < least {
             return Err(most.error("is below min-nodes"));
         }

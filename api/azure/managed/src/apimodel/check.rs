@@ -156,10 +156,8 @@ pub fn flags(
         let duration = GoDuration::parse(text).ok().and_then(GoDuration::non_negative);
         duration.map(|duration| duration.as_secs_f64()).ok_or(ModelError { path: format!("{component}Config"), why })
     };
-    let (status, grace) = (
-        seconds("kubelet", "--node-status-update-frequency")?,
-        seconds("controllerManager", "--node-monitor-grace-period")?,
-    );
+    let status = seconds("kubelet", "--node-status-update-frequency")?;
+    let grace = seconds("controllerManager", "--node-monitor-grace-period")?;
     seconds("controllerManager", "--pod-eviction-timeout")?;
     seconds("controllerManager", "--route-reconciliation-period")?;
     if grace < 4.0 * status {

@@ -143,7 +143,8 @@ fn difference(one: &str, other: &str) -> (bool, u32, usize) {
         let digits: String = name[digits_at..].chars().take_while(char::is_ascii_digit).collect();
         (name[..digits_at].to_owned(), digits.parse::<u32>().unwrap_or_default())
     };
-    let ((series, cpus), (other_series, other_cpus)) = (parts(one), parts(other));
+    let (series, cpus) = parts(one);
+    let (other_series, other_cpus) = parts(other);
     (series != other_series, cpus.abs_diff(other_cpus), one.len().abs_diff(other.len()))
 }
 

@@ -64,7 +64,8 @@ fn admit_node(region: &Region, cluster: &Cluster, request: &Value) -> ArmResult<
         let invalid = |error| ArmError::bad("InvalidRequestContent", format!("request.{field} is no Node: {error}."));
         Node::deserialize(&request[field]).map_err(invalid)
     };
-    let (old, new) = (decode("oldObject")?, decode("object")?);
+    let old = decode("oldObject")?;
+    let new = decode("object")?;
 
     let spec = region.vm(cluster, &old.metadata.name).and_then(|vm| region.node_spec(cluster, &vm));
     let refusal = spec.and_then(|spec| node_guard::refusal(&old, &new, cluster.pool(&spec.pool)?, &spec.labels));
@@ -85,7 +86,8 @@ pub struct EntraUser {
 
 /// The user of a token for clusters.
 pub fn user_of(region: &Region, token: &str) -> Option<EntraUser> {
-    let (object, identity) = (region.login.authenticate_for_cluster(token, now() / 1000)?, region.identity());
+    let object = region.login.authenticate_for_cluster(token, now() / 1000)?;
+    let identity = region.identity();
     let groups = region.groups_of(&object);
     Some(EntraUser { name: if object == identity.user_object() { identity.user.clone() } else { object }, groups })
 }
@@ -104,7 +106,8 @@ fn is_allowed(region: &Region, cluster: &Cluster, spec: &Value) -> bool {
     if cluster.has_entra() && cluster.admin_groups().any(|group| principals.contains(&group.to_lowercase())) {
         return true;
     }
-    let (user, identity) = (spec["user"].as_str().unwrap_or_default(), region.identity());
+    let user = spec["user"].as_str().unwrap_or_default();
+    let identity = region.identity();
     principals.push(if user == identity.user { identity.user_object() } else { user.to_lowercase() });
     let attributes = spec.get("resourceAttributes").filter(|found| found.is_object());
     let attributes = attributes.unwrap_or(&spec["nonResourceAttributes"]);

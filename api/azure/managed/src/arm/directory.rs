@@ -103,11 +103,13 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
         (&Method::GET, ["groups", name]) => one(groups(region), name),
         (&Method::GET, ["groups", id, "members"]) => Ok(Reply::list(by_ids(region, &group(id)?["members"]))),
         (&Method::POST, ["groups"]) => {
-            let (body, id) = (request.json()?, random_guid());
+            let body = request.json()?;
+            let id = random_guid();
             if !body["displayName"].is_string() {
                 return Err(ArmError::bad("Request_BadRequest", "A group needs a displayName."));
             }
-            let (name, nickname) = (&body["displayName"], &body["mailNickname"]);
+            let name = &body["displayName"];
+            let nickname = &body["mailNickname"];
             let new = json!({"id": id, "displayName": name, "mailNickname": nickname, "members": []});
             region.resources.put(&format!("{GROUPS}{id}"), new).await?;
             Ok(Reply::json(201, one(groups(region), &id)?.into_document()))

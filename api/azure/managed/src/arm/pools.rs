@@ -79,7 +79,8 @@ pub async fn one(
         }
         [name, "abort"] if post => changes::abort(region, cluster, Some(existing(name)?)).await,
         [name, "deletemachines"] if post => {
-            let (name, body) = (&existing(name)?.pool.name, request.json()?);
+            let name = &existing(name)?.pool.name;
+            let body = request.json()?;
             let names: Option<Vec<&str>> =
                 body["machineNames"].as_array().and_then(|all| all.iter().map(Value::as_str).collect());
             let missing = || ArmError::parameter("machineNames", "machineNames must be a list of one or more names.");

@@ -68,7 +68,8 @@ fn check_price(region: &Region, reservation: &Reservation) -> ArmResult<()> {
     }
     let others: Vec<&str> = region.catalogue.regions().filter(|location| is_sold_in(location)).collect();
     let hint = if others.is_empty() { String::new() } else { format!(" It has one in {}.", others.join(", ")) };
-    let (size, location) = (&reservation.size, &reservation.region);
+    let size = &reservation.size;
+    let location = &reservation.region;
     let message = format!("A reservation of {size} with this term has no list price in '{location}'.{hint}");
     Err(ArmError::bad("SkuNotAvailable", message))
 }

@@ -53,7 +53,8 @@ fn document(region: &Region, cluster: &Cluster, pool: &Pool) -> Value {
     // A stopped cluster keeps only the VMs that it can deallocate.
     let has_vms = !cluster.stopped || pool.deallocates_surplus();
     let capacity = if has_vms { region.machines_of(cluster, &pool.name).len() } else { 0 };
-    let (subscription, group) = (&cluster.subscription, cluster.node_resource_group());
+    let subscription = &cluster.subscription;
+    let group = cluster.node_resource_group();
     json!({
         "id": format!("/subscriptions/{subscription}/resourceGroups/{group}/providers/{KIND}/{name}"),
         "name": name, "type": KIND, "location": cluster.location, "tags": tags, "zones": pool.availability_zones,

@@ -49,7 +49,8 @@ pub async fn mount(region: &Region, request: &Request, uid: &str) -> ArmResult<R
         return Err(ArmError::new(404, "NotFound", "No such cluster, or no such service of it."));
     };
     let kubernetes = region.kubernetes(&cluster)?.ok_or_else(|| mount_failed("the control plane is not running"))?;
-    let (client, body) = (&kubernetes.client, request.json()?);
+    let client = &kubernetes.client;
+    let body = request.json()?;
     if cluster.secrets_store().is_none() {
         // A driver that the user has installed is simulated like any other: its volumes are empty.
         return match client.get::<IgnoredAny>(&DRIVERS, "", SECRETS_STORE_DRIVER).await {
@@ -140,7 +141,8 @@ fn principal(region: &Region, cluster: &Cluster, pod: &Value, parameters: &Value
     let find = |client: &str| {
         identities.iter().find(|(_, one)| text(&one["properties"]["clientId"]).eq_ignore_ascii_case(client))
     };
-    let (client, assigned) = (text(&parameters["clientID"]), text(&parameters["userAssignedIdentityID"]));
+    let client = text(&parameters["clientID"]);
+    let assigned = text(&parameters["userAssignedIdentityID"]);
     let found = if is_on("useVMManagedIdentity") {
         // The ids in a cluster's own record are the client's, so the identity itself decides.
         let is_assigned =
@@ -170,7 +172,8 @@ fn principal(region: &Region, cluster: &Cluster, pod: &Value, parameters: &Value
 
 /// Writes one of the `secretObjects` of a class. It goes with the last of its owners: the pods, or their controllers.
 async fn mirror(client: &Client, pod: &Value, wanted: &Value, files: &Files) -> ArmResult<()> {
-    let (meta, name) = (&pod["metadata"], text(&wanted["secretName"]));
+    let meta = &pod["metadata"];
+    let name = text(&wanted["secretName"]);
     let namespace = text(&meta["namespace"]);
     let mut data = Map::new();
     for item in wanted["data"].as_array().into_iter().flatten() {

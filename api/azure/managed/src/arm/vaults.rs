@@ -12,7 +12,8 @@ use crate::vault::{Permission, Secret, Vault};
 
 /// The response to a request without a valid token. Clients of vaults learn from it where to get one.
 pub fn challenge(region: &Region, error: &ArmError) -> Reply {
-    let (url, tenant) = (&region.config.url, &region.identity().tenant);
+    let url = &region.config.url;
+    let tenant = &region.identity().tenant;
     let header = format!("Bearer authorization=\"{url}/{tenant}\", resource=\"{url}\"");
     Reply::json(401, error.body()).with_header("www-authenticate", header)
 }
@@ -38,7 +39,9 @@ pub fn read_secret(region: &Region, vault: &Vault, object: &str, name: &str, id:
 /// Responds to an authenticated request for a path below a vault. Lists have one page.
 pub async fn route(region: &Region, request: &Request, vault: &str, path: &[&str]) -> ArmResult<Reply> {
     let vault = &region.vault(vault)?;
-    let (object, name, id) = (&request.caller.object, request.segment(3), request.segment(4));
+    let object = &request.caller.object;
+    let name = request.segment(3);
+    let id = request.segment(4);
     let allow = |permission| region.authorize_secret(vault, object, permission, name);
     let secret = match (&request.method, path) {
         (&Method::GET, [collection @ ("secrets" | "deletedsecrets")]) => {
@@ -150,7 +153,8 @@ pub async fn take_secret(region: &Region, caller: &Caller, id: &ResourceId, body
 
 /// `PUT .../accessPolicies/<add, replace or remove>`: changes the permissions of the principals in the request.
 pub async fn change_policies(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> {
-    let (body, operation) = (request.json()?, id.name().to_lowercase());
+    let body = request.json()?;
+    let operation = id.name().to_lowercase();
     let is_policy = |policy: &Value| policy["objectId"].is_string() && policy["permissions"].is_object();
     let changes = body["properties"]["accessPolicies"].as_array().filter(|all| all.iter().all(is_policy));
     let Some(changes) = changes.filter(|_| ["add", "replace", "remove"].contains(&operation.as_str())) else {

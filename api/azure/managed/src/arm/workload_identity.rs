@@ -30,7 +30,8 @@ const FOLDER: &str = "/var/run/secrets/azure/tokens";
 /// the cluster itself checks signature, expiry and audience.
 pub async fn exchange(region: &Region, form: &[(String, String)]) -> TokenResponse {
     let field = |name: &str| form.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.as_str());
-    let (client, assertion) = (field("client_id"), field("client_assertion"));
+    let client = field("client_id");
+    let assertion = field("client_assertion");
     if field("grant_type") != "client_credentials" {
         return refused("unsupported_grant_type", "A client assertion needs the grant type client_credentials.");
     }

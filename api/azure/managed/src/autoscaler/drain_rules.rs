@@ -54,7 +54,8 @@ impl RemainingBudgets {
 
 /// Applies the rules in their order. The first that has an opinion decides.
 pub fn verdict(pod: &Pod, observation: &Observation, budgets: &RemainingBudgets) -> Verdict {
-    let (profile, controller) = (&observation.profile, pod.metadata.controller());
+    let profile = &observation.profile;
+    let controller = pod.metadata.controller();
     if pod.is_mirror() || pod.is_long_terminating(observation.wall) {
         return Verdict::Ignored;
     }

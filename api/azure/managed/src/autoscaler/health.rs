@@ -45,7 +45,8 @@ pub struct Health {
 impl Health {
     /// Determines the state of each VM.
     pub fn update(&mut self, observation: &Observation) {
-        let (now, limit) = (observation.instant, observation.profile.max_provision_time);
+        let now = observation.instant;
+        let limit = observation.profile.max_provision_time;
         let mut earlier = std::mem::take(&mut self.histories);
         self.states.clear();
         self.backoffs.retain(|_, backoff| now.saturating_duration_since(backoff.since) < BACKOFF_RESET);

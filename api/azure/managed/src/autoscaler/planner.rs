@@ -165,7 +165,8 @@ impl Planner {
         let earlier = std::mem::take(&mut self.unneeded);
         let mut unneeded = scale_down::unneeded(snapshot, observation, candidates, |name| earlier.contains_key(name));
 
-        let (now, profile) = (observation.instant, &observation.profile);
+        let now = observation.instant;
+        let profile = &observation.profile;
         unneeded.retain(|Candidate { node, .. }| {
             let since = earlier.get(&node.metadata.name).copied().unwrap_or(now);
             self.unneeded.insert(node.metadata.name.clone(), since);

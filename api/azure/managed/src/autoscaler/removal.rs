@@ -133,7 +133,8 @@ impl Removal {
 
     /// Evicts a pod, with at most `max-graceful-termination-sec` to end. A pod that is gone is no error.
     async fn evict(&self, pod: &Pod) -> Result<(), ApiError> {
-        let (namespace, name) = (&*pod.metadata.namespace, &*pod.metadata.name);
+        let namespace = &*pod.metadata.namespace;
+        let name = &*pod.metadata.name;
         let limit = Some(self.profile.max_graceful_termination).filter(|limit| !limit.is_zero());
         let grace = pod.grace_period().min(limit.unwrap_or(Duration::MAX));
         let eviction = json!({

@@ -68,7 +68,8 @@ impl Scanner {
             observation.read_workloads(&client).await?;
         }
 
-        let (region, key) = (self.region.clone(), self.key.clone());
+        let region = self.region.clone();
+        let key = self.key.clone();
         let mut planner = std::mem::take(&mut self.planner);
         planner.is_removing = !self.removal.is_empty();
         let planned = tokio::task::spawn_blocking(move || {
@@ -148,7 +149,9 @@ impl Scanner {
     ) -> ArmResult<()> {
         let mut growths = Vec::new();
         for increase in increases {
-            let (pool, count, vms) = (&increase.pool, increase.count(), increase.vms(planned));
+            let pool = &increase.pool;
+            let count = increase.count();
+            let vms = increase.vms(planned);
             let begun = self.region.begin_with_vms(&self.key, pool, OperationKind::Autoscale, vms, |cluster| {
                 removal::check_scaled(cluster, pool)?;
                 // The names of the VMs and the bounds are those of the record that was planned with.

@@ -184,7 +184,8 @@ fn report(
     added: &BTreeMap<String, usize>,
     left: usize,
 ) -> Value {
-    let (mut pools, mut totals) = (Vec::new(), [Amount::default(); 2]);
+    let mut pools = Vec::new();
+    let mut totals = [Amount::default(); 2];
     for record in planned.live_pools() {
         let Some(before) = cluster.pool(&record.pool.name) else { continue };
         let count = record.pool.count as usize + added.get(&record.pool.name).copied().unwrap_or_default();

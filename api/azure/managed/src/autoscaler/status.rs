@@ -54,7 +54,8 @@ impl Reporter {
         if status == self.status {
             return;
         }
-        let (client, maps) = (&kubernetes.client, &Gvr::CONFIG_MAPS);
+        let client = &kubernetes.client;
+        let maps = &Gvr::CONFIG_MAPS;
         let map = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}, "data": {"status": status},
         });
@@ -93,7 +94,8 @@ fn status_text(cluster: &Cluster, nodes: &BTreeMap<Arc<str>, Node>, is_healthy: 
     let counts = |pool: Option<&String>| {
         let is_member = |node: &&Node| pool.is_none() || node.metadata.labels.get("agentpool") == pool;
         let members = || nodes.values().filter(is_member);
-        let (total, ready) = (members().count(), members().filter(|node| node.is_ready).count());
+        let total = members().count();
+        let ready = members().filter(|node| node.is_ready).count();
         format!("    nodeCounts:\n      registered:\n        total: {total}\n        ready: {ready}\n")
     };
     let health = if is_healthy { "Healthy" } else { "Unhealthy" };
@@ -101,7 +103,8 @@ fn status_text(cluster: &Cluster, nodes: &BTreeMap<Arc<str>, Node>, is_healthy: 
     let _ = writeln!(text, "{}nodeGroups:", counts(None));
     for pool in cluster.live_pools().map(|record| &record.pool).filter(|pool| pool.enable_auto_scaling) {
         let _ = write!(text, "- name: {}\n  health:\n{}", group_name(cluster, &pool.name), counts(Some(&pool.name)));
-        let (min, max) = (pool.min_count.unwrap_or(0), pool.max_count.unwrap_or(0));
+        let min = pool.min_count.unwrap_or(0);
+        let max = pool.max_count.unwrap_or(0);
         let _ = writeln!(text, "    cloudProviderTarget: {}\n    minSize: {min}\n    maxSize: {max}", pool.count);
     }
     text

@@ -154,7 +154,9 @@ impl Random {
 /// after them, and out of order.
 fn simulate_month(random: &mut Random, period: Period) -> (Vec<Lifetime>, Ledger) {
     const SIZES: [&str; 4] = ["Standard_D2s_v5", "Standard_E4s_v5", "Standard_F8s_v2", "Standard_D2as_v5"];
-    let (mut truth, mut running, mut ledger) = (Vec::<Lifetime>::new(), Vec::<usize>::new(), Ledger::default());
+    let mut truth = Vec::<Lifetime>::new();
+    let mut running = Vec::<usize>::new();
+    let mut ledger = Ledger::default();
     // Events that are sent and not yet recorded.
     let mut unsent: Vec<Event> = Vec::new();
     let mut now = period.from - 5 * HOUR;
@@ -202,7 +204,8 @@ fn events(lifetime: &Lifetime) -> Vec<Event> {
 fn seconds_by_hour(truth: &[Lifetime], size: &str, period: Period) -> Vec<u64> {
     let mut hours = vec![0; period.seconds() as usize / 3600];
     for lifetime in truth.iter().filter(|one| matches!(&one.resource, Resource::Vm { size: of, .. } if of == size)) {
-        let (from, to) = (lifetime.begin.max(period.from), lifetime.end.unwrap_or(period.to).min(period.to));
+        let from = lifetime.begin.max(period.from);
+        let to = lifetime.end.unwrap_or(period.to).min(period.to);
         let mut at = from;
         while at < to {
             let next = ((at / HOUR + 1) * HOUR).min(to);
@@ -246,7 +249,8 @@ fn a_month_with_a_thousand_vms_costs_the_sum_of_their_lifetimes() {
 
 #[test]
 fn events_count_once_in_any_order() {
-    let (begin, end) = (vm("a", "Standard_D2s_v5", 10, None), |at| Event::End { id: "a".into(), at });
+    let begin = vm("a", "Standard_D2s_v5", 10, None);
+    let end = |at| Event::End { id: "a".into(), at };
     let late = Lifetime { begin: 30, ..begin.clone() };
     let events = [Event::Begin(begin.clone()), end(50), Event::Begin(late), end(70)];
     let orders = [[0, 1, 2, 3], [3, 2, 1, 0], [1, 3, 0, 2], [2, 0, 3, 1]];

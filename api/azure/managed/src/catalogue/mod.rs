@@ -80,7 +80,8 @@ impl Catalogue {
     /// The file, line and column of the first value that cannot be used.
     pub fn load(folder: &Path) -> Result<Catalogue, CatalogueError> {
         if !folder.is_dir() {
-            let (file, why) = (folder.display().to_string(), "is not a folder".to_owned());
+            let file = folder.display().to_string();
+            let why = "is not a folder".to_owned();
             return Err(CatalogueError { file, line: None, column: String::new(), why });
         }
         Catalogue::from_files(|name| {
@@ -102,7 +103,8 @@ impl Catalogue {
             Ok(content) => Ok(content),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(embedded(name).to_vec()),
             Err(error) => {
-                let (file, why) = (name.to_owned(), error.to_string());
+                let file = name.to_owned();
+                let why = error.to_string();
                 Err(CatalogueError { file, line: None, column: String::new(), why })
             }
         };

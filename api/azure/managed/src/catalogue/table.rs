@@ -166,7 +166,8 @@ fn read_rows(text: &str, separator: char) -> Result<Vec<Row>, SyntaxError> {
         .has_headers(false)
         .flexible(true)
         .from_reader(text.as_bytes());
-    let (mut rows, mut last_field_line) = (Vec::new(), 1);
+    let mut rows = Vec::new();
+    let mut last_field_line = 1;
     for record in reader.records() {
         let record = record.map_err(|error| SyntaxError { line: last_field_line, why: error.to_string() })?;
         // The position of a record is before the empty lines above it.

@@ -84,7 +84,8 @@ pub fn adopt(
     catalogue: &Catalogue,
     now: u64,
 ) -> ArmResult<Vec<NodeVm>> {
-    let (mut vms, mut others) = (Vec::new(), BTreeMap::<PoolShape, Vec<&FoundNode>>::new());
+    let mut vms = Vec::new();
+    let mut others = BTreeMap::<PoolShape, Vec<&FoundNode>>::new();
     for node in nodes {
         let pool = known_pools.get(&*node.metadata.name).copied().or(node.pool_label());
         match pool.and_then(|pool| cluster.pool(pool)) {
@@ -163,7 +164,8 @@ fn shape(node: &FoundNode, catalogue: &Catalogue, location: &str) -> PoolShape {
 /// The node's own size if the location has it; else the smallest one that is large enough, or the largest one. All of
 /// these suit a system pool.
 fn size<'a>(node: &FoundNode, catalogue: &'a Catalogue, location: &'a str) -> Option<&'a VmSize> {
-    let (arch, gpus) = (node.label("kubernetes.io/arch").unwrap_or("amd64"), node.capacity("nvidia.com/gpu"));
+    let arch = node.label("kubernetes.io/arch").unwrap_or("amd64");
+    let gpus = node.capacity("nvidia.com/gpu");
     let suits = |size: &&VmSize| {
         size.arch == arch
             && (size.gpus > 0) == (gpus > 0)
@@ -214,7 +216,8 @@ mod tests {
     fn cluster() -> Cluster {
         let pools = json!([{"name": "system", "mode": "System", "count": 3}, {"name": "work", "count": 3}]);
         let body = json!({"properties": {"agentPoolProfiles": pools}});
-        let (catalogue, location) = (Catalogue::embedded(), "westus2");
+        let catalogue = Catalogue::embedded();
+        let location = "westus2";
         let request =
             ClusterRequest { subscription: "s", group: "g", name: "c", location, body: &body, catalogue, now: 1 };
         Cluster::merged(None, &request).unwrap()
@@ -249,11 +252,13 @@ mod tests {
             node("ip-2.ec2.internal", "4", worker("2"), json!([])),
             node("tainted", "6", worker("3"), taints),
         ];
-        let (mut cluster, catalogue) = (cluster(), Catalogue::embedded());
+        let mut cluster = cluster();
+        let catalogue = Catalogue::embedded();
         cluster.pools.clear();
         assert_eq!(adopt(&mut cluster, &nodes, &HashMap::new(), catalogue, 2).unwrap().len(), 4);
         assert_eq!(pools(&cluster), [("generalpurpo", 2, true), ("generalpurp2", 1, false), ("control", 1, false)]);
-        let (workers, tainted) = (&cluster.pools[0].pool, &cluster.pools[1].pool);
+        let workers = &cluster.pools[0].pool;
+        let tainted = &cluster.pools[1].pool;
         assert_eq!(workers.node_labels.keys().collect::<Vec<_>>(), [POOL_LABELS[2], "team"]);
         assert_eq!(tainted.node_taints, ["gpu=:NoSchedule"]);
         assert_eq!([workers, tainted].map(|pool| catalogue.size(&pool.vm_size).unwrap().vcpus), [4, 8]);

@@ -13,7 +13,9 @@ const MAX_AGENT_POOLS: u32 = 100;
 impl Cluster {
     /// Id of the resource.
     pub fn id(&self) -> String {
-        let (subscription, group, name) = (&self.subscription, &self.group, &self.name);
+        let subscription = &self.subscription;
+        let group = &self.group;
+        let name = &self.name;
         format!(
             "/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.ContainerService/managedClusters/{name}"
         )

@@ -59,7 +59,8 @@ impl Cluster {
 
     /// An identity that the service keeps in the node resource group. `owner` makes its ids differ from the others.
     fn own_identity(&self, name: &str, owner: &str) -> Value {
-        let (subscription, group) = (&self.subscription, self.node_resource_group());
+        let subscription = &self.subscription;
+        let group = self.node_resource_group();
         json!({
             "resourceId": format!(
                 "/subscriptions/{subscription}/resourcegroups/{group}/providers/Microsoft.ManagedIdentity/userAssignedIdentities/{name}"

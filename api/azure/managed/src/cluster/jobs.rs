@@ -44,7 +44,8 @@ fn next_run(cron_job: &Value, now: i64) -> Option<i64> {
     let text = spec["schedule"].as_str().filter(|_| spec["suspend"] != true)?.trim();
     let own_zone = text.strip_prefix("CRON_TZ=").or(text.strip_prefix("TZ=")).and_then(|rest| rest.split_once(' '));
     let (zone, text) = own_zone.unwrap_or((spec["timeZone"].as_str().unwrap_or("UTC"), text));
-    let (zone, schedule) = (zone.parse::<Tz>().ok()?, CronSchedule::parse(text.trim()).ok()?);
+    let zone = zone.parse::<Tz>().ok()?;
+    let schedule = CronSchedule::parse(text.trim()).ok()?;
     let last = cron_job["status"]["lastScheduleTime"].as_str().or(cron_job["metadata"]["creationTimestamp"].as_str());
     let last = last.and_then(timestamp::parse).map_or(now, |last| timestamp::to_unix(last).0);
     schedule.next(last, zone).filter(|next| *next >= now - LATE).or_else(|| schedule.next(now - LATE, zone))

@@ -316,7 +316,8 @@ impl Kubernetes {
         pods.rotate_left(first);
         let mut remaining = Remaining::default();
         for pod in &pods {
-            let (namespace, name) = (&*pod.metadata.namespace, &*pod.metadata.name);
+            let namespace = &*pod.metadata.namespace;
+            let name = &*pod.metadata.name;
             if pod.metadata.is_terminating() {
                 remaining.leaving += 1;
                 continue;

@@ -45,7 +45,8 @@ impl Cluster {
             Some(_) => return Err(ArmError::parameter("properties", "The properties are not a JSON object.")),
         };
         property::accept(Section::Cluster, &mut properties, &stored(|cluster| &cluster.properties))?;
-        let (version, pools) = (properties.remove("kubernetesVersion"), properties.remove("agentPoolProfiles"));
+        let version = properties.remove("kubernetesVersion");
+        let pools = properties.remove("agentPoolProfiles");
         let location = body.remove("location");
         let location = location.as_ref().and_then(Value::as_str).filter(|text| !text.is_empty()).map(normalize_region);
         let mut cluster = match before {

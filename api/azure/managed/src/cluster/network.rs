@@ -131,7 +131,8 @@ impl Cluster {
         let read = |name: &str, text: &str| {
             subnet(text).ok_or_else(|| invalid(name, text, "it is no IPv4 range such as 10.0.0.0/16"))
         };
-        let (services, pods) = (read("serviceCidr", self.service_cidr())?, read("podCidr", self.pod_cidr())?);
+        let services = read("serviceCidr", self.service_cidr())?;
+        let pods = read("podCidr", self.pod_cidr())?;
         if !(12..=28).contains(&services.prefix_len()) {
             return Err(invalid("serviceCidr", self.service_cidr(), "its prefix length must be from 12 to 28"));
         }

@@ -17,7 +17,8 @@ impl Cluster {
 
     /// Checks the setting if a request has changed it.
     pub(super) fn check_network_policy(&self, before: Option<&Cluster>) -> ArmResult<()> {
-        let (old, new) = (before.map_or("", Cluster::network_policy), self.network_policy());
+        let old = before.map_or("", Cluster::network_policy);
+        let new = self.network_policy();
         if old == new {
             return Ok(());
         }

@@ -68,7 +68,8 @@ pub(crate) fn refusal(
         }
     }
 
-    let (before, after) = (&old.metadata.labels, &new.metadata.labels);
+    let before = &old.metadata.labels;
+    let after = &new.metadata.labels;
     let keys: BTreeSet<&String> = before.iter().chain(after.iter()).map(|(key, _)| key).collect();
     for key in keys {
         let value = after.get(key);

@@ -32,7 +32,8 @@ impl Cluster {
 
     /// Id of a network resource in the node resource group.
     pub(crate) fn network_resource(&self, kind: &str, name: &str) -> String {
-        let (subscription, group) = (&self.subscription, self.node_resource_group());
+        let subscription = &self.subscription;
+        let group = self.node_resource_group();
         format!("/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.Network/{kind}/{name}")
     }
 

@@ -80,7 +80,8 @@ pub(crate) fn adapt(cluster: &Cluster, mut objects: Vec<SystemObject>) -> Vec<Sy
         return objects;
     }
     let has_pool = |is_real| cluster.live_pools().any(|record| record.is_real == is_real && !record.pool.is_windows());
-    let (has_real, has_simulated) = (has_pool(true), has_pool(false));
+    let has_real = has_pool(true);
+    let has_simulated = has_pool(false);
     for SystemObject { body, is_reconciled, .. } in &mut objects {
         if body["spec"]["template"].is_null() {
             continue;

@@ -41,8 +41,8 @@ impl Cluster {
 
 /// The definition of SecretProviderClasses. It outlasts the add-on, as the user's objects would go with it.
 pub(crate) fn definition() -> SystemObject {
-    let (text, texts) =
-        (json!({"type": "string"}), json!({"type": "object", "additionalProperties": {"type": "string"}}));
+    let text = json!({"type": "string"});
+    let texts = json!({"type": "object", "additionalProperties": {"type": "string"}});
     let list = |fields: Value| json!({"type": "array", "items": {"type": "object", "properties": fields}});
     let secrets = list(json!({
         "secretName": text, "type": text, "labels": texts, "annotations": texts,

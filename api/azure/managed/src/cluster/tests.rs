@@ -129,7 +129,8 @@ fn mistakes_have_their_public_codes() {
     assert_eq!(code(&|body| body["sku"]["tier"] = json!("Gold")), "InvalidParameter");
     let created = merged(None, plain()).unwrap();
     assert_eq!(merged(Some(&created), json!({"location": "eastus"})).unwrap_err().code, "InvalidResourceLocation");
-    let (body, mut created) = (plain(), created);
+    let body = plain();
+    let mut created = created;
     assert!(Cluster::merged(None, &ClusterRequest { name: "-x", ..request(&body) }).is_err());
     assert_eq!(created.remove_pool("nodepool1").unwrap_err().code, "OperationNotAllowed");
 }

@@ -17,7 +17,8 @@ pub async fn sync(kubernetes: &Kubernetes, services: &[Value]) -> ArmResult<Body
     let list = client.list::<Value>(&INGRESSES, "", &params).await.map_err(failed)?;
     let own = list.items.iter().filter(|ingress| ingress["spec"]["ingressClassName"] == CLASS);
     for ingress in own.filter(|ingress| !address.is_empty() && present_address(ingress) != address) {
-        let (namespace, name) = (text(&ingress["metadata"]["namespace"]), text(&ingress["metadata"]["name"]));
+        let namespace = text(&ingress["metadata"]["namespace"]);
+        let name = text(&ingress["metadata"]["name"]);
         let patch = json!({"status": {"loadBalancer": {"ingress": [{"ip": address}]}}});
         // One Ingress that cannot be changed must not keep the others waiting.
         if let Err(error) = client.patch_status(&INGRESSES, namespace, name, PatchKind::Merge, &patch).await {

@@ -27,7 +27,8 @@ impl DeviceCodes {
         if codes.len() >= MAX_CODES {
             return None;
         }
-        let (device_code, random) = (uuid::Uuid::new_v4().to_string(), uuid::Uuid::new_v4().simple().to_string());
+        let device_code = uuid::Uuid::new_v4().to_string();
+        let random = uuid::Uuid::new_v4().simple().to_string();
         let user_code = random[..9].to_uppercase();
         codes.insert(device_code.clone(), Code { user_code: user_code.clone(), expires: now + LIFE, approved: false });
         Some((device_code, user_code))

@@ -164,7 +164,8 @@ pub async fn run(client: Client, store: Arc<LogStore>, folder: &Path, sources: S
         std::fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
     position.files.resize(sources.files.len(), 0);
     let events: Arc<Mutex<Vec<(i64, Json)>>> = Arc::default();
-    let (waiting, first) = (events.clone(), position.event);
+    let waiting = events.clone();
+    let first = position.event;
     let watched =
         Reflector::all(client.clone(), Gvr::EVENTS).run(Cache::new(), move |deltas: Vec<Delta<EventView>>| {
             let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -233,7 +234,8 @@ fn parse(cluster: &Cluster, content: Content, line: &str) -> Vec<Record> {
     match content {
         Content::Process(component) => {
             let line = parse_line(line);
-            let (time, component) = (line.time.unwrap_or_else(now), line.component.unwrap_or(component));
+            let time = line.time.unwrap_or_else(now);
+            let component = line.component.unwrap_or(component);
             cluster.control_plane(time, component, line.level, line.text).to_vec()
         }
         Content::Containers => {
@@ -257,7 +259,8 @@ pub fn rotated(path: &Path) -> PathBuf {
 /// time in its name, such as `audit-2026-01-02T03-04-05.678.log`.
 fn earlier_file(path: &Path) -> PathBuf {
     let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
-    let (start, end) = (format!("{}-", text(path.file_stem())), text(path.extension()));
+    let start = format!("{}-", text(path.file_stem()));
+    let end = text(path.extension());
     let entries = path.parent().and_then(|folder| std::fs::read_dir(folder).ok());
     let names = entries.into_iter().flatten().flatten().map(|entry| text(Some(&entry.file_name())));
     let has_time = |name: &String| {

@@ -117,7 +117,8 @@ impl Cluster {
 
     /// The state of a pod (`v1`, `Pod`): one row for each container, at least one.
     pub fn pod(&self, time: Ticks, pod: &Json) -> Vec<Record> {
-        let (metadata, status) = (&pod["metadata"], &pod["status"]);
+        let metadata = &pod["metadata"];
+        let status = &pod["status"];
         let uid = text_of(&metadata["uid"]);
         let owner = metadata["ownerReferences"].as_array().and_then(|owners| owners.first()).unwrap_or(&Json::Null);
         let is_terminating = !metadata["deletionTimestamp"].is_null();
@@ -145,7 +146,8 @@ impl Cluster {
 
     /// The state of a node (`v1`, `Node`).
     pub fn node(&self, time: Ticks, node: &Json) -> Record {
-        let (metadata, info) = (&node["metadata"], &node["status"]["nodeInfo"]);
+        let metadata = &node["metadata"];
+        let info = &node["status"]["nodeInfo"];
         let conditions = node["status"]["conditions"].as_array().map(Vec::as_slice).unwrap_or_default();
         let is_true = |condition: &&Json| condition["status"] == "True";
         let status: Vec<&str> =

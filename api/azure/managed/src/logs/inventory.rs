@@ -56,7 +56,8 @@ impl Cluster {
 
     /// Use, requests and limits of the running containers of a pod. A simulated container uses what it requests.
     pub fn pod_counters(&self, time: Ticks, pod: &Json) -> Vec<Record> {
-        let (node, uid) = (text_of(&pod["spec"]["nodeName"]), text_of(&pod["metadata"]["uid"]));
+        let node = text_of(&pod["spec"]["nodeName"]);
+        let uid = text_of(&pod["metadata"]["uid"]);
         let mut records = Vec::new();
         if pod["status"]["phase"] != "Running" {
             return records;
@@ -147,7 +148,8 @@ impl Cluster {
     /// The ready replicas of a deployment (`apps/v1`, `Deployment`), as Container insights reports the state of
     /// workloads.
     pub fn deployment(&self, time: Ticks, deployment: &Json) -> Record {
-        let (metadata, status) = (&deployment["metadata"], &deployment["status"]);
+        let metadata = &deployment["metadata"];
+        let status = &deployment["status"];
         let count = |value: &Json| value.as_i64().unwrap_or(0);
         let tags = json!({
             "container.azm.ms/clusterId": self.id,

@@ -88,7 +88,8 @@ impl Segment {
         if length < MAGIC.len() as u64 || file.read_exact(&mut magic).is_err() || magic != *MAGIC {
             return Ok((0, None));
         }
-        let (mut end, mut times) = (MAGIC.len() as u64, None);
+        let mut end = MAGIC.len() as u64;
+        let mut times = None;
         while let Some((header, bytes)) = Header::read(&mut file)? {
             let next = end + (HEADER + header.length) as u64;
             if next > length || next == length && !is_right(&mut file, &header, &bytes)? {
@@ -154,7 +155,8 @@ impl Segment {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
             opened => BufReader::with_capacity(1 << 16, opened?),
         };
-        let (mut end, mut damaged) = (MAGIC.len() as u64, 0);
+        let mut end = MAGIC.len() as u64;
+        let mut damaged = 0;
         file.seek(SeekFrom::Start(end))?;
         let mut rows = Vec::new();
         while end < self.bytes {

@@ -153,7 +153,8 @@ impl LogStore {
         let files = tables.entry(table.into()).or_default();
         let mut records = records;
         while !records.is_empty() {
-            let (mut rows, mut count) = (Vec::new(), 0);
+            let mut rows = Vec::new();
+            let mut count = 0;
             while count < records.len() && rows.len() < MAX_BLOCK / 8 {
                 records[count].encode(&mut rows);
                 count += 1;
@@ -161,7 +162,8 @@ impl LogStore {
             let (block, rest) = records.split_at(count);
             records = rest;
             let times = || block.iter().map(|record| record.time);
-            let (first, last) = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
+            let first = times().min().unwrap_or_default();
+            let last = times().max().unwrap_or_default();
             is_rolled |= files.write(&self.folder.join(table), &rows, first, last)?;
         }
         drop(tables);

@@ -67,7 +67,9 @@ fn node(name: &str, pool: &str, is_ready: bool) -> Json {
 
 /// A cluster's last hour, as the nine samples ask for it.
 fn filled(folder: &Path) -> LogStore {
-    let (store, cluster, now) = (open(folder), cluster(), now());
+    let store = open(folder);
+    let cluster = cluster();
+    let now = now();
     let mut records = Vec::new();
     for minute in 0..30 {
         let text = if minute % 3 == 0 { "upstream timeout, retrying" } else { "timeouts: 0" };

@@ -107,7 +107,8 @@ fn complete_size<'a>(pool: &mut Pool, around: &Surroundings<'a>) -> ArmResult<&'
         pool.vm_size = DEFAULT_SIZE.into();
     }
     let unavailable = |hint: &str| {
-        let (size, location) = (&pool.vm_size, around.location);
+        let size = &pool.vm_size;
+        let location = around.location;
         let message = format!("The requested VM size {size} is not available in location '{location}'.{hint}");
         ArmError { target: "vmSize".into(), ..ArmError::bad("SkuNotAvailable", message) }
     };

@@ -140,7 +140,9 @@ impl<'a> Parser<'a> {
         if !is_known || !(is_group || self.take("kind]")) {
             return Err(attribute);
         }
-        let (is_text, is_negated, is_pattern) = (self.take("String"), self.take("Not"), self.take("Like"));
+        let is_text = self.take("String");
+        let is_negated = self.take("Not");
+        let is_pattern = self.take("Like");
         if !is_text || !(is_pattern || self.take("Equals")) {
             return Err("StringEquals or StringLike, also with Not and IgnoreCase");
         }

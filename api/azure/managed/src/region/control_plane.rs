@@ -198,7 +198,8 @@ async fn uninstall(client: &Client, object: &SystemObject) -> Result<(), ApiErro
 /// Returns whether the object is new.
 async fn install(client: &Client, object: &SystemObject) -> Result<bool, ApiError> {
     let SystemObject { gvr, body, is_reconciled } = object;
-    let (namespace, name) = (object.namespace(), object.name());
+    let namespace = object.namespace();
+    let name = object.name();
     // A second creation of the DNS Service would fail on its address, and not on its name.
     match client.get::<IgnoredAny>(gvr, namespace, name).await {
         Ok(_) if *is_reconciled => {

@@ -32,7 +32,8 @@ impl Region {
     pub(super) async fn retain_vault(&self, key: &str) -> ArmResult<()> {
         let found = self.resources.get(key).filter(|found| text(&found["type"]).eq_ignore_ascii_case(VAULTS));
         let Some(resource) = found else { return Ok(()) };
-        let (name, since) = (text(&resource["name"]), self.clock.latest() / 1000);
+        let name = text(&resource["name"]);
+        let since = self.clock.latest() / 1000;
         let vault = Vault { key: key.into(), resource };
         let record = json!({"vault": *vault.resource, "since": since, "until": vault.end_of_retention(since)});
         self.resources.put(&format!("{DELETED}{name}"), record).await
@@ -51,7 +52,8 @@ impl Region {
         let time = |seconds: &Value| timestamp::format(UNIX_EPOCH + Duration::from_secs(seconds.as_u64().unwrap_or(0)));
         let records = self.resources.list(DELETED).into_iter();
         let documents = records.filter_map(|(key, _)| self.deleted_vault(&key[DELETED.len()..])).map(|record| {
-            let (vault, subscription) = (&record["vault"], &self.identity().subscription);
+            let vault = &record["vault"];
+            let subscription = &self.identity().subscription;
             let place = format!("locations/{}/deletedVaults/{}", text(&vault["location"]), text(&vault["name"]));
             json!({
                 "id": format!("/subscriptions/{subscription}/providers/Microsoft.KeyVault/{place}"),

@@ -85,7 +85,8 @@ impl Region {
         if self.groups.get(&name.to_lowercase()).is_none() {
             let tags = [("aks-managed-cluster-name", &cluster.name), ("aks-managed-cluster-rg", &cluster.group)];
             let tags = Map::from_iter(tags.map(|(key, value)| (key.to_owned(), value.as_str().into())));
-            let (location, managed_by) = (cluster.location.clone(), cluster.id());
+            let location = cluster.location.clone();
+            let managed_by = cluster.id();
             let group = Group { name: name.into(), location, tags, deleting: false, managed_by };
             self.groups.put(&name.to_lowercase(), group).await?;
         }

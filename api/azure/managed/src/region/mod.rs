@@ -216,7 +216,8 @@ impl Region {
         let others = self.clusters.list("").into_iter().filter(|(other, _)| other != key);
         let used: u64 =
             others.filter(|(_, other)| other.location == cluster.location).map(|(_, c)| c.cores(self.catalogue)).sum();
-        let (wanted, limit) = (cluster.cores(self.catalogue), self.config.core_quota);
+        let wanted = cluster.cores(self.catalogue);
+        let limit = self.config.core_quota;
         if used + wanted <= limit {
             return Ok(());
         }

@@ -23,7 +23,8 @@ impl Region {
 
     /// Creates what the cluster's settings ask for, and deletes what earlier settings left.
     pub(super) async fn reconcile_outbound(&self, cluster: &Cluster) -> ArmResult<()> {
-        let (addresses, gateway) = (cluster.managed_outbound_addresses(), cluster.nat_gateway());
+        let addresses = cluster.managed_outbound_addresses();
+        let gateway = cluster.nat_gateway();
         let purpose = if gateway.is_some() { "aks-nat-managed-outbound-ip" } else { "aks-slb-managed-outbound-ip" };
         let body = |properties: Value| {
             json!({

@@ -96,7 +96,8 @@ impl Region {
 
     /// The first address of a subnet that no other API server has. Internal load balancers begin at its other end.
     fn free_private_address(&self, subnet: &str) -> ArmResult<Ipv4Addr> {
-        let (clusters, range) = (self.clusters.list(""), self.subnet(subnet)?.1);
+        let clusters = self.clusters.list("");
+        let range = self.subnet(subnet)?.1;
         let all = clusters.iter().filter_map(|(_, other)| other.extensions.private_address.as_ref());
         let taken: HashSet<Ipv4Addr> =
             all.filter(|other| other.subnet.eq_ignore_ascii_case(subnet)).map(|other| other.address).collect();

@@ -126,7 +126,8 @@ impl Region {
                 ArmError::new(404, "ParentResourceNotFound", message)
             })?;
             let before = child.get(parent);
-            let (is_new, resource) = (before.is_none(), self.completed(id, body(before)?, before)?);
+            let is_new = before.is_none();
+            let resource = self.completed(id, body(before)?, before)?;
             child.set(parent, Some(resource.clone()));
             resource::check_subnets(parent)?;
             Ok((is_new, resource))

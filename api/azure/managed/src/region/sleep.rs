@@ -39,7 +39,8 @@ enum Transition {
 }
 
 fn due(host: &dyn SleepHost, cluster: &Cluster) -> Option<Transition> {
-    let (asleep, timeout) = (cluster.extensions.asleep, cluster.extensions.idle_timeout.map(Duration::from_millis));
+    let asleep = cluster.extensions.asleep;
+    let timeout = cluster.extensions.idle_timeout.map(Duration::from_millis);
     if (asleep.is_none() && timeout.is_none()) || obstacle(cluster).is_some() {
         return None;
     }
@@ -77,7 +78,8 @@ impl Region {
         let Some(host) = self.host.sleep_host() else { return };
         // The transitions end with this set.
         let mut transitions = JoinSet::new();
-        let (mut changing, mut tried) = (HashSet::<String>::new(), HashMap::<String, Instant>::new());
+        let mut changing = HashSet::<String>::new();
+        let mut tried = HashMap::<String, Instant>::new();
         loop {
             tried.retain(|_, at| at.elapsed() < RETRY);
             let clusters = self.clusters.list("").into_iter().filter(|(key, _)| !changing.contains(key));
@@ -107,7 +109,8 @@ impl Region {
     /// Does what is still due when no other transition runs. Returns the key.
     async fn transition(self: Arc<Region>, key: String) -> String {
         let changed = async {
-            let (host, (cluster, _turn)) = (self.sleep_host()?, self.sleep_turn(&key).await?);
+            let host = self.sleep_host()?;
+            let (cluster, _turn) = self.sleep_turn(&key).await?;
             match due(host, &cluster) {
                 Some(Transition::WakeForClient | Transition::WakeForCronJob) => self.wake_in_turn(&cluster).await,
                 Some(Transition::OpenPort) => self.end_processes(&cluster, None).await.map(drop),
@@ -181,7 +184,8 @@ impl Region {
         self.sleep_host()?;
         let check = |cluster: &Cluster| obstacle(cluster).map_or(Ok(()), |why| Err(refused(cluster, why)));
         check(cluster)?;
-        let (key, since) = (cluster.key(), now());
+        let key = cluster.key();
+        let since = now();
         let kubernetes = self.kubernetes(cluster)?.ok_or_else(|| refused(cluster, "it is not running yet"))?;
         let next_run = kubernetes.next_cron_run(i64::try_from(since / 1000).unwrap_or(0)).await?;
         let next_run = next_run.map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));

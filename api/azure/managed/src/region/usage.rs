@@ -54,7 +54,8 @@ impl Region {
                 pool: pool.into(),
                 tags: tags.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().into())).collect(),
             };
-            let (region, begin) = (cluster.location.clone(), seconds(begin));
+            let region = cluster.location.clone();
+            let begin = seconds(begin);
             uses.insert(id.clone(), Lifetime { id, region, resource, owner, begin, end: None });
         };
         let cluster_tags = cluster.envelope.get("tags").cloned().unwrap_or_default();
@@ -70,7 +71,8 @@ impl Region {
             let Some(record) = cluster.pool(&vm.pool).filter(|record| record.owner != PoolOwner::Hosted) else {
                 continue;
             };
-            let (pool, tags) = (&record.pool, json!(record.pool.tags));
+            let pool = &record.pool;
+            let tags = json!(record.pool.tags);
             let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
             let machine = Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() };
             if is_running {

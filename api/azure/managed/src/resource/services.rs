@@ -71,7 +71,8 @@ pub fn complete(id: &ResourceId, resource: &mut Value, before: &Value, facts: &S
         identity.fix("principalId", random_guid());
         identity.fix("tenantId", facts.tenant);
     }
-    let (name, location) = (id.name().to_lowercase(), resource["location"].as_str().unwrap_or_default().to_owned());
+    let name = id.name().to_lowercase();
+    let location = resource["location"].as_str().unwrap_or_default().to_owned();
     let mut properties = Properties { new: &mut resource["properties"], old: &before["properties"] };
     match kind.as_str() {
         "microsoft.managedidentity/userassignedidentities" => {
@@ -135,7 +136,8 @@ fn complete_vault(mut properties: Properties<'_>, name: &str) -> ArmResult<()> {
         let message = "The name of a vault has 3 to 24 letters, digits and single dashes, and begins with a letter.";
         return Err(ArmError::bad("VaultNameNotValid", message));
     }
-    let (protection, retention) = ("enablePurgeProtection", "softDeleteRetentionInDays");
+    let protection = "enablePurgeProtection";
+    let retention = "softDeleteRetentionInDays";
     let changed = |key: &str| Some(&properties.new[key]).filter(|new| !new.is_null() && **new != properties.old[key]);
     for key in ["enableRbacAuthorization", "enableSoftDelete", protection] {
         if changed(key).is_some_and(|new| !new.is_boolean()) {

@@ -91,7 +91,8 @@ fn scan_cost(source: &Value) -> usize {
 impl Template {
     /// Checks the parameters against their declarations.
     pub fn new(source: Value, arguments: Arguments, context: Context, budget: Budget) -> Outcome<Template> {
-        let (source, locals) = (Arc::new(budget.admit(source)?), Locals::default());
+        let source = Arc::new(budget.admit(source)?);
+        let locals = Locals::default();
         let (names, values, results) = Default::default();
         let scan_cost = scan_cost(&source);
         let mut template =
@@ -327,7 +328,8 @@ impl Template {
     }
 
     fn user_function(&mut self, call: &Call<'_>) -> Outcome {
-        let (source, (namespace, member)) = (self.source.clone(), call.name.rsplit_once('.').unwrap_or_default());
+        let source = self.source.clone();
+        let (namespace, member) = call.name.rsplit_once('.').unwrap_or_default();
         let is_it =
             |one: &&Value| field(one, "namespace").as_str().is_some_and(|own| own.eq_ignore_ascii_case(namespace));
         self.budget.spend(field(&source, "functions").as_array().map_or(0, Vec::len) * 16)?;

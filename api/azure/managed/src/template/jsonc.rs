@@ -7,7 +7,8 @@ use super::fault::{Fault, Outcome, invalid};
 
 /// Parses a document.
 pub fn parse(text: &str) -> Outcome<Value> {
-    let (mut strict, mut rest) = (String::with_capacity(text.len()), text);
+    let mut strict = String::with_capacity(text.len());
+    let mut rest = text;
     // Where the last comma is, while only spaces follow it.
     let mut comma = None;
     while let Some(first) = rest.chars().next() {

@@ -67,7 +67,8 @@ impl Template {
                 // A binary insertion is stable, and ends with any lambda, also one that is no order.
                 let mut sorted: Vec<&Value> = Vec::new();
                 for item in &items {
-                    let (mut low, mut high) = (0, sorted.len());
+                    let mut low = 0;
+                    let mut high = sorted.len();
                     while low < high {
                         let middle = low.midpoint(high);
                         if self.test(lambda, &[item, sorted[middle]])? { high = middle } else { low = middle + 1 }

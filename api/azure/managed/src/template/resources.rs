@@ -253,7 +253,8 @@ impl Template {
         let scope = self.optional_text(field(properties, "expressionEvaluationOptions"), "scope")?;
         let is_inner =
             scope.map_or(field(&self.source, "resources").is_object(), |one| one.eq_ignore_ascii_case("inner"));
-        let (mut arguments, location) = (Arguments::new(), self.optional_text(definition, "location")?);
+        let mut arguments = Arguments::new();
+        let location = self.optional_text(definition, "location")?;
         if !is_inner {
             let mut template = self.value(template)?;
             template.as_object_mut().into_iter().for_each(|fields| fields.retain(|key, _| key != "parameters"));
@@ -278,7 +279,8 @@ impl Template {
 
     /// The outputs with their types, secure values included.
     pub fn outputs(&mut self) -> Outcome<Body> {
-        let (source, is_open) = (self.source.clone(), Cell::new(false));
+        let source = self.source.clone();
+        let is_open = Cell::new(false);
         let mut outputs = Map::new();
         for (name, output) in field(&source, "outputs").as_object().into_iter().flatten() {
             let evaluate = |this: &mut Template| {

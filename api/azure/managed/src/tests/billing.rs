@@ -21,7 +21,9 @@ async fn after_random_changes_the_invoice_equals_a_naive_sum() {
         FIXED.set(Some(time * 1000));
         let api = Api::start().await;
         api.create(json!({})).await;
-        let (mut tier, mut count, mut is_running) = ("Free", 1, true);
+        let mut tier = "Free";
+        let mut count = 1;
+        let mut is_running = true;
         let mut naive: BTreeMap<String, u64> = BTreeMap::new();
         for _ in 0..ROUNDS {
             let passed = 1 + below(10_000);

@@ -33,7 +33,8 @@ async fn changes(api: &Api, template: &str, properties: Value) -> Vec<String> {
 
 #[tokio::test]
 async fn what_bicep_emits_is_previewed_deployed_changed_and_removed() {
-    let (api, template) = (Api::start().await, include_str!("../../testdata/template-bicep.json"));
+    let api = Api::start().await;
+    let template = include_str!("../../testdata/template-bicep.json");
     let with = |nodes: u32| json!({"mode": "Incremental", "parameters": {"nodes": {"value": nodes}}});
     assert_eq!(changes(&api, template, with(1)).await.iter().filter(|change| change.starts_with("Create")).count(), 8);
     let deployed = deploy(&api, template, with(1)).await;
@@ -50,7 +51,8 @@ async fn what_bicep_emits_is_previewed_deployed_changed_and_removed() {
     let listed = api.get(&format!("{GROUP}/providers/Microsoft.Resources/deployments")).await;
     assert_eq!(listed["value"].as_array().unwrap().len(), 2, "the module is a deployment too");
 
-    let (empty, complete) = ("{resources: []}", json!({"mode": "Complete"}));
+    let empty = "{resources: []}";
+    let complete = json!({"mode": "Complete"});
     assert_eq!(
         changes(&api, empty, complete.clone()).await.iter().filter(|change| change.starts_with("Delete")).count(),
         4
@@ -61,7 +63,8 @@ async fn what_bicep_emits_is_previewed_deployed_changed_and_removed() {
 
 #[tokio::test]
 async fn a_written_template_keeps_its_order_and_its_secrets() {
-    let (api, template) = (Api::start().await, include_str!("../../testdata/template-written.txt"));
+    let api = Api::start().await;
+    let template = include_str!("../../testdata/template-written.txt");
     let properties = json!({"parameters": {"Password": {"value": "hidden"}}});
     let deployed = deploy(&api, template, properties.clone()).await;
     assert_eq!(deployed["outputs"]["addresses"]["value"], json!(["198.18.0.1", "198.18.0.2"]), "{deployed}");

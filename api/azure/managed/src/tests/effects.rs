@@ -51,7 +51,10 @@ async fn after_random_changes_deallocated_vms_are_started_first_and_cost_only_th
         api.create(json!({})).await;
         api.put_pool("keep", json!({"count": 0, "scaleDownMode": "Deallocate"})).await;
 
-        let (mut count, mut machines, mut is_running, mut billed) = (0, 0, true, (0, 0));
+        let mut count = 0;
+        let mut machines = 0;
+        let mut is_running = true;
+        let mut billed = (0, 0);
         for _ in 0..25 {
             match below(6) {
                 choice if choice == 0 || !is_running => {

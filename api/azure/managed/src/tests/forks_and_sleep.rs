@@ -65,7 +65,8 @@ async fn a_fork_needs_the_rights_to_read_its_source_as_administrator_and_to_crea
     let api = Api::start().await;
     let source = api.create(json!({"oidcIssuerProfile": {"enabled": true}})).await;
     api.ok("PUT", "/resourceGroups/other", json!({"location": "westus2"})).await;
-    let (caller, path) = (api.as_identity(""), format!("{CLUSTER}/fork"));
+    let caller = api.as_identity("");
+    let path = format!("{CLUSTER}/fork");
     let fork = async || caller.code("POST", &path, json!({"name": "copy", "resourceGroup": "other"})).await;
     api.assign(CLUSTER, "Reader", CALLER).await;
     for action in ["fork", "restore", "sleep", "wake", "upload", "import"] {
@@ -157,7 +158,8 @@ async fn wrong_requests_and_a_damaged_backup_leave_a_cluster_as_it_is() {
 async fn a_change_is_completed_although_its_client_gives_up() {
     let api = Api::start().await;
     api.create(json!({})).await;
-    let (path, copy) = (format!("{CLUSTER}/fork"), format!("{CLUSTER}2"));
+    let path = format!("{CLUSTER}/fork");
+    let copy = format!("{CLUSTER}2");
     tokio::select! {
         biased;
         code = api.code("POST", &path, json!({"name": "c2", "backup": "damaged"})) => panic!("answered at once: {code}"),

@@ -44,7 +44,8 @@ struct FakeServer(Arc<Mutex<State>>);
 impl Transport for FakeServer {
     async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
         let mut state = self.0.lock();
-        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
         let body: Value = serde_json::from_slice(request.body()).unwrap_or_default();
         let list = |items: Vec<Value>| (200, json!({"metadata": {}, "items": items}));
         let failure = |code: u16, reason: &str| {

@@ -70,7 +70,8 @@ async fn a_cluster_with_entra_id_asks_the_region_about_tokens_and_rights() {
     api.create(json!({"aadProfile": profile, "disableLocalAccounts": true})).await;
     assert_eq!(api.code("POST", &format!("{CLUSTER}/listClusterAdminCredential"), Value::Null).await, "400 BadRequest");
     let command = |token: &str, command: &str| json!({"command": command, "clusterToken": token});
-    let (user, run) = (api.as_identity(crate::login::CLUSTER_AUDIENCE), format!("{CLUSTER}/runCommand"));
+    let user = api.as_identity(crate::login::CLUSTER_AUDIENCE);
+    let run = format!("{CLUSTER}/runCommand");
     assert_eq!(api.code("POST", &run, command("", "kubectl get pods")).await, "400 InvalidParameter");
     assert_eq!(
         api.code("POST", &run, command(&user.token, "kubectl get pods --as admin")).await,

@@ -92,7 +92,8 @@ async fn a_document_has_only_the_defaults_of_aks() {
         "nodeResourceGroup": "", "networkProfile": {"networkPlugin": "azure"}, "autoScalerProfile": {"scan-interval": "77s"},
     });
     let created = api.create(properties).await;
-    let (network, pool) = (&created["properties"]["networkProfile"], &created["properties"]["agentPoolProfiles"][0]);
+    let network = &created["properties"]["networkProfile"];
+    let pool = &created["properties"]["agentPoolProfiles"][0];
     assert_eq!((&network["networkPluginMode"], &network["podCidr"]), (&Value::Null, &Value::Null));
     assert_eq!((&pool["maxPods"], &pool["upgradeSettings"]), (&json!(30), &json!({})));
     assert_eq!(created["properties"]["autoScalerProfile"]["scale-down-delay-after-delete"], "77s");

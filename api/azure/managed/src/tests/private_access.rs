@@ -73,7 +73,8 @@ async fn a_private_cluster_has_an_endpoint_a_zone_and_no_public_port() {
 #[tokio::test]
 async fn vnet_integration_takes_a_delegated_subnet_and_switches_private_mode() {
     let api = Api::start().await;
-    let ([nodes, delegated, small], [_, foreign, _]) = (subnets(&api, "n").await, subnets(&api, "other").await);
+    let [nodes, delegated, small] = subnets(&api, "n").await;
+    let [_, foreign, _] = subnets(&api, "other").await;
     let integrated =
         |subnet: &str| new_cluster(json!({"enableVnetIntegration": true, "subnetId": subnet}), Some(&nodes));
     for subnet in ["", &nodes, &small, &foreign] {
@@ -105,7 +106,8 @@ async fn vnet_integration_takes_a_delegated_subnet_and_switches_private_mode() {
 async fn a_zone_of_the_user_needs_a_role_and_loses_its_record_with_the_cluster() {
     let api = Api::start().await;
     let zones = "/resourceGroups/g/providers/Microsoft.Network/privateDnsZones";
-    let (zone, misnamed) = (format!("{zones}/a.privatelink.eastus.azmk8s.io"), format!("{zones}/example.com"));
+    let zone = format!("{zones}/a.privatelink.eastus.azmk8s.io");
+    let misnamed = format!("{zones}/example.com");
     let identity = "/resourceGroups/g/providers/Microsoft.ManagedIdentity/userAssignedIdentities/i";
     let principal = api.ok("PUT", identity, json!({})).await["properties"]["principalId"].clone();
     let body = |zone: &str| {

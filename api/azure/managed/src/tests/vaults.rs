@@ -114,10 +114,10 @@ async fn a_pod_mounts_a_secret_only_with_an_identity_of_its_own_that_may_read_it
     api.create_vault().await;
     let addons = json!({"azureKeyvaultSecretsProvider": {"enabled": true}});
     let cluster = api.create(json!({"addonProfiles": addons, "oidcIssuerProfile": {"enabled": true}})).await;
-    let (cluster, path) =
-        (&cluster["properties"], format!("{GROUP}/providers/Microsoft.ManagedIdentity/userAssignedIdentities/i"));
-    let (addon, app) =
-        (&cluster["addonProfiles"]["azureKeyvaultSecretsProvider"]["identity"], api.ok("PUT", &path, json!({})).await);
+    let cluster = &cluster["properties"];
+    let path = format!("{GROUP}/providers/Microsoft.ManagedIdentity/userAssignedIdentities/i");
+    let addon = &cluster["addonProfiles"]["azureKeyvaultSecretsProvider"]["identity"];
+    let app = api.ok("PUT", &path, json!({})).await;
     let sets = api.get("/resourceGroups/MC_g_c_eastus/providers/Microsoft.Compute/virtualMachineScaleSets").await;
     assert!(sets["value"][1]["identity"]["userAssignedIdentities"][addon["resourceId"].as_str().unwrap()].is_object());
 
@@ -137,7 +137,8 @@ async fn a_pod_mounts_a_secret_only_with_an_identity_of_its_own_that_may_read_it
         caller.call_root("POST", &path, body).await.1.to_string()
     };
     let of_vms = |client: &Value| json!({"useVMManagedIdentity": "true", "userAssignedIdentityID": client});
-    let (first, client) = ("Zmlyc3Q=", &app["properties"]["clientId"]);
+    let first = "Zmlyc3Q=";
+    let client = &app["properties"]["clientId"];
     assert!(mount(&api, of_vms(&addon["clientId"])).await.contains("Forbidden"));
     api.assign(VAULT, "Key Vault Secrets User", addon["objectId"].as_str().unwrap()).await;
     assert!(mount(&api, of_vms(&addon["clientId"])).await.contains(first));

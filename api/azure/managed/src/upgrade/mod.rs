@@ -31,7 +31,8 @@ fn batch_of(record: &PoolRecord) -> Batch {
     let count = record.pool.count as usize;
     let share = |text: &str| pool::share_of(text, count).unwrap_or(0);
     let settings = &record.pool.upgrade_settings;
-    let (surge, unavailable) = (share(&settings.max_surge), share(&settings.max_unavailable));
+    let surge = share(&settings.max_surge);
+    let unavailable = share(&settings.max_unavailable);
 
     let asks_for_surge = surge > 0 && !record.unset_settings.iter().any(|name| name == "maxSurge");
     if unavailable > 0 && !asks_for_surge {
@@ -105,7 +106,8 @@ impl Region {
             self.quarantine(work, name, &kept).await?;
             undrainable.extend(kept.into_iter().map(|vm| vm.name));
             for vm in done.iter().cloned() {
-                let (version, image) = (record.target_version.clone(), record.target_image.clone());
+                let version = record.target_version.clone();
+                let image = record.target_image.clone();
                 let vm = NodeVm {
                     version,
                     image,

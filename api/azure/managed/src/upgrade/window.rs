@@ -31,7 +31,8 @@ fn offset(value: &Value) -> UtcOffset {
     let parse = || {
         let (sign, rest) = value.as_str()?.split_at_checked(1)?;
         let (hours, minutes) = rest.split_once(':')?;
-        let (hours, minutes): (i8, i8) = (hours.parse().ok()?, minutes.parse().ok()?);
+        let hours: i8 = hours.parse().ok()?;
+        let minutes: i8 = minutes.parse().ok()?;
         let sign = if sign == "-" { -1 } else { 1 };
         UtcOffset::from_hms(sign * hours, sign * minutes, 0).ok()
     };
@@ -73,8 +74,10 @@ fn is_scheduled(schedule: &Value, day: Date, first: Option<Date>) -> bool {
     let months = |date: Date| i64::from(date.year()) * 12 + i64::from(u8::from(date.month()));
     let months = months(day) - months(first);
     let is_last = |step: i64| (day + Duration::days(step)).month() != day.month();
-    let (daily, weekly) = (&schedule["daily"], &schedule["weekly"]);
-    let (absolute, relative) = (&schedule["absoluteMonthly"], &schedule["relativeMonthly"]);
+    let daily = &schedule["daily"];
+    let weekly = &schedule["weekly"];
+    let absolute = &schedule["absoluteMonthly"];
+    let relative = &schedule["relativeMonthly"];
     if daily.is_object() {
         every(days, &daily["intervalDays"])
     } else if weekly.is_object() {

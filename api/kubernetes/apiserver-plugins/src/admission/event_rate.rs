@@ -82,7 +82,8 @@ impl Limit {
                 source.into_iter().chain(object).filter_map(Value::as_str).collect()
             }
         };
-        let (key, mut buckets) = (CacheKey::of(name.as_bytes()), self.buckets.lock());
+        let key = CacheKey::of(name.as_bytes());
+        let mut buckets = self.buckets.lock();
         let capacity = if self.cache_size == 0 { DEFAULT_CACHE_SIZE } else { self.cache_size };
         if buckets.len() >= capacity
             && !buckets.contains_key(&key)

@@ -22,7 +22,8 @@ fn each_namespace_has_its_own_rate_of_events() {
     let limits = json!([{"type": "Namespace", "qps": 1, "burst": 2}]);
     let document =
         json!({"apiVersion": "eventratelimit.admission.k8s.io/v1alpha1", "kind": "Configuration", "limits": limits});
-    let (plugin, start) = (load("EventRateLimit", document).unwrap().event_rate.unwrap(), Instant::now());
+    let plugin = load("EventRateLimit", document).unwrap().event_rate.unwrap();
+    let start = Instant::now();
     let write = |namespace, seconds| {
         plugin.admit(EventOrigin { namespace, user: "u", event: &Value::Null }, start + Duration::from_secs(seconds))
     };

@@ -81,7 +81,8 @@ fn credentials(user: &Value, folder: &Path) -> Result<Credentials, String> {
         (inline, _) => (STANDARD.decode(inline).ok().and_then(|pem| String::from_utf8(pem).ok()))
             .ok_or_else(|| format!("{name}-data is not PEM in base64")),
     };
-    let (name, token_file) = (text(user, "username"), text(user, "tokenFile"));
+    let name = text(user, "username");
+    let token_file = text(user, "tokenFile");
     let credentials = Credentials {
         client_certificate: pem("client-certificate")?,
         client_key: pem("client-key")?,

@@ -54,7 +54,8 @@ impl ClaimMapper {
     pub fn new(spec: &JwtSpec, path: &Path<'_>, errors: &mut Errors) -> ClaimMapper {
         let mut mapper = ClaimMapper::default();
         mapper.add_claim_rules(spec, &path.field("claimValidationRules"), errors);
-        let (mappings, within) = (&spec.claim_mappings, path.field("claimMappings"));
+        let mappings = &spec.claim_mappings;
+        let within = path.field("claimMappings");
         if mappings.username.claim.is_empty() && mappings.username.expression.is_empty() {
             errors.required(&within.field("username"), NEITHER);
         }
@@ -64,7 +65,8 @@ impl ClaimMapper {
         mapper.add_extra(&mappings.extra, &within.field("extra"), errors);
         let others = mappings.extra.iter().map(|extra| &extra.value_expression);
         let mut all = others.chain(spec.claim_validation_rules.iter().map(|rule| &rule.expression));
-        let (username, is_verifying) = (&mappings.username.expression, |one: &String| selects(one, "email_verified"));
+        let username = &mappings.username.expression;
+        let is_verifying = |one: &String| selects(one, "email_verified");
         if selects(username, "email") && !is_verifying(username) && !all.any(is_verifying) {
             let why = "claims.email_verified must be used in claimMappings.username.expression or \
                        claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email \
@@ -78,7 +80,8 @@ impl ClaimMapper {
     fn add_claim_rules(&mut self, spec: &JwtSpec, path: &Path<'_>, errors: &mut Errors) {
         let mut seen = BTreeSet::new();
         for (at, rule) in spec.claim_validation_rules.iter().enumerate() {
-            let (path, is_new) = (path.index(at), seen.insert((&rule.claim, &rule.expression)));
+            let path = path.index(at);
+            let is_new = seen.insert((&rule.claim, &rule.expression));
             match (rule.claim.as_str(), rule.expression.as_str()) {
                 ("", "") => errors.required(&path, NEITHER),
                 (claim, "") if !is_new => errors.duplicate(&path.field("claim"), claim),
@@ -107,7 +110,8 @@ impl ClaimMapper {
     fn add_extra(&mut self, mappings: &[ExtraMapping], path: &Path<'_>, errors: &mut Errors) {
         for (at, ExtraMapping { key, value_expression }) in mappings.iter().enumerate() {
             let path = path.index(at);
-            let (key_path, value_path) = (path.field("key"), path.field("valueExpression"));
+            let key_path = path.field("key");
+            let value_path = path.field("valueExpression");
             if let Some(why) = invalid_extra_key(key) {
                 errors.invalid(&key_path, key.as_str(), why);
             }

@@ -164,7 +164,9 @@ impl AuthenticationFile {
 
     /// Checks all but the rules and mappings. `reserved`: the issuers of service account tokens.
     pub fn check(&self, reserved: &[String], errors: &mut Errors) {
-        let (root, mut urls, mut discovery_urls) = (Path::ROOT.field("jwt"), BTreeSet::new(), BTreeSet::new());
+        let root = Path::ROOT.field("jwt");
+        let mut urls = BTreeSet::new();
+        let mut discovery_urls = BTreeSet::new();
         for (at, JwtSpec { issuer, .. }) in self.jwt.iter().enumerate() {
             let path = root.index(at);
             let path = path.field("issuer");
@@ -201,7 +203,8 @@ impl IssuerSpec {
             url => check_url(url, &path.field("url"), errors),
         }
         if !self.discovery_url.is_empty() {
-            let (url, path) = (self.discovery_url.as_str(), path.field("discoveryURL"));
+            let url = self.discovery_url.as_str();
+            let path = path.field("discoveryURL");
             if url.trim_end_matches('/') == self.url.trim_end_matches('/') {
                 errors.invalid(&path, url, "discoveryURL must be different from URL");
             }
@@ -215,7 +218,8 @@ impl IssuerSpec {
                 errors.duplicate(&audiences.index(at), audience.as_str());
             }
         }
-        let (policy, field) = (self.audience_match_policy.as_str(), path.field("audienceMatchPolicy"));
+        let policy = self.audience_match_policy.as_str();
+        let field = path.field("audienceMatchPolicy");
         match (self.audiences.len(), policy) {
             (0, _) => errors.required(&audiences, format!("at least one {audiences} is required")),
             (_, "MatchAny") | (1, "") => {}

@@ -42,7 +42,8 @@ impl Issuer {
 
     /// `token` is `text`, parsed, and names this issuer.
     pub async fn authenticate(&self, text: &str, token: Jwt<'_>) -> Result<UserInfo, String> {
-        let (key, started) = (CacheKey::of(text.as_bytes()), Instant::now());
+        let key = CacheKey::of(text.as_bytes());
+        let started = Instant::now();
         if let Some(user) = self.accepted.get(&key) {
             return Ok(user);
         }

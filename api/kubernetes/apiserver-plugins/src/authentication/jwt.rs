@@ -94,7 +94,8 @@ impl Jwk {
     }
 
     fn verifies(&self, token: &Jwt<'_>) -> bool {
-        let (message, signature) = (token.signed.as_bytes(), &token.signature);
+        let message = token.signed.as_bytes();
+        let signature = &token.signature;
         let key = match &self.key {
             PublicKey::Ecdsa(key) => return key.algorithm() == token.algorithm() && key.verify(message, signature),
             PublicKey::Rsa(key) => key,

@@ -86,7 +86,9 @@ impl JwtAuthenticator {
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
             return Err(format!("oidc: unsupported signing alg: {unknown:?}"));
         }
-        let (http, registry, anonymous) = (context.http.clone(), context.registry.clone(), file.anonymous.clone());
+        let http = context.http.clone();
+        let registry = context.registry.clone();
+        let anonymous = file.anonymous.clone();
         let environment = Arc::new(Environment { http, registry, algorithms });
         let authenticator = JwtAuthenticator { issuers: ArcSwap::default(), anonymous, environment, context };
         authenticator.issuers.store(Arc::new(authenticator.compile(file)?));
@@ -94,7 +96,9 @@ impl JwtAuthenticator {
     }
 
     fn compile(&self, file: AuthenticationFile) -> Result<Vec<Issuer>, String> {
-        let (mut errors, root, mut issuers) = (Errors::default(), Path::ROOT.field("jwt"), Vec::new());
+        let mut errors = Errors::default();
+        let root = Path::ROOT.field("jwt");
+        let mut issuers = Vec::new();
         if file.jwt.len() > MAX_ISSUERS {
             errors.too_many(&root, file.jwt.len(), MAX_ISSUERS);
         }

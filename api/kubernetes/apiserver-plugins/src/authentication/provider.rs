@@ -108,7 +108,8 @@ impl Provider {
         if let Some(url) = &state.keys_url {
             return Ok(url.clone());
         }
-        let (issuer, mut url) = (&self.spec.url, self.spec.discovery_url.clone());
+        let issuer = &self.spec.url;
+        let mut url = self.spec.discovery_url.clone();
         if url.is_empty() {
             url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         }
@@ -166,11 +167,13 @@ impl Provider {
 
     /// Checks algorithm, audience, times and signature. Returns the time until the token expires.
     pub async fn verify(&self, token: &Jwt<'_>) -> Result<Duration, String> {
-        let (allowed, algorithm) = (&self.environment.algorithms, token.algorithm());
+        let allowed = &self.environment.algorithms;
+        let algorithm = token.algorithm();
         if !allowed.iter().any(|one| one == algorithm) {
             return Err(format!("id token signed with unsupported algorithm, expected {allowed:?} got {algorithm:?}"));
         }
-        let (wanted, audiences) = (&self.spec.audiences, strings(token.claims["aud"].clone()).unwrap_or_default());
+        let wanted = &self.spec.audiences;
+        let audiences = strings(token.claims["aud"].clone()).unwrap_or_default();
         if !audiences.iter().any(|audience| wanted.contains(audience)) {
             return Err(format!("expected audience in {wanted:?} got {audiences:?}"));
         }

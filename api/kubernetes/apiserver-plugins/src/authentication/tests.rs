@@ -81,9 +81,11 @@ async fn a_client_that_leaves_while_keys_are_fetched_fails_no_other() {
     let key = Arc::new(Mutex::new(new_key()));
     let text = file(json!({"claimMappings": {"username": {"expression": "claims.sub"}}}));
     let jwt = JwtAuthenticator::new(JwtSource::File(&text), provider(&key)).unwrap();
-    let (token, issuers) = (sign(&key.lock(), json!({})), jwt.issuers.load_full());
+    let token = sign(&key.lock(), json!({}));
+    let issuers = jwt.issuers.load_full();
     let mut discovery = Box::pin(issuers[0].provider.discover());
-    let (mut leaving, mut staying) = (Box::pin(jwt.authenticate(&token)), Box::pin(jwt.authenticate(&token)));
+    let mut leaving = Box::pin(jwt.authenticate(&token));
+    let mut staying = Box::pin(jwt.authenticate(&token));
     // Both clients wait behind the discovery. Then the first one asks for the keys.
     assert!(discovery.as_mut().now_or_never().is_none());
     assert!(leaving.as_mut().now_or_never().is_none() && staying.as_mut().now_or_never().is_none());
@@ -163,7 +165,8 @@ async fn the_token_webhook_is_asked_once_and_its_audiences_count() {
     });
     let config =
         TokenWebhookConfig { endpoint: endpoint(), version: "v1".into(), cache_ttl: Duration::from_secs(3600) };
-    let (webhook, own) = (TokenWebhook::new(&config, http.clone()).unwrap(), ["a".to_string()]);
+    let webhook = TokenWebhook::new(&config, http.clone()).unwrap();
+    let own = ["a".to_string()];
     let name =
         async |token| Ok::<_, String>(webhook.authenticate(token, &own, &own).await?.map(|(user, _)| user.username));
     for _ in 0..2 {

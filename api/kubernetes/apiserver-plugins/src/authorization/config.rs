@@ -83,14 +83,17 @@ pub fn parse(
 ) -> Result<Vec<ConfiguredAuthorizer>, String> {
     let file = config_file::decode::<AuthorizationFile>(text, "AuthorizationConfiguration", &VERSIONS);
     let specs = file.map_err(|why| format!("failed to load AuthorizationConfiguration from file: {why}"))?.authorizers;
-    let (mut errors, root, mut authorizers) = (Errors::default(), Path::ROOT.field("authorizers"), Vec::new());
+    let mut errors = Errors::default();
+    let root = Path::ROOT.field("authorizers");
+    let mut authorizers = Vec::new();
     if specs.is_empty() {
         errors.required(&root, "at least one authorization mode must be defined");
     }
     for (at, AuthorizerSpec { r#type: kind, name, webhook }) in specs.iter().enumerate() {
         let path = root.index(at);
         require_one_of(kind, &TYPES, &path.field("type"), &mut errors);
-        let (problems, expected) = (dns_subdomain(name), kind.to_lowercase());
+        let problems = dns_subdomain(name);
+        let expected = kind.to_lowercase();
         if name.is_empty() {
             errors.required(&path.field("name"), "");
         } else if specs[..at].iter().any(|earlier| earlier.name == *name) {
@@ -143,7 +146,8 @@ impl WebhookSpec {
         require_one_of(version, &["v1", "v1beta1"], &path.field("subjectAccessReviewVersion"), errors);
         require_one_of(&self.failure_policy, &["NoOpinion", "Deny"], &path.field("failurePolicy"), errors);
         require_one_of(&self.connection_info.r#type, &["KubeConfigFile"], &path.field("connectionInfo.type"), errors);
-        let (file, field) = (&self.connection_info.kube_config_file, path.field("connectionInfo.kubeConfigFile"));
+        let file = &self.connection_info.kube_config_file;
+        let field = path.field("connectionInfo.kubeConfigFile");
         let endpoint = match FilePath::new(file) {
             absolute if absolute.is_absolute() => Endpoint::from_kubeconfig(absolute),
             _ => Err("must be an absolute path".into()),
@@ -171,7 +175,9 @@ impl WebhookSpec {
             "" => errors.required(&field, "required if match conditions are specified"),
             version => require_one_of(version, &["v1"], &field, errors),
         }
-        let (path, variable, mut seen) = (path.field("matchConditions"), request_variable(), BTreeSet::new());
+        let path = path.field("matchConditions");
+        let variable = request_variable();
+        let mut seen = BTreeSet::new();
         if self.match_conditions.len() > MAX_CONDITIONS {
             errors.too_many(&path, self.match_conditions.len(), MAX_CONDITIONS);
         }

@@ -123,8 +123,8 @@ impl WebhookAuthorizer {
         registry: Arc<Registry>,
     ) -> Result<WebhookAuthorizer, String> {
         check_version("webhook authorizer", &config.version)?;
-        let (webhook, answers) =
-            (Webhook::new(http, config.endpoint.clone(), DEFAULT_BACKOFF)?, TtlCache::new(MAX_ANSWERS));
+        let webhook = Webhook::new(http, config.endpoint.clone(), DEFAULT_BACKOFF)?;
+        let answers = TtlCache::new(MAX_ANSWERS);
         Ok(WebhookAuthorizer {
             name: name.into(),
             config: config.clone(),
@@ -161,7 +161,9 @@ impl WebhookAuthorizer {
         if self.conditions.is_empty() {
             return Ok(true);
         }
-        let (started, labels, mut errors) = (Instant::now(), [self.name.as_str(), "Webhook"], Vec::new());
+        let started = Instant::now();
+        let labels = [self.name.as_str(), "Webhook"];
+        let mut errors = Vec::new();
         let is_wanted = self.conditions.iter().all(|condition| {
             condition.holds(spec).map_err(|why| errors.push(format!("cel evaluation error: {why}"))).unwrap_or(true)
         });

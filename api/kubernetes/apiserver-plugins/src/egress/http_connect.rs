@@ -41,7 +41,8 @@ impl TlsFiles {
             Some(bundle) => std::fs::read(bundle)?,
             None => read("caBundle", &self.ca_bundle)?,
         };
-        let (certificate, key) = (read("clientCert", &self.client_cert)?, read("clientKey", &self.client_key)?);
+        let certificate = read("clientCert", &self.client_cert)?;
+        let key = read("clientKey", &self.client_key)?;
         let identity = load_certificate("clientCert", &certificate, "clientKey", &key)?;
         let config = client_config(Verifier::new("caBundle", &authority)?, Some(identity))?;
         let name = if self.tls_server_name.is_empty() { host } else { &self.tls_server_name };

@@ -106,7 +106,8 @@ impl EgressSelector {
     /// The first mistake of the file, or a certificate that cannot be read.
     pub fn parse(text: &str) -> Result<EgressSelector, String> {
         let file: EgressFile = config_file::decode(text, "EgressSelectorConfiguration", &VERSIONS)?;
-        let (mut selector, mut seen) = (EgressSelector::default(), BTreeSet::new());
+        let mut selector = EgressSelector::default();
+        let mut seen = BTreeSet::new();
         for Selection { name, connection } in file.egress_selections {
             let name = name.to_lowercase();
             let proxy = connection.proxy().map_err(|why| format!("egress selection {name:?}: {why}"))?;

@@ -25,7 +25,8 @@ async fn a_connect_proxy_opens_or_refuses_a_tunnel() {
     let proxy = selector.proxy(Network::Cluster).unwrap();
     let serve = async |answer: &str| {
         let expected = b"CONNECT node:10250 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n";
-        let (mut stream, mut request) = (listener.accept().await.unwrap().0, vec![0; expected.len()]);
+        let mut stream = listener.accept().await.unwrap().0;
+        let mut request = vec![0; expected.len()];
         stream.read_exact(&mut request).await.unwrap();
         assert_eq!(request, expected);
         stream.write_all(answer.as_bytes()).await.unwrap();
@@ -54,7 +55,8 @@ async fn konnectivity_carries_bytes_in_packets() {
     });
     let selector = selector("cluster", "GRPC", json!({"uds": {"udsName": socket}})).unwrap();
     let proxy = selector.proxy(Network::Cluster).unwrap();
-    let (mut tunnel, mut echo) = (proxy.dial("echo:1").await.unwrap(), [0; 1]);
+    let mut tunnel = proxy.dial("echo:1").await.unwrap();
+    let mut echo = [0; 1];
     tunnel.write_all(b"x").await.unwrap();
     tunnel.read_exact(&mut echo).await.unwrap();
     assert_eq!(&echo, b"x");
@@ -63,7 +65,8 @@ async fn konnectivity_carries_bytes_in_packets() {
 
 #[test]
 fn a_selection_that_cannot_be_honoured_is_refused() {
-    let (socket, tcp) = (json!({"uds": {"udsName": "/s"}}), json!({"tcp": {"url": "https://proxy"}}));
+    let socket = json!({"uds": {"udsName": "/s"}});
+    let tcp = json!({"tcp": {"url": "https://proxy"}});
     assert!(selector("etcd", "Direct", Value::Null).is_ok());
     for (name, protocol, transport, why) in [
         ("etcd", "GRPC", &socket, "a proxy for etcd is not supported"),

@@ -84,7 +84,8 @@ impl Cipher {
         match self {
             Cipher::Gcm(key) => {
                 let nonce = random::<GCM_NONCE>()?;
-                let (start, nonce) = (append(&nonce), aead::Nonce::assume_unique_for_key(nonce));
+                let start = append(&nonce);
+                let nonce = aead::Nonce::assume_unique_for_key(nonce);
                 let tag = key.seal_in_place_separate_tag(nonce, aead::Aad::from(context), &mut out[start..]);
                 out.extend_from_slice(tag.map_err(|_| TOO_LONG)?.as_ref());
             }
@@ -96,7 +97,8 @@ impl Cipher {
             }
             Cipher::Cbc(key) => {
                 let mut previous = random::<BLOCK>()?;
-                let (start, padding) = (append(&previous), BLOCK - plain.len() % BLOCK);
+                let start = append(&previous);
+                let padding = BLOCK - plain.len() % BLOCK;
                 out.resize(out.len() + padding, padding as u8);
                 for block in out[start..].as_chunks_mut::<BLOCK>().0 {
                     previous = key.encrypt(xor(*block, &previous));
@@ -125,7 +127,8 @@ impl Cipher {
         match self {
             Cipher::Gcm(key) => {
                 let (nonce, sealed) = stored.split_first_chunk::<GCM_NONCE>().ok_or(TOO_SHORT)?;
-                let (nonce, mut plain) = (aead::Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
+                let nonce = aead::Nonce::assume_unique_for_key(*nonce);
+                let mut plain = sealed.to_vec();
                 let length = key.open_in_place(nonce, aead::Aad::from(context), &mut plain).map_err(|_| FORGED)?.len();
                 plain.truncate(length);
                 Ok(plain)

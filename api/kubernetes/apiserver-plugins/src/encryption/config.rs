@@ -87,7 +87,8 @@ pub(super) fn parse(text: &str, is_reloaded: bool) -> Result<EncryptionFile, Str
         old if old["kind"] == "EncryptionConfig" => config_file::decode_value(old, "EncryptionConfig", &["v1"])?,
         new => config_file::decode_value(new, "EncryptionConfiguration", &["apiserver.config.k8s.io/v1"])?,
     };
-    let (mut errors, root) = (Errors::default(), Path::ROOT.field("resources"));
+    let mut errors = Errors::default();
+    let root = Path::ROOT.field("resources");
     require_one(&file.resources, &root, &mut errors);
     let mut kms_names = BTreeSet::new();
     for (at, rule) in file.resources.iter().enumerate() {

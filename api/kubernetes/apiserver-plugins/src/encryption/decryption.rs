@@ -29,7 +29,8 @@ pub(super) struct Decryption {
 
 impl Decryption {
     pub fn new(providers: Providers, keys: Arc<ResourceKeys>) -> Decryption {
-        let (unreadable, recovered) = (Mutex::default(), Mutex::default());
+        let unreadable = Mutex::default();
+        let recovered = Mutex::default();
         Decryption { providers: ArcSwap::from_pointee(providers), keys, unreadable, recovered, recovery: Notify::new() }
     }
 
@@ -58,7 +59,8 @@ impl Decryption {
             tracing::error!(key = %String::from_utf8_lossy(&object.key), error, "a stored value cannot be decrypted");
         }
         // Copies, which keep no buffer of a whole list alive.
-        let (key, value) = (Bytes::copy_from_slice(&object.key), Bytes::copy_from_slice(&object.value));
+        let key = Bytes::copy_from_slice(&object.key);
+        let value = Bytes::copy_from_slice(&object.value);
         samples.push_back(Object { key, value, ..*object });
         object.value = Bytes::from_static(ENCRYPTED.as_bytes());
     }

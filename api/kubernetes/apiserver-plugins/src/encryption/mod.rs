@@ -63,7 +63,8 @@ impl EncryptedStore {
         let providers = Providers::new(&config::parse(&file.text, file.is_followed)?, allows_kms_v1, registry.clone())?;
         providers.probe().await;
         let decryption = Arc::new(Decryption::new(providers, keys));
-        let (is_reloaded, failed_check) = (file.is_followed, Mutex::default());
+        let is_reloaded = file.is_followed;
+        let failed_check = Mutex::default();
         Ok(EncryptedStore { store, decryption, allows_kms_v1, is_reloaded, registry, failed_check })
     }
 

@@ -33,7 +33,8 @@ impl Plugin {
     }
 
     pub async fn call<M: Message + Default>(&self, method: &str, request: impl Message) -> Result<M, String> {
-        let (started, request) = (Instant::now(), grpc::frame(&request));
+        let started = Instant::now();
+        let request = grpc::frame(&request);
         let result = grpc::unary(&self.socket, method, request, self.timeout).await;
         let code = result.as_ref().map_or_else(|error| error.code, |_| "OK");
         self.registry.observe(&LATENCY, &[code, method, &self.name], started.elapsed().as_secs_f64());

@@ -103,7 +103,8 @@ impl Providers {
     /// The stored form of a value; `None` if it is the value itself.
     pub async fn seal(&self, resource: GroupResource<'_>, key: &[u8], plain: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let Some(provider) = self.of(resource).and_then(<[_]>::first) else { return Ok(None) };
-        let (started, mut stored) = (Instant::now(), provider.prefix.as_bytes().to_vec());
+        let started = Instant::now();
+        let mut stored = provider.prefix.as_bytes().to_vec();
         let outcome = match &provider.method {
             Method::Identity => return Ok(None),
             Method::Local(cipher) => cipher.seal(plain, key, &mut stored).map_err(String::from),
@@ -116,7 +117,8 @@ impl Providers {
 
     /// Decrypts a value of a resource that a rule names. Several keys may have the same prefix.
     pub async fn open(&self, resource: GroupResource<'_>, key: &[u8], stored: &[u8]) -> Result<Opened, String> {
-        let (providers, mut failures) = (self.of(resource).unwrap_or_default(), Vec::new());
+        let providers = self.of(resource).unwrap_or_default();
+        let mut failures = Vec::new();
         for (position, provider) in providers.iter().enumerate() {
             let Some(rest) = stored.strip_prefix(provider.prefix.as_bytes()) else { continue };
             let started = Instant::now();

@@ -47,7 +47,8 @@ async fn replace(store: &dyn Store, raw: &ModelStore, value: impl Into<Bytes>) {
 /// A plugin whose key is one byte, which it combines with the data.
 fn plugin(socket: &std::path::Path, key: Arc<AtomicU8>) -> impl Drop + use<> {
     grpc_server(socket, move |method, message| {
-        let (request, current) = (KeyRequest::decode(message).unwrap(), key.load(Ordering::Relaxed));
+        let request = KeyRequest::decode(message).unwrap();
+        let current = key.load(Ordering::Relaxed);
         if method.ends_with("/Status") {
             return frame(&StatusResponse { version: "v2".into(), healthz: "ok".into(), key_id: current.to_string() });
         }
@@ -64,7 +65,8 @@ fn kms(socket: &std::path::Path) -> Value {
 #[tokio::test]
 async fn values_that_kube_apiserver_encrypted_are_read() {
     let folder = tempfile::tempdir().unwrap();
-    let (raw, socket) = (ModelStore::new(), folder.path().join("s"));
+    let raw = ModelStore::new();
+    let socket = folder.path().join("s");
     let _plugin = plugin(&socket, Arc::new(AtomicU8::new(1)));
     let aes = [16, 24, 32].into_iter().flat_map(|length| [local("aescbc", length), local("aesgcm", length)]);
     let providers: Vec<_> = aes.chain([local("secretbox", 32), kms(&socket)]).collect();
@@ -102,7 +104,8 @@ async fn each_provider_hides_a_value_and_the_authenticated_ones_notice_changes()
 
 #[tokio::test]
 async fn names_precede_wildcards() {
-    let (raw, identity) = (ModelStore::new(), json!({"identity": {}}));
+    let raw = ModelStore::new();
+    let identity = json!({"identity": {}});
     let rule = |name: &str, provider: &Value| json!({"resources": [name], "providers": [provider]});
     let rules = [rule("pods", &identity), rule("*.", &local("aesgcm", 16)), rule("*.*", &local("aescbc", 16))];
     let store = open(&raw, file(json!(rules))).await.unwrap();
@@ -129,7 +132,9 @@ async fn names_precede_wildcards() {
 
 #[tokio::test]
 async fn a_new_key_makes_old_values_stale_and_a_missing_one_hides_them_until_it_is_added() {
-    let (raw, old, new) = (ModelStore::new(), local("aescbc", 16), local("aescbc", 32));
+    let raw = ModelStore::new();
+    let old = local("aescbc", 16);
+    let new = local("aescbc", 32);
     replace(&open(&raw, for_secrets(&[&old])).await.unwrap(), &raw, "{}").await;
     let store = open(&raw, for_secrets(&[&new])).await.unwrap();
     let listed = async || store.list(SECRETS.into(), ListOptions::default()).await.unwrap().objects[0].value.clone();
@@ -145,7 +150,9 @@ async fn a_new_key_makes_old_values_stale_and_a_missing_one_hides_them_until_it_
 #[tokio::test]
 async fn a_kms_plugin_is_needed_for_seeds_and_its_new_key_makes_values_stale() {
     let folder = tempfile::tempdir().unwrap();
-    let (raw, socket, key) = (ModelStore::new(), folder.path().join("s"), Arc::new(AtomicU8::new(1)));
+    let raw = ModelStore::new();
+    let socket = folder.path().join("s");
+    let key = Arc::new(AtomicU8::new(1));
     let text = for_secrets(&[&kms(&socket)]);
     let without = open(&raw, text.clone()).await.unwrap();
     assert!(matches!(&without.health().await[..], [(name, Err(_))] if name == "kms-providers"));

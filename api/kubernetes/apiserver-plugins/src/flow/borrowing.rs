@@ -69,7 +69,8 @@ pub(super) fn divide(seats: u32, levels: &[(LevelSpec, Demand)]) -> Vec<Limits> 
     let (exempt, mut limited): (Vec<_>, Vec<_>) = all.iter_mut().zip(levels).partition(|(_, level)| level.0.is_exempt);
     let left = total - exempt.iter().map(|(limits, _)| f64::from(limits.current)).sum::<f64>();
     let sum = |part: &dyn Fn(&Limits) -> f64| limited.iter().map(|(limits, _)| part(limits)).sum::<f64>();
-    let (lowest, claimed) = (sum(&|limits| limits.lower.into()), sum(&|limits| limits.current.into()));
+    let lowest = sum(&|limits| limits.lower.into());
+    let claimed = sum(&|limits| limits.current.into());
     if left <= claimed {
         // Exempt requests have taken seats that the others claim. All give up the same share of what they may lend.
         let kept = if left <= lowest { 0.0 } else { (left - lowest) / (claimed - lowest) };
@@ -81,7 +82,8 @@ pub(super) fn divide(seats: u32, levels: &[(LevelSpec, Demand)]) -> Vec<Limits> 
             (limits.target.max(MIN_TARGET) * factor).clamp(limits.current.into(), limits.upper.into())
         };
         // The sum grows with the factor, so bisection finds the one that uses all seats.
-        let (mut low, mut high) = (0.0, total / MIN_TARGET);
+        let mut low = 0.0;
+        let mut high = total / MIN_TARGET;
         for _ in 0..64 {
             let middle = f64::midpoint(low, high);
             *(if sum(&|limits| scaled(limits, middle)) < total { &mut low } else { &mut high }) = middle;

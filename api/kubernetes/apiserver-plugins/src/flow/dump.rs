@@ -31,7 +31,8 @@ type Row = Vec<String>;
 /// The distinguisher of a request and its cells of [`DETAIL_COLUMNS`], with the API group in a cell of its own. Each
 /// ends with a line feed.
 pub(super) fn details(distinguisher: &str, request: &FlowRequest<'_>) -> String {
-    let (FlowRequest { user, verb, path, .. }, asked) = (*request, request.resource.unwrap_or_default());
+    let FlowRequest { user, verb, path, .. } = *request;
+    let asked = request.resource.unwrap_or_default();
     let names = [asked.namespace, asked.name, asked.group, asked.version, asked.resource, asked.subresource];
     let cells = || [distinguisher, user, verb, path].into_iter().chain(names);
     let mut text = String::with_capacity(cells().map(|cell| cell.len().min(MAX_CELL) + 1).sum());

@@ -22,7 +22,9 @@ macro_rules! metric {
 /// Adds the series of one level.
 #[rustfmt::skip]
 pub(super) fn collect(level: &str, queues: &QueueSet, out: &Registry) {
-    let (limits, usage, demand) = (queues.limits, &queues.usage, queues.usage.demand);
+    let limits = queues.limits;
+    let usage = &queues.usage;
+    let demand = queues.usage.demand;
     for (metric, value) in [
         (metric!(gauge, "nominal_limit_seats", LEVEL, "Seats of a level by its shares."), f64::from(limits.nominal)),
         (metric!(gauge, "request_concurrency_limit", LEVEL, "Seats of a level by its shares."), limits.nominal.into()),

@@ -90,11 +90,13 @@ impl FlowControl {
     /// Applies these PriorityLevelConfigurations and FlowSchemas. Schemas without a level are left out. Requests in
     /// progress keep their places. Calls of this and of [`FlowControl::adjust`] must follow each other.
     pub fn configure(&self, levels: &[Value], schemas: &[Value]) {
-        let (old, now) = (self.configuration.load_full(), Instant::now());
+        let old = self.configuration.load_full();
+        let now = Instant::now();
         let mut new = Configuration::default();
         let mut uids = BTreeMap::new();
         for object in levels {
-            let (name, spec) = (object["metadata"]["name"].as_str().unwrap_or_default(), LevelSpec::of(object));
+            let name = object["metadata"]["name"].as_str().unwrap_or_default();
+            let spec = LevelSpec::of(object);
             let level = old.levels.get(name).cloned().unwrap_or_else(|| Arc::new(Level::new(now)));
             level.change(now, |state| (state.queues.spec, state.is_deleted) = (spec, false));
             new.levels.insert(name.into(), level);
@@ -119,7 +121,9 @@ impl FlowControl {
     /// Moves seats between the levels, by their demand since the last call.
     pub fn adjust(&self) {
         let old = self.configuration.load();
-        let (classes, filters, levels) = (old.classes.clone(), old.filters.clone(), old.levels.clone());
+        let classes = old.classes.clone();
+        let filters = old.filters.clone();
+        let levels = old.levels.clone();
         self.install(Configuration { classes, filters, levels }, Instant::now());
     }
 
@@ -142,7 +146,8 @@ impl FlowControl {
 
     /// The first schema that matches, or else `catch-all`. `None` if neither is configured.
     pub fn classify(&self, request: &FlowRequest<'_>) -> Option<Arc<FlowClass>> {
-        let (configuration, names) = (self.configuration.load(), NameFilter::of(request));
+        let configuration = self.configuration.load();
+        let names = NameFilter::of(request);
         let Configuration { classes, filters, .. } = &**configuration;
         let candidates = classes.iter().zip(filters).filter(|(_, filter)| filter.overlaps(names));
         let matching = candidates.map(|(class, _)| class).find(|class| class.schema.matches(request));

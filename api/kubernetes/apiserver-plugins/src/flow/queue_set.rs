@@ -120,7 +120,8 @@ impl QueueSet {
     pub fn arrive(&mut self, arrival: Arrival) -> Option<(u64, Option<oneshot::Receiver<()>>)> {
         let work = arrival.cost.work(self.limits.widest);
         self.arrivals += 1;
-        let (id, is_free) = (self.arrivals, self.occupancy.waiting == 0 && self.fits(work.seats()));
+        let id = self.arrivals;
+        let is_free = self.occupancy.waiting == 0 && self.fits(work.seats());
         let index = (self.spec.queues > 0).then(|| self.choose_queue(arrival.flow_hash));
         let length = index.and_then(|index| self.queues.get(&index)).map_or(0, |queue| queue.waiting.len());
         let flow = self.flows.entry(arrival.schema.clone()).or_default();
@@ -149,8 +150,10 @@ impl QueueSet {
             occupancy.waiting += 1;
             occupancy.waiting_seats += work.seats();
         }
-        let (arrived, virtual_arrival) = (self.now, self.virtual_time);
-        let (started, is_lingering) = (None, false);
+        let arrived = self.now;
+        let virtual_arrival = self.virtual_time;
+        let started = None;
+        let is_lingering = false;
         let request = Request { arrival, work, queue: index, arrived, virtual_arrival, started, is_lingering, wake };
         self.requests.insert(id, request);
         if is_free {

@@ -94,11 +94,13 @@ pub(super) struct Usage {
 impl Usage {
     /// Records a time in which nothing changed. `places`: room in all queues.
     pub fn record(&mut self, elapsed: Duration, occupancy: Occupancy, limit: u32, places: f64) {
-        let (seconds, demand) = (elapsed.as_secs_f64(), f64::from(occupancy.demand()));
+        let seconds = elapsed.as_secs_f64();
+        let demand = f64::from(occupancy.demand());
         self.seconds += seconds;
         self.seat_seconds += demand * seconds;
         self.squared_seat_seconds += demand * demand * seconds;
-        let (weight, limit) = (u64::try_from(elapsed.as_nanos()).unwrap_or(0), f64::from(limit.max(1)));
+        let weight = u64::try_from(elapsed.as_nanos()).unwrap_or(0);
+        let limit = f64::from(limit.max(1));
         self.seat_shares.observe_many(SEAT_SHARES, f64::from(occupancy.seats) / limit, weight);
         self.executing_shares.observe_many(REQUEST_SHARES, f64::from(occupancy.executing) / limit, weight);
         self.waiting_shares.observe_many(REQUEST_SHARES, f64::from(occupancy.waiting) / places.max(1.0), weight);

@@ -66,7 +66,8 @@ fn the_filter_of_a_schema_passes_each_request_that_the_schema_matches() {
     let paths = json!([{"verbs": ["*"], "nonResourceURLs": ["*"]}]);
     let targets = ["*", "pods", "pods/status"].map(|name| ("resourceRules", resources(name)));
     let pods = |subresource| Some(ResourceAttributes { resource: "pods", subresource, ..Default::default() });
-    let (groups, mut filtered) = (["g".to_owned()], 0);
+    let groups = ["g".to_owned()];
+    let mut filtered = 0;
     for (member, rules) in targets.into_iter().chain([("nonResourceRules", paths)]) {
         for subject in &subjects {
             let schema = FlowSchema::parse(&schema("s", 1, json!({"subjects": [subject], member: rules}))).unwrap();
@@ -125,7 +126,9 @@ fn busy_flows_get_equal_time_whatever_their_requests_take() {
     set.spec = LevelSpec { queues: 2, hand_size: 1, queue_length: 50, ..LevelSpec::default() };
     set.limits = Limits { current: 1, ..Limits::default() };
     let send = |set: &mut QueueSet, flow_hash: u64| {
-        let (schema, cost, details) = ("s".into(), Cost::Single, String::new());
+        let schema = "s".into();
+        let cost = Cost::Single;
+        let details = String::new();
         set.arrive(Arrival { schema, flow_hash, cost, is_write: false, is_watch: false, details }).unwrap().0
     };
     // The first flow has many slow requests, the second two quick ones at a time.
@@ -153,7 +156,9 @@ fn a_new_flow_gets_the_next_seat_while_long_requests_of_another_hold_all() {
     set.spec = LevelSpec { queues: 2, hand_size: 1, queue_length: 50, ..LevelSpec::default() };
     set.limits = Limits { current: 100, ..Limits::default() };
     let send = |set: &mut QueueSet, flow_hash: u64| {
-        let (schema, cost, details) = ("s".into(), Cost::Single, String::new());
+        let schema = "s".into();
+        let cost = Cost::Single;
+        let details = String::new();
         set.arrive(Arrival { schema, flow_hash, cost, is_write: false, is_watch: false, details }).unwrap().0
     };
     let flood: Vec<u64> = (0..150).map(|_| send(&mut set, 0)).collect();

@@ -16,8 +16,10 @@ use crate::status::ApiResult;
 /// # Errors
 /// 403 for a usage without a quota; 500, as in kube-apiserver, for a scope without one.
 pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let (all, resource) = (&attributes.request.admission.settings.limited_resources, attributes.resource());
-    let (group, plural) = (resource.group.as_str(), resource.plural.as_str());
+    let all = &attributes.request.admission.settings.limited_resources;
+    let resource = attributes.resource();
+    let group = resource.group.as_str();
+    let plural = resource.plural.as_str();
     let usage = quota::usage(group, plural, object);
     let before = attributes.old.map(|old| quota::usage(group, plural, old)).unwrap_or_default();
     if usage.iter().all(|(name, amount)| *amount <= before.get(name).copied().unwrap_or(Amount::count(0))) {

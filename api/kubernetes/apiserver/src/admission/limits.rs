@@ -36,7 +36,8 @@ pub fn set_defaults(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<(
 }
 
 fn default_resources(pod: &mut Value, limits: &[Limit]) -> ApiResult<()> {
-    let (mut requests, mut upper) = (Map::new(), Map::new());
+    let mut requests = Map::new();
+    let mut upper = Map::new();
     for limit in limits.iter().filter(|limit| limit.kind == "Container") {
         requests.extend(limit.default_request.clone());
         upper.extend(limit.default.clone());
@@ -98,7 +99,8 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
                 ("Pod", true) => {
                     // A pod is checked by its specification, whatever its containers have at the moment.
                     let plain = json!({"spec": object["spec"]});
-                    let (requests, limits) = (sum_containers(&plain, "requests"), sum_containers(&plain, "limits"));
+                    let requests = sum_containers(&plain, "requests");
+                    let limits = sum_containers(&plain, "limits");
                     check_limit(limit, &requests, &limits, &mut errors);
                 }
                 ("PersistentVolumeClaim", false) => {

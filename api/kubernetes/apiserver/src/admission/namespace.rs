@@ -64,7 +64,8 @@ async fn provision(request: &ApiRequest<'_>) -> ApiResult<()> {
     let served = request.cluster.core.namespaces.clone();
     let target =
         Target { served, namespace: String::new(), name: String::new(), subresource: None, proxy_path: String::new() };
-    let (query, notes) = (Query::default(), Notes::default());
+    let query = Query::default();
+    let notes = Notes::default();
     let creation = ApiRequest {
         user: &user,
         verb: "create",

@@ -263,12 +263,14 @@ fn claim_status(attributes: &Attributes<'_>, node: &str, claim: &Value) -> Answe
 /// # Errors
 /// For an object that is absent or has another uid. The caches may be behind, so that is no refusal.
 fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> ApiResult<Answer> {
-    let (core, namespace) = (&attributes.request.cluster.core, &*attributes.namespace);
+    let core = &attributes.request.cluster.core;
+    let namespace = &*attributes.namespace;
     let text = |field: &str| spec[field].as_str().unwrap_or_default();
     if attributes.operation != Operation::Create {
         return Ok(Err(format!("unexpected operation {}", attributes.operation.name())));
     }
-    let (named, account) = (text("nodeName"), text("serviceAccountName"));
+    let named = text("nodeName");
+    let account = text("serviceAccountName");
     if named != node {
         return Ok(Err(format!(
             "PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}"
@@ -277,7 +279,8 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
     let path = format!("{namespace}/{}", text("podName"));
     let find = |served: &Served, name: &str, uid: &str| {
         let found = cached(served, namespace, name)?;
-        let (kind, actual) = (&served.resource.singular, metadata_text(&found, "uid"));
+        let kind = &served.resource.singular;
+        let actual = metadata_text(&found, "uid");
         if actual != uid {
             let names = format!("PodCertificateRequest for pod {path:?} names {kind} UID {uid:?}");
             return Err(plain_error(format!("{names}, inconsistent with the running {kind} ({actual:?})")));

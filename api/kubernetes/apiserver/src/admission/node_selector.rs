@@ -51,7 +51,8 @@ fn parse(selector: &str) -> Result<Map<String, Value>, String> {
     let label = |pair: &str| {
         let parts: Vec<&str> = pair.split('=').collect();
         let &[name, value] = parts.as_slice() else { return Err(format!("invalid selector: [{}]", parts.join(" "))) };
-        let (name, value) = (name.trim(), value.trim());
+        let name = name.trim();
+        let value = value.trim();
         for (text, problems) in [(name, format::qualified_name(name)), (value, format::label_value(value))] {
             if !problems.is_empty() {
                 return Err(format!("invalid selector: Invalid value: {text:?}: {}", problems.join("; ")));

@@ -140,7 +140,8 @@ pub fn check_resize(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
         let size = |list: &ResourceList| {
             list.get(name).map_or(0, |amount| if in_millis { amount.millis() } else { amount.units() })
         };
-        let (wanted, allocatable) = (size(&wanted), size(&allocatable));
+        let wanted = size(&wanted);
+        let allocatable = size(&allocatable);
         if wanted > allocatable {
             let separator = if why.is_empty() { "" } else { "; " };
             let _ = write!(why, "{separator}{name}, requested: {wanted}, allocatable: {allocatable}");

@@ -25,7 +25,8 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 /// # Errors
 /// 403 if the user lacks a right.
 pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let (new, old) = (owners(object), attributes.old.map(owners).unwrap_or_default());
+    let new = owners(object);
+    let old = attributes.old.map(owners).unwrap_or_default();
     if new == old {
         return Ok(());
     }
@@ -57,7 +58,8 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
 
 /// Checks that the user may set the finalizers of an owner.
 fn check_blocking(attributes: &Attributes<'_>, owner: &Value) -> Result<(), String> {
-    let (api_version, kind) = (text(owner, "apiVersion"), text(owner, "kind"));
+    let api_version = text(owner, "apiVersion");
+    let kind = text(owner, "kind");
     let GroupVersion { group, version } = GroupVersion::parse(api_version);
     let resources = resources_of(attributes.request, group, version, kind);
     if resources.is_empty() {
@@ -81,7 +83,8 @@ fn check_blocking(attributes: &Attributes<'_>, owner: &Value) -> Result<(), Stri
 
 /// The built-in, custom and aggregated resources of a kind: their plural names, and whether they are namespaced.
 fn resources_of(request: &ApiRequest<'_>, group: &str, version: &str, kind: &str) -> Vec<(String, bool)> {
-    let (catalog, apis) = (request.cluster.catalog.load(), request.aggregator.apis());
+    let catalog = request.cluster.catalog.load();
+    let apis = request.aggregator.apis();
     let own = catalog.group(group).filter(|api| api.version == version).flat_map(|api| &api.resources);
     let own = own.map(|served| &served.resource).filter(|resource| resource.kind == kind);
     let aggregated = apis.iter().filter(|api| api.group == group && api.version == version);

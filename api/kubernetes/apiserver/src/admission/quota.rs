@@ -97,7 +97,8 @@ async fn store(
     for _ in 0..MAX_ATTEMPTS {
         let used_text = used.iter().map(|(name, amount)| (name.clone(), amount.to_string().into()));
         current.value["status"]["used"] = Value::Object(used_text.collect());
-        let (key, revision) = (current.object.key.clone(), current.object.mod_revision);
+        let key = current.object.key.clone();
+        let revision = current.object.mod_revision;
         match cluster.store.put(key, current.value.to_string().into(), revision, 0).await? {
             Written::Done { .. } | Written::Conflict { current: None, .. } => return Ok(()),
             Written::Conflict { current: Some(now), .. } => {
@@ -115,8 +116,10 @@ async fn store(
 /// `status.used` of a quota with the object. `None`: the quota does not change.
 fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiResult<Option<ResourceList>> {
     let resource = attributes.resource();
-    let (group, plural) = (resource.group.as_str(), resource.plural.as_str());
-    let (hard, mut used) = (resource_list(quota.pointer("/status/hard")), resource_list(quota.pointer("/status/used")));
+    let group = resource.group.as_str();
+    let plural = resource.plural.as_str();
+    let hard = resource_list(quota.pointer("/status/hard"));
+    let mut used = resource_list(quota.pointer("/status/used"));
     let counted = Counted::of(group, plural);
     let limited = hard.keys().filter(|name| counted.is_limited_by(group, plural, name)).cloned();
     let limited: Vec<String> = limited.collect();

@@ -238,7 +238,8 @@ fn check_secrets(
             for variable in entries(container, "env") {
                 let reference = &variable["valueFrom"]["secretKeyRef"];
                 if reference.is_object() && !is_listed(&account.secrets, &reference["name"]) {
-                    let (variable, name) = (text(&variable["name"]), text(&reference["name"]));
+                    let variable = text(&variable["name"]);
+                    let name = text(&reference["name"]);
                     return refuse(format!(
                         "{called} {owner} with envVar {variable} referencing secret.secretName={name:?}"
                     ));

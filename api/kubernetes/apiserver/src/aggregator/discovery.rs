@@ -70,7 +70,8 @@ mod tests {
     #[test]
     fn a_group_is_listed_once_with_the_versions_of_all_servers() {
         let api = |group: &str, version: &str, priority: i64| {
-            let (group, version) = (group.into(), version.into());
+            let group = group.into();
+            let version = version.into();
             Arc::new(AggregatedApi { group, version, priorities: (1, priority), ..resource_metrics::api() })
         };
         let apis = [api("apps", "v9", 1), api("apps", "v1", 1), api("wardle", "v2", 1), api("wardle", "v1", 2)];

@@ -92,7 +92,8 @@ pub(crate) async fn forward(
     }
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     // The client's header `Connection` must not remove the headers that name the user.
-    let (mut client, is_upgrade) = (parts.headers.clone(), is_upgrade(&parts.headers));
+    let mut client = parts.headers.clone();
+    let is_upgrade = is_upgrade(&parts.headers);
     if !is_upgrade {
         remove_hop_by_hop(&mut client);
     }
@@ -138,7 +139,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Address::Host("127.0.0.1".into(), listener.local_addr().unwrap().port());
         tokio::spawn(async move {
-            let (mut stream, mut head) = (listener.accept().await.unwrap().0, Vec::new());
+            let mut stream = listener.accept().await.unwrap().0;
+            let mut head = Vec::new();
             while !head.ends_with(b"\r\n\r\n") {
                 head.push(stream.read_u8().await.unwrap());
             }

@@ -62,7 +62,8 @@ fn select(mut document: Value, api: &AggregatedApi) -> Content {
         Some(Value::Object(members)) => members,
         _ => Map::new(),
     };
-    let (mut paths, mut definitions) = (take("paths"), take("definitions"));
+    let mut paths = take("paths");
+    let mut definitions = take("definitions");
     paths.retain(|path, _| is_own(path));
     let mut waiting = BTreeSet::new();
     paths.values().for_each(|path| collect_references(path, &mut waiting));

@@ -31,11 +31,13 @@ pub(super) async fn run(gateway: Weak<ServerState>) {
     else {
         return;
     };
-    let (mut writes, mut replacements) = (maps.cache.revisions(), state.cluster.credentials.changes());
+    let mut writes = maps.cache.revisions();
+    let mut replacements = state.cluster.credentials.changes();
     state.progress.finish(Step::TrustController);
     drop(state);
     // The settings that this server has written last, and the reason of the failure since then.
-    let (mut published, mut failure) = (Map::new(), String::new());
+    let mut published = Map::new();
+    let mut failure = String::new();
     loop {
         let Some(state) = gateway.upgrade() else { return };
         match publish(state, &maps, &mut published).await {

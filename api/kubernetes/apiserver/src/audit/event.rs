@@ -58,7 +58,8 @@ impl AuditRecord {
         if let Some(reference) = reference(attributes) {
             set("objectRef", reference);
         }
-        let (omitted, omits_managed_fields) = (rule.omitted.clone(), rule.omits_managed_fields);
+        let omitted = rule.omitted.clone();
+        let omits_managed_fields = rule.omits_managed_fields;
         AuditRecord { level: rule.level, omitted, omits_managed_fields, received, event }
     }
 

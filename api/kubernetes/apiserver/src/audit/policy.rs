@@ -196,8 +196,9 @@ rules:
             });
             policy.rule(&Attributes { user, verb, path, resource }).map(|rule| (rule.level, rule.omitted.len()))
         };
-        let (ada, proxy, ops) =
-            (User::new("ada", &[]), User::new("system:kube-proxy", &[]), User::new("bob", &["ops"]));
+        let ada = User::new("ada", &[]);
+        let proxy = User::new("system:kube-proxy", &[]);
+        let ops = User::new("bob", &["ops"]);
         assert_eq!(ask(&proxy, "watch", "", Some(("pods", "", ""))), None);
         assert_eq!(ask(&proxy, "list", "", Some(("pods", "", ""))), Some((AuditLevel::RequestResponse, 2)));
         assert_eq!(ask(&ada, "get", "", Some(("pods", "log", "a"))), None);

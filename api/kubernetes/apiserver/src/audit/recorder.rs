@@ -41,7 +41,8 @@ impl AuditRecorder {
     /// # Errors
     /// If the policy is invalid, or a backend cannot be opened.
     pub fn open(cluster: &ClusterState) -> Result<Option<AuditRecorder>, Error> {
-        let (log, webhook) = (cluster.config.audit.as_ref(), cluster.config.audit_webhook.as_ref());
+        let log = cluster.config.audit.as_ref();
+        let webhook = cluster.config.audit_webhook.as_ref();
         let Some(policy) = log.map(|log| &log.policy).or(webhook.map(|webhook| &webhook.policy)) else {
             return Ok(None);
         };

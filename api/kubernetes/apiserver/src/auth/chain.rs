@@ -62,7 +62,8 @@ impl AuthorizerChain {
     /// # Errors
     /// The mistakes of the configuration.
     pub fn new(cluster: &ClusterState, rbac: &Arc<Rbac>) -> Result<AuthorizerChain, String> {
-        let (config, registry) = (&cluster.config, cluster.registry.clone());
+        let config = &cluster.config;
+        let registry = cluster.registry.clone();
         let http: Arc<dyn HttpClient> = cluster.outbound.clone();
         let of_mode = |mode: &AuthorizationMode| match (mode, &config.authorization_webhook) {
             (AuthorizationMode::Webhook, Some(webhook)) => {
@@ -105,7 +106,8 @@ impl AuthorizerChain {
             };
             local.push(Arc::new(LocalAuthorizer { mode, authorizer, allowed: AtomicU64::new(0) }));
         }
-        let (runtime, blocked) = (Handle::current(), Semaphore::new(MAX_BLOCKED));
+        let runtime = Handle::current();
+        let blocked = Semaphore::new(MAX_BLOCKED);
         let chain = AuthorizerChain { abac, links: ArcSwap::default(), local, http, registry, runtime, blocked };
         chain.install(configured).map(|()| chain)
     }
@@ -143,7 +145,9 @@ impl AuthorizerChain {
         if attributes.user.is_in(MASTERS) {
             return Verdict { allowed: true, ..Verdict::default() };
         }
-        let (links, mut reasons, mut errors) = (self.links.load(), Vec::new(), Vec::new());
+        let links = self.links.load();
+        let mut reasons = Vec::new();
+        let mut errors = Vec::new();
         for link in links.iter() {
             let verdict = match link {
                 Link::Local(local) => local.evaluate(attributes, is_explained),
@@ -185,7 +189,8 @@ impl AuthorizerChain {
     /// Brings the series of the local authorizers up to date.
     pub fn update_metrics(&self) {
         for local in &self.local {
-            let (kind, allowed) = (local.mode.name(), local.allowed.load(Ordering::Relaxed));
+            let kind = local.mode.name();
+            let allowed = local.allowed.load(Ordering::Relaxed);
             if allowed > 0 {
                 self.registry.set(&DECISIONS, &["allowed", &kind.to_lowercase(), kind], allowed as f64);
             }

@@ -58,7 +58,8 @@ pub async fn check(request: &ApiRequest<'_>, old: Option<&Value>, new: &Value) -
             claim_status(request, old, new, &mut errors);
         }
         (CERTIFICATES, "PodCertificateRequest", Some(old)) if old["status"] != new["status"] => {
-            let (user, signer) = (&request.user.name, old["spec"]["signerName"].as_str().unwrap_or_default());
+            let user = &request.user.name;
+            let signer = old["spec"]["signerName"].as_str().unwrap_or_default();
             if !may_use_signer(request, "sign", signer) {
                 let why = format!("User {user:?} is not permitted to \"sign\" for signer {signer:?}");
                 errors.forbidden(&Path::ROOT.field("spec.signerName"), why);
@@ -119,12 +120,14 @@ fn param_kind(request: &ApiRequest<'_>, kind: &Value, errors: &mut Errors) {
 
 /// The author of a binding has to be able to read the objects that it names.
 async fn param_ref(request: &ApiRequest<'_>, spec: &Value, errors: &mut Errors) -> ApiResult<()> {
-    let (policy_name, reference) = (text(spec, "policyName"), &spec["paramRef"]);
+    let policy_name = text(spec, "policyName");
+    let reference = &spec["paramRef"];
     let policies = request.resource().plural.replace("policybindings", "policies");
     let policy = read(request, REGISTRATION, &policies, policy_name).await?;
     let kind = policy.as_ref().map_or(&Value::Null, |policy| &policy["spec"]["paramKind"]);
     let (group, version, resource) = parameters(request, kind);
-    let (namespace, name) = (text(reference, "namespace"), text(reference, "name"));
+    let namespace = text(reference, "namespace");
+    let name = text(reference, "name");
     let verb = if name.is_empty() { "list" } else { "get" };
     let named = ResourceAttributes { group, version, resource: &resource, namespace, name, ..Default::default() };
     if ask(request, verb, named).is_ok() {

@@ -139,7 +139,8 @@ impl Mode {
 
     fn applies(self, sender: &User, wanted: &User) -> bool {
         let only_name = wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
-        let (node, account) = (node_name(&wanted.name), service_account(&wanted.name));
+        let node = node_name(&wanted.name);
+        let account = service_account(&wanted.name);
         match self {
             Mode::AssociatedNode => {
                 let own = sender.extra.get(NODE_NAME).map(Vec::as_slice);

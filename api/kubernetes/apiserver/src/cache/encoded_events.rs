@@ -96,7 +96,8 @@ mod tests {
     use crate::status::StatusError;
 
     fn event() -> Event {
-        let (key, value) = ("/registry/pods/a/b".into(), r#"{"metadata":{}}"#.into());
+        let key = "/registry/pods/a/b".into();
+        let value = r#"{"metadata":{}}"#.into();
         let object = Object { key, value, mod_revision: 1, create_revision: 1, lease: 0 };
         let entry = Arc::new(Entry::new(&find("", "pods"), &object).unwrap());
         Event { revision: 1, deleted: false, entry, previous: None, arrived: Instant::now() }
@@ -105,7 +106,8 @@ mod tests {
     #[test]
     fn frames_have_their_events_while_failures_and_old_events_are_dropped() {
         for (size, total) in [(0, MAX_EVENTS as u64 + 9), (MAX_TEXT / 20, 60), (MAX_TEXT, 5)] {
-            let (mut encoded, event) = (EncodedEvents::starting_at(7), event());
+            let mut encoded = EncodedEvents::starting_at(7);
+            let event = event();
             let text = |cursor: u64| vec![cursor as u8; size * (cursor % 3) as usize];
             for cursor in 7..7 + total {
                 let failed = encoded.push(&event, |_, to| {

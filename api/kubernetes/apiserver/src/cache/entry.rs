@@ -260,7 +260,8 @@ impl Entry {
 
     /// Appends [`Entry::line`], without `managedFields` where the text allows it.
     pub fn append_without_managed_fields(&self, kind: EventKind, to: &mut Vec<u8>) {
-        let (line, start) = (self.text((0, self.size() as u32)), self.kind.head().len());
+        let line = self.text((0, self.size() as u32));
+        let start = self.kind.head().len();
         let cut = Some(range(self.managed_fields)).filter(|cut| !cut.is_empty()).unwrap_or(start..start);
         [kind.head(), &line[start..cut.start], &line[cut.end..]].iter().for_each(|part| to.extend_from_slice(part));
     }
@@ -269,7 +270,8 @@ impl Entry {
     fn at_revision(&self, kind: EventKind, revision: i64) -> Bytes {
         let own = self.own_line();
         let mut digits = itoa::Buffer::new();
-        let (start, end) = (self.digits.0 as usize, self.digits.1 as usize);
+        let start = self.digits.0 as usize;
+        let end = self.digits.1 as usize;
         let mut line = Vec::with_capacity(own.len() + 8);
         line.extend_from_slice(kind.head());
         line.extend_from_slice(&own[self.kind.head().len()..start]);
@@ -426,7 +428,8 @@ mod tests {
     #[test]
     fn an_entry_that_is_packed_early_keeps_its_protobuf_until_it_is_packed_for_good() {
         let registry::ObjectType::BuiltIn(ty) = registry::find("", "pods").object else { unreachable!() };
-        let (mut dictionaries, plain) = (Dictionaries::default(), entry(9, EventKind::Added));
+        let mut dictionaries = Dictionaries::default();
+        let plain = entry(9, EventKind::Added);
         let early = (0..2).find_map(|_| plain.packed_early(&mut dictionaries)).unwrap();
         assert!(early.is_packed() && matches!(early.protobuf(ty), Cow::Borrowed(_)));
         let late = early.packed(&mut dictionaries).unwrap();

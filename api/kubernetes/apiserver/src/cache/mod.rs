@@ -216,7 +216,8 @@ impl Cache {
         if self.undecodable() == 0 {
             return Ok(());
         }
-        let (prefix, state) = (self.resource.prefix(namespace), self.state.read());
+        let prefix = self.resource.prefix(namespace);
+        let state = self.state.read();
         let mut keys = state.undecodable_from(prefix.as_bytes(), prefix.as_bytes());
         keys.find(|key| !state.objects.contains_key(key)).map_or(Ok(()), |key| Err(StatusError::undecodable(key)))
     }
@@ -443,7 +444,9 @@ impl Cache {
                 Change::Progress { revision } => reached = revision,
             }
         }
-        let (mut published, has_changes, arrived) = (false, !prepared.is_empty(), Instant::now());
+        let mut published = false;
+        let has_changes = !prepared.is_empty();
+        let arrived = Instant::now();
         let mut dropped = Vec::new();
         let mut guard = self.state.write();
         let state = &mut *guard;
@@ -507,7 +510,8 @@ impl State {
 
     /// Brings `by_field` up to date with the change of an object.
     fn reindex(&mut self, old: Option<&Entry>, new: Option<&Entry>) {
-        let (before, now) = (old.and_then(Entry::indexed), new.and_then(Entry::indexed));
+        let before = old.and_then(Entry::indexed);
+        let now = new.and_then(Entry::indexed);
         if before == now {
             return;
         }

@@ -75,7 +75,8 @@ impl Objects {
     }
 
     pub fn remove(&mut self, key: &[u8]) -> Option<Arc<Entry>> {
-        let (slot, hash) = (self.by_order.remove(key)?, self.hash(key));
+        let slot = self.by_order.remove(key)?;
+        let hash = self.hash(key);
         if let Ok(position) = self.by_hash.find_entry(widen(hash), |position| position.slot == slot) {
             position.remove();
         }
@@ -129,18 +130,23 @@ mod tests {
 
     #[test]
     fn random_changes_give_what_an_ordered_map_gives() {
-        let (resource, mut random) = (registry::find("", "configmaps"), SmallRng::seed_from_u64(1));
-        let (mut objects, mut model) = (Objects::default(), BTreeMap::<Bytes, i64>::new());
+        let resource = registry::find("", "configmaps");
+        let mut random = SmallRng::seed_from_u64(1);
+        let mut objects = Objects::default();
+        let mut model = BTreeMap::<Bytes, i64>::new();
         let mut key = || {
-            let (namespace, name) = (random.random_range(0..3), random.random_range(0..40));
+            let namespace = random.random_range(0..3);
+            let name = random.random_range(0..40);
             Bytes::from(format!("/registry/configmaps/{namespace}/{name}"))
         };
         for revision in 1..2_000 {
-            let (changed, read) = (key(), key());
+            let changed = key();
+            let read = key();
             if revision % 3 == 0 {
                 assert_eq!(objects.remove(&changed).map(|old| old.revision), model.remove(&changed));
             } else {
-                let (key, value) = (changed.clone(), r#"{"metadata":{}}"#.into());
+                let key = changed.clone();
+                let value = r#"{"metadata":{}}"#.into();
                 let object = Object { key, value, mod_revision: revision, create_revision: 1, lease: 0 };
                 let old = objects.insert(&mut Arc::new(Entry::new(&resource, &object).unwrap()));
                 assert_eq!(old.map(|old| old.revision), model.insert(changed, revision));

@@ -115,8 +115,10 @@ mod tests {
 
     /// Sends changes at fixed intervals for a minute. Returns the number of deliveries, and the longest delay.
     fn open_loop(watch: &mut Pace, now: &mut Instant, interval: Duration) -> (usize, Duration) {
-        let (mut due, end) = (*now, *now + Duration::from_secs(60));
-        let (mut deliveries, mut longest) = (0, Duration::ZERO);
+        let mut due = *now;
+        let end = *now + Duration::from_secs(60);
+        let mut deliveries = 0;
+        let mut longest = Duration::ZERO;
         while due < end {
             *now = watch.next_tick(due).unwrap_or(due);
             let changes = (*now - due).div_duration_f64(interval) as u32 + 1;

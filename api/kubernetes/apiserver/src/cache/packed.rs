@@ -64,7 +64,8 @@ impl Dictionary {
     /// Whether a text of `length` bytes that has become `compressed` bytes takes the place of this one. A much longer
     /// text, such as that of a pod with its status, usually contains the shorter ones.
     fn is_replaced_by(&self, length: usize, compressed: usize) -> bool {
-        let (is_worn, is_longer) = (self.uses >= MIN_USES, length > self.text.len() + self.text.len() / 4);
+        let is_worn = self.uses >= MIN_USES;
+        let is_longer = length > self.text.len() + self.text.len() / 4;
         (compressed > length / 4 && (is_worn || self.is_borrowed))
             || (compressed > length / 6 && (is_longer || (is_worn && self.is_borrowed)))
     }
@@ -143,7 +144,8 @@ mod tests {
 
     #[test]
     fn small_workloads_share_the_longest_form_as_their_dictionary() {
-        let (mut dictionaries, mut random) = (Dictionaries::default(), SmallRng::seed_from_u64(5));
+        let mut dictionaries = Dictionaries::default();
+        let mut random = SmallRng::seed_from_u64(5);
         let [spec, status] = [0; 2].map(|_| Alphanumeric.sample_string(&mut random, 1_000));
         let mut plain = 0;
         for pod in 0..100 {
@@ -159,7 +161,8 @@ mod tests {
 
     #[test]
     fn similar_texts_are_packed_again_after_many_without_likeness() {
-        let (mut dictionaries, mut random) = (Dictionaries::default(), SmallRng::seed_from_u64(4));
+        let mut dictionaries = Dictionaries::default();
+        let mut random = SmallRng::seed_from_u64(4);
         let mut text = || Bytes::from(Alphanumeric.sample_string(&mut random, 200));
         let mut pack = |text: &Bytes| dictionaries.pack(b"/registry/configmaps/a/b", text).is_some();
         assert!((0..1_000).all(|_| !pack(&text())));

@@ -31,7 +31,8 @@ pub async fn run(cache: Arc<Cache>, store: Arc<dyn Store>) {
 
 async fn reflect(cache: &Cache, store: &dyn Store) {
     let mut backoff = MIN_BACKOFF;
-    let (mut listed, mut page_bytes) = (false, PAGE_BYTES);
+    let mut listed = false;
+    let mut page_bytes = PAGE_BYTES;
     loop {
         let outcome = if listed {
             follow(cache, store, &mut backoff).await
@@ -54,7 +55,9 @@ async fn reflect(cache: &Cache, store: &dyn Store) {
 async fn fill(cache: &Cache, store: &dyn Store, page_bytes: usize) -> Result<(), StoreError> {
     let first = ListOptions { limit: MIN_PAGE, ..ListOptions::default() };
     let mut page = store.list(cache.prefix.clone(), first).await?;
-    let (revision, mut entries, mut undecodable) = (page.revision, Vec::new(), BTreeSet::new());
+    let revision = page.revision;
+    let mut entries = Vec::new();
+    let mut undecodable = BTreeSet::new();
     loop {
         let next = page.objects.last().filter(|_| page.more).map(|last| ListOptions {
             limit: next_limit(&page.objects, page_bytes),

@@ -163,7 +163,8 @@ fn past_states_are_packed_and_replayed_as_they_were() {
 
 #[test]
 fn present_states_are_packed_with_the_history_once_the_collection_is_large() {
-    let (cache, node) = (cache(), "n".repeat(2_000));
+    let cache = cache();
+    let node = "n".repeat(2_000);
     let add = |numbers: std::ops::Range<i64>| {
         cache.apply(numbers.map(|number| put(&format!("web-{number}"), "a", &node, number, number)).collect());
         let before = cache.snapshot(b"", b"", 0).entries;
@@ -290,7 +291,8 @@ async fn a_feed_lists_and_then_follows() {
 async fn a_waiting_watcher_is_warned_before_large_changes_leave_the_ring() {
     use futures_util::FutureExt;
 
-    let (cache, node) = (cache(), "n".repeat(ring::MAX_BYTES / 16));
+    let cache = cache();
+    let node = "n".repeat(ring::MAX_BYTES / 16);
     let mut watcher = cache.watch_all();
     for revision in 2..6 {
         assert!(watcher.falls_behind().now_or_never().is_none());

@@ -120,7 +120,8 @@ mod tests {
 
     /// The time that a round takes if the watches need no CPU time.
     fn round(schedule: &mut Schedule, now: &mut Instant) -> Duration {
-        let (began, mut turns) = (*now, 0);
+        let began = *now;
+        let mut turns = 0;
         schedule.owed = schedule.waiting;
         while let Some((size, due)) = schedule.next_group(*now) {
             assert!(size <= GROUP);
@@ -133,7 +134,8 @@ mod tests {
     #[test]
     fn only_a_round_that_follows_another_has_pauses() {
         for (waiting, milliseconds) in [(500, 50), (5_000, 500), (100_000, 2_000)] {
-            let (mut schedule, mut now) = (Schedule { waiting, ..Schedule::default() }, Instant::now() + MAX_ROUND);
+            let mut schedule = Schedule { waiting, ..Schedule::default() };
+            let mut now = Instant::now() + MAX_ROUND;
             let rounds = [(); 3].map(|()| round(&mut schedule, &mut now).as_millis());
             assert_eq!(rounds, [0, milliseconds, milliseconds]);
             now += MAX_ROUND;

@@ -61,7 +61,9 @@ impl Source {
     fn in_ring(state: &mut State, cursor: u64) -> Source {
         let ring = &mut state.ring;
         ring.watchers += 1;
-        let (wake, turnover, turns) = (ring.subscribe(), ring.turnover(), ring.turns.clone());
+        let wake = ring.subscribe();
+        let turnover = ring.turnover();
+        let turns = ring.turns.clone();
         Source::Ring { life: state.life, cursor, wake, turnover, turns, view: None }
     }
 }

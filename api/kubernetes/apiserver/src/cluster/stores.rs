@@ -40,7 +40,8 @@ impl Stores {
         config: &Config,
         registry: &Arc<Registry>,
     ) -> Result<(Stores, Arc<dyn Store>), Error> {
-        let (prefix, builtin) = (Prefix::new(&config.store_prefix), config.resources(Storage::none));
+        let prefix = Prefix::new(&config.store_prefix);
+        let builtin = config.resources(Storage::none);
         let stored = builtin.iter().map(|served| &served.storage.resource);
         let keys = Arc::new(ResourceKeys::new(prefix.text(), stored.map(|one| (one.storage.clone(), one.qualified()))));
         let backend = |store: &Arc<dyn Store>| Backend { store: store.clone(), compacted: Arc::default() };
@@ -52,7 +53,8 @@ impl Stores {
             let unknown = || format!("--etcd-servers-overrides: {} is no built-in resource", other.name());
             let resource = &found.ok_or_else(unknown).map_err(Error::Configuration)?.storage.resource;
             stores.overrides.push((resource.storage.clone(), backend(&other.store)));
-            let (group, resource) = (resource.group.clone(), resource.plural.clone());
+            let group = resource.group.clone();
+            let resource = resource.plural.clone();
             overrides.push(StoreOverride { group, resource, store: other.store.clone() });
         }
         let mut store: Arc<dyn Store> =

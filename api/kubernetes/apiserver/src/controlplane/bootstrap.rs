@@ -141,7 +141,8 @@ pub async fn keep_objects(gateway: Weak<ServerState>, mut is_complete: bool) {
 /// Repairs the allocations of Services for as long as the gateway lives. The pauses grow with the duration of a round,
 /// so that it takes about 1 % of the time.
 pub async fn keep_allocations(gateway: Weak<ServerState>) {
-    let (mut repair, mut pause) = (Repair::default(), Duration::ZERO);
+    let mut repair = Repair::default();
+    let mut pause = Duration::ZERO;
     while let Some(shortest) = gateway.upgrade().map(|gateway| gateway.cluster.config.keep_interval / 5) {
         tokio::time::sleep(pause.max(shortest)).await;
         let (Some(gateway), started) = (gateway.upgrade(), Instant::now()) else { return };

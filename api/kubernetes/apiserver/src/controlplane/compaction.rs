@@ -92,7 +92,8 @@ mod tests {
     #[tokio::test]
     async fn one_of_two_compacts_and_the_other_takes_over() {
         let store = ModelStore::new();
-        let (mut first, mut second) = (Compactor::default(), Compactor::default());
+        let mut first = Compactor::default();
+        let mut second = Compactor::default();
         let write = async |value: &'static str| {
             let key = Bytes::from_static(b"/registry/a");
             let now = store.get(key.clone()).await.unwrap().object.map_or(0, |object| object.mod_revision);

@@ -109,7 +109,8 @@ impl Definitions {
                 let used = names.entry(group(entry)).or_insert_with(|| used_names(&snapshot.entries, entry));
                 let settled = gateway.offload.run(true, pin!(known.synchronize(gateway, entry, used))).await;
                 self.is_unsettled |= !settled.unwrap_or_else(|error| {
-                    let (name, message) = (entry.name(), error.message());
+                    let name = entry.name();
+                    let message = error.message();
                     tracing::warn!(name, message, "the status of a definition could not be written");
                     false
                 });
@@ -251,7 +252,8 @@ mod tests {
     #[tokio::test]
     async fn the_end_of_a_definition_spares_a_new_one_of_the_same_name() {
         let gateway = Gateway::start(Arc::new(ModelStore::new()), Config::without_controllers()).await.unwrap();
-        let (state, resource) = (&*gateway.0, &gateway.0.cluster.core.definitions.resource);
+        let state = &*gateway.0;
+        let resource = &gateway.0.cluster.core.definitions.resource;
         let key = Bytes::from(resource.key("", "things.example.com"));
         let new = json!({"metadata": {"uid": "new", "finalizers": [CLEANUP]}, "spec": {}}).to_string();
         state.cluster.store.put(key.clone(), new.into(), 0, 0).await.unwrap();

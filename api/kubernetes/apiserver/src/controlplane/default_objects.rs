@@ -85,7 +85,8 @@ fn service_range(cluster: &ClusterState) -> Value {
 async fn extend_service_range(cluster: &ClusterState) -> Result<(), Error> {
     let resource = &cluster.core.service_cidrs.resource;
     let Ok(current) = cluster.load(resource, "", DEFAULT_RANGE).await else { return Ok(()) };
-    let (stored, wanted) = (list(&current.value["spec"], "cidrs"), configured_ranges(cluster));
+    let stored = list(&current.value["spec"], "cidrs");
+    let wanted = configured_ranges(cluster);
     // Releases without field managers stored the IPv4 range even if it was the second one.
     let is_unordered = current.value["metadata"]["managedFields"].is_null();
     if stored.len() == 1 && wanted.len() == 2 && (wanted[0] == stored[0] || is_unordered && wanted[1] == stored[0]) {

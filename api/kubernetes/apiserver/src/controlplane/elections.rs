@@ -39,7 +39,9 @@ pub async fn run(server: Weak<ServerState>) {
     let client = Client::new(local::weak_loopback(server.clone()), "kube-apiserver");
     let elector = LeaderElector::<LeaseLost>::new(client.clone(), NAME, &format!("apiserver_{}", uuid::Uuid::new_v4()))
         .with_durations(timers.lease_duration, timers.renew_deadline, timers.retry_period);
-    let (shutdown, server, client) = (CancellationToken::new(), &server, &client);
+    let shutdown = CancellationToken::new();
+    let server = &server;
+    let client = &client;
     let watch = async {
         while server.upgrade().is_some_and(|server| !server.has_left.load(Ordering::Relaxed)) {
             tokio::time::sleep(INTERVAL).await;
@@ -60,7 +62,8 @@ pub async fn run(server: Weak<ServerState>) {
 
 async fn conduct(server: &Weak<ServerState>, client: &Client) {
     while let Some([leases, candidates]) = server.upgrade().and_then(|server| resources(&server)) {
-        let (mut elections, mut outcomes) = (BTreeMap::<_, Vec<Value>>::new(), Vec::new());
+        let mut elections = BTreeMap::<_, Vec<Value>>::new();
+        let mut outcomes = Vec::new();
         for candidate in cached(&candidates, "") {
             if is_abandoned(&candidate, SystemTime::now()) {
                 outcomes.push(delete_unchanged(client, &CANDIDATES, &candidate).await);

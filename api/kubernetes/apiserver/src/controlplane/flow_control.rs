@@ -79,7 +79,8 @@ pub async fn run(server: Weak<ServerState>) {
     };
     let mut adjustments = tokio::time::interval_at(Instant::now() + ADJUSTMENT_INTERVAL, ADJUSTMENT_INTERVAL);
     adjustments.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut applied, mut is_due) = (None, false);
+    let mut applied = None;
+    let mut is_due = false;
     while let Some(server) = server.upgrade()
         && let Some(resources) = resources(&server)
     {

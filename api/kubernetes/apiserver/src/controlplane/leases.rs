@@ -55,7 +55,8 @@ pub async fn keep_identity(server: Weak<ServerState>) {
     let holder = format!("{name}_{}", uuid::Uuid::new_v4());
     while let Some(server) = server.upgrade() {
         let leases = server.cluster.catalog.load().find(Gvr::LEASES.group, "v1", "leases").cloned();
-        let (pause, now) = (server.cluster.config.keep_interval, SystemTime::now());
+        let pause = server.cluster.config.keep_interval;
+        let now = SystemTime::now();
         let mut others = leases.map(|leases| cached(&leases, NAMESPACE)).unwrap_or_default();
         drop(server);
         let own = others.iter().position(|lease| lease["metadata"]["name"] == name).map(|at| others.remove(at));

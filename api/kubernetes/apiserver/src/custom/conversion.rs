@@ -216,7 +216,8 @@ fn result(review: &mut Value) -> Result<Vec<Value>, String> {
         return Err("no response provided".into());
     };
     let text = |pointer: &str| response.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_string();
-    let (status, message) = (text("/result/status"), text("/result/message"));
+    let status = text("/result/status");
+    let message = text("/result/message");
     match (status.as_str(), message.as_str()) {
         ("Success", _) => match response["convertedObjects"].take() {
             Value::Array(objects) => Ok(objects),
@@ -249,7 +250,8 @@ fn check(original: &Value, converted: &Value, api_version: &str) -> Result<(), (
     }
     for (name, pointer) in [("name", "/metadata/name"), ("namespace", "/metadata/namespace"), ("UID", "/metadata/uid")]
     {
-        let (expected, got) = (text(original, pointer), text(converted, pointer));
+        let expected = text(original, pointer);
+        let got = text(converted, pointer);
         if expected != got {
             return Err((Part::Identity, format!("must have the same {name}: {expected} != {got}")));
         }

@@ -105,7 +105,8 @@ pub fn resources(definition: &Value, codec: &Arc<Codec>) -> Vec<Version> {
             };
             let fields = fields.iter().map(field).collect();
             let resource = Arc::new(resource(definition, version, codec, fields)?);
-            let (is_served, is_storage) = (flag(version, "served"), flag(version, "storage"));
+            let is_served = flag(version, "served");
+            let is_storage = flag(version, "storage");
             Some(Version { resource, is_served, is_storage })
         })
         .collect();
@@ -134,7 +135,9 @@ fn selectable_fields(definition: &Value) -> Vec<String> {
 fn resource(definition: &Value, version: &Value, codec: &Arc<Codec>, fields: Vec<Field>) -> Option<Resource> {
     let object = codec.object_type(&api_version(definition, version))?;
     let names = definition.pointer("/status/acceptedNames")?;
-    let (group, plural, kind) = (text(definition, "/spec/group"), text(names, "/plural"), text(names, "/kind"));
+    let group = text(definition, "/spec/group");
+    let plural = text(names, "/plural");
+    let kind = text(names, "/kind");
     if plural.is_empty() || kind.is_empty() {
         return None;
     }

@@ -123,7 +123,8 @@ fn prune(
     others: &ManagedFields,
     versions: &Versions<'_>,
 ) -> ApiResult<Value> {
-    let (version, own_version) = (last.manager.api_version.as_str(), own.manager.api_version.as_str());
+    let version = last.manager.api_version.as_str();
+    let own_version = own.manager.api_version.as_str();
     if version == own_version && own.fields.contains(&last.fields) {
         return Ok(merged);
     }
@@ -133,7 +134,8 @@ fn prune(
     };
     let whole = versions.convert(&merged, own_version, version)?;
     let candidates = with_parents(last.fields.clone(), versions.ty(version));
-    let (mut rest, mut rest_version) = (remove(&whole, &candidates, versions.ty(version)), version);
+    let mut rest = remove(&whole, &candidates, versions.ty(version));
+    let mut rest_version = version;
     // Each version restores what its managers own. The version of the last entry is first, because a conversion may
     // need those fields.
     for next in [version].into_iter().chain(versions.names().filter(|name| *name != version)) {
@@ -181,7 +183,8 @@ const MAX_CONFLICT_BYTES: usize = 1 << 20;
 /// The refusal that names the other managers and their fields.
 fn refusal(mut conflicts: Vec<Conflict>) -> StatusError {
     conflicts.sort_by_cached_key(|conflict| conflict.manager.sort_key());
-    let (mut paths, mut bytes) = (Vec::<(String, Vec<String>)>::new(), 0);
+    let mut paths = Vec::<(String, Vec<String>)>::new();
+    let mut bytes = 0;
     for conflict in &conflicts {
         let own = conflict.fields.paths();
         bytes += own.iter().map(String::len).sum::<usize>();

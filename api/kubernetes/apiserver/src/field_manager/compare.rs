@@ -40,7 +40,8 @@ fn differences(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Cha
 fn of_unequal(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Changes {
     let mut found = Changes::default();
     let has = |merge: Merge| [old, new].into_iter().flatten().any(|value| ty.merge(value) == merge);
-    let (has_fields, has_elements) = (has(Merge::Fields), has(Merge::Elements));
+    let has_fields = has(Merge::Fields);
+    let has_elements = has(Merge::Elements);
     if has_fields {
         members(old, new, ty, &mut found);
     }
@@ -60,7 +61,8 @@ fn of_unequal(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Chan
 }
 
 fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mut Changes) {
-    let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
+    let old = old.and_then(Value::as_object);
+    let new = new.and_then(Value::as_object);
     let visit = |name: &str, before: Option<&Value>, now: Option<&Value>, found: &mut Changes| {
         let member = ty.member(name).0;
         let absent = member.is_null_when_absent().then_some(&Value::Null);
@@ -121,10 +123,12 @@ fn side_by_side<'a, T: 'a>(
     left: impl Iterator<Item = (&'a String, &'a T)>,
     right: impl Iterator<Item = (&'a String, &'a T)>,
 ) -> impl Iterator<Item = (&'a String, Option<&'a T>, Option<&'a T>)> {
-    let (mut left, mut right) = (left.peekable(), right.peekable());
+    let mut left = left.peekable();
+    let mut right = right.peekable();
     std::iter::from_fn(move || {
         let order = left.peek().zip(right.peek()).map_or(Ordering::Equal, |(left, right)| left.0.cmp(right.0));
-        let (left, right) = (left.next_if(|_| order.is_le()), right.next_if(|_| order.is_ge()));
+        let left = left.next_if(|_| order.is_le());
+        let right = right.next_if(|_| order.is_ge());
         Some((left.or(right)?.0, left.map(|(_, value)| value), right.map(|(_, value)| value)))
     })
 }

@@ -263,7 +263,8 @@ pub fn mark_reset(resource: &Resource, object: &mut Value) {
 
 /// The violations of the limits of entries, which clients and webhooks can write.
 pub fn check_entries(object: &Value) -> Errors {
-    let (mut errors, metadata) = (Errors::default(), Path::ROOT.field("metadata"));
+    let mut errors = Errors::default();
+    let metadata = Path::ROOT.field("metadata");
     let list = metadata.field(MEMBER);
     for (index, entry) in entries(object).and_then(Value::as_array).into_iter().flatten().enumerate() {
         let path = list.index(index);

@@ -33,7 +33,8 @@ pub fn merge(live: &Value, config: &Value, ty: TypeRef<'_>) -> Value {
 /// Elements of the configuration keep its order; those of the live list alone stay near their neighbours.
 fn merge_elements(live: &[Value], config: &[Value], ty: TypeRef<'_>) -> Vec<Value> {
     let keys = |list: &[Value]| -> Vec<String> { list.iter().map(|value| ty.path_element(value)).collect() };
-    let (left, right) = (keys(live), keys(config));
+    let left = keys(live);
+    let right = keys(config);
     let in_config: HashSet<&String> = right.iter().collect();
     // Elements with the same key have no identity: the configuration replaces all of them.
     let mut in_live: HashMap<&String, &Value> = HashMap::new();
@@ -49,7 +50,8 @@ fn merge_elements(live: &[Value], config: &[Value], ty: TypeRef<'_>) -> Vec<Valu
     let mut next_shared = shared.next();
     let mut done: HashSet<&String> = HashSet::new();
     let mut result = Vec::with_capacity(live.len().max(config.len()));
-    let (mut l, mut r) = (0, 0);
+    let mut l = 0;
+    let mut r = 0;
     while l < left.len() || r < right.len() {
         if l < left.len() && r < right.len() {
             if left[l] == right[r] {

@@ -28,7 +28,8 @@ impl FieldManager<'_> {
         match rewrite(&self.manager, stored, changes, &timestamp::now()) {
             Some(text) => (text != "[]").then_some(text),
             None => {
-                let (live, mut new) = (live.map(|live| with_entries(live, stored)), new.clone());
+                let live = live.map(|live| with_entries(live, stored));
+                let mut new = new.clone();
                 self.update(live.as_ref(), &mut new);
                 take_entries(&mut new).map(|list| list.to_string())
             }
@@ -115,7 +116,8 @@ impl<'a> EntryText<'a> {
         };
         let manager = string(r#","manager":""#)?;
         let operation = string(r#","operation":""#).filter(|name| matches!(*name, "Apply" | "Update"))?;
-        let (subresource, time) = (string(r#","subresource":""#).unwrap_or_default(), string(r#","time":""#));
+        let subresource = string(r#","subresource":""#).unwrap_or_default();
+        let time = string(r#","time":""#);
         *rest = rest.strip_prefix('}')?;
         Some(EntryText { fields: fields.into(), manager, applies: operation == "Apply", subresource, time })
     }
@@ -223,7 +225,8 @@ impl Delta<'_> {
                 taken: self.taken.map(|taken| taken?.child(&element)),
                 given: added.next_if(|(name, _)| name.as_str() == element).map(|(_, child)| child),
             };
-            let (before, child) = (to.len(), node.get(range)?);
+            let before = to.len();
+            let child = node.get(range)?;
             to.extend(["\"", key, "\":"]);
             if below.given.is_none() && below.taken.iter().all(Option::is_none) {
                 to.extend([child, ","]);
@@ -294,7 +297,8 @@ mod tests {
     }
 
     fn manager(number: u8) -> Manager {
-        let (name, subresource) = (format!("m{}", number / 4), if number & 1 == 0 { "" } else { "status" });
+        let name = format!("m{}", number / 4);
+        let subresource = if number & 1 == 0 { "" } else { "status" };
         Manager { name, applies: number & 2 != 0, api_version: "apps/v1".into(), subresource: subresource.into() }
     }
 
@@ -317,7 +321,9 @@ mod tests {
                 Entry { manager: manager(number), time: (day > 0).then(|| format!("2026-01-0{day}T00:00:00Z")), fields }
             };
             let mut managed = ManagedFields(stored.into_iter().map(entry).collect());
-            let (stored, own, mut changes) = (text_of(managed.clone()), manager(own), Changes { written, removed });
+            let stored = text_of(managed.clone());
+            let own = manager(own);
+            let mut changes = Changes { written, removed };
             let rewritten = rewrite(&own, stored.as_deref(), changes.clone(), NOW);
             managed.release(&own.api_version, &changes);
             changes.written.subtract(&SERVER_FIELDS);

@@ -156,7 +156,8 @@ impl<'a> FieldManager<'a> {
         new: &Value,
     ) -> ApiResult<Changes> {
         let own = &self.manager.api_version;
-        let (old, new) = (versions.convert(old, own, version)?, versions.convert(new, own, version)?);
+        let old = versions.convert(old, own, version)?;
+        let new = versions.convert(new, own, version)?;
         let Changes { written, removed } = compare(&old, &new, versions.ty(version));
         // For a custom resource itself, kube-apiserver knows the reset fields only in the version of the request.
         if version != own && self.manager.subresource.is_empty() && matches!(self.ty, TypeRef::CustomRoot(_)) {

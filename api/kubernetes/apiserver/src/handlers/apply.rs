@@ -20,7 +20,8 @@ const MAX_ATTEMPTS: usize = 16;
 
 /// `PATCH` with a configuration to apply. Creates an object that does not exist.
 pub async fn apply(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    let (served, name) = (&request.target.served, &request.target.name);
+    let served = &request.target.served;
+    let name = &request.target.name;
     let config = configuration(request)?;
     for _ in 0..MAX_ATTEMPTS {
         let updated = guaranteed_update(request, request.target.subresource, |current| {

@@ -20,9 +20,11 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `GET` of one status or of all.
 pub async fn read(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    let (cluster, served, wanted) = (request.cluster, &request.target.served, &request.target.name);
-    let (selector, revision) =
-        (Selector::of(served, &request.query)?, cluster.core.namespaces.storage.cache.revision());
+    let cluster = request.cluster;
+    let served = &request.target.served;
+    let wanted = &request.target.name;
+    let selector = Selector::of(served, &request.query)?;
+    let revision = cluster.core.namespaces.storage.cache.revision();
     let checks = [
         ("controller-manager", leader(cluster, "kube-controller-manager")),
         ("etcd-0", Some(store(cluster).await)),
@@ -38,7 +40,8 @@ pub async fn read(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         let status = json!({
             "apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name}, "conditions": [condition],
         });
-        let (key, value) = (served.resource.key("", name).into(), status.to_string().into());
+        let key = served.resource.key("", name).into();
+        let value = status.to_string().into();
         let object = Object { key, value, mod_revision: revision, create_revision: revision, lease: 0 };
         let entry = Entry::new(&served.resource, &object).ok_or_else(|| StatusError::undecodable(&object.key))?;
         if !wanted.is_empty() {

@@ -143,7 +143,8 @@ impl Deletion<'_> {
 
     fn plan_in_text(&self, object: &Object) -> Option<Deleted> {
         let Deletion { resource, options, .. } = *self;
-        let (outline, revision) = (Outline::read(&object.value)?, object.mod_revision);
+        let outline = Outline::read(&object.value)?;
+        let revision = object.mod_revision;
         check_preconditions(resource, self.name, options, outline.uid, revision).ok()?;
         let grace = || (kinds::hooks(resource).grace_period)(options, outline.grace_inputs());
         let (bytes, gone) = match outline.marks.next_step(resource, options, grace) {
@@ -160,7 +161,9 @@ impl Deletion<'_> {
     async fn of_tree(&self, current: &CurrentObject) -> ApiResult<Attempt> {
         let Deletion { cluster, resource, options, .. } = *self;
         let CurrentObject { object, value, .. } = current;
-        let (marks, uid, hooks) = (DeletionMarks::of(value), metadata_text(value, "uid"), kinds::hooks(resource));
+        let marks = DeletionMarks::of(value);
+        let uid = metadata_text(value, "uid");
+        let hooks = kinds::hooks(resource);
         check_preconditions(resource, self.name, options, uid, object.mod_revision)?;
         let is_pending = marks.is_pending(resource, options) || (hooks.is_deletion_pending)(value);
         if let Some(request) = self.request.filter(|_| !is_pending) {
@@ -177,7 +180,8 @@ impl Deletion<'_> {
                 }
             }
         };
-        let (gone, is_written) = (matches!(step, DeletionStep::Remove), !matches!(step, DeletionStep::Leave));
+        let gone = matches!(step, DeletionStep::Remove);
+        let is_written = !matches!(step, DeletionStep::Leave);
         let bytes = match step {
             DeletionStep::Mark(marked) => {
                 serialize(&marked, resource, cluster.config.max_body.saturating_add(MARK_BYTES))?
@@ -223,7 +227,8 @@ impl Deletion<'_> {
     /// Removes or replaces the object. `tree` has the allocations of a Service.
     async fn write(&self, object: &Object, planned: Deleted, tree: &Value) -> ApiResult<Attempt> {
         let Deletion { cluster, resource, .. } = *self;
-        let (key, expected) = (object.key.clone(), object.mod_revision);
+        let key = object.key.clone();
+        let expected = object.mod_revision;
         let written = if planned.gone {
             cluster.store.delete(key, expected).await?
         } else {

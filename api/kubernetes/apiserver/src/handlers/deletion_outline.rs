@@ -72,7 +72,9 @@ impl<'a> Outline<'a> {
     /// `None` for metadata in an unusual form.
     pub fn read(text: &'a [u8]) -> Option<Outline<'a>> {
         let metadata = json_scan::value_start(text, 0, "metadata").filter(|at| text.get(*at) == Some(&b'{'))?;
-        let (mut marks, mut uid, mut end) = ([const { Value::Null }; 4], "", metadata + 1);
+        let mut marks = [const { Value::Null }; 4];
+        let mut uid = "";
+        let mut end = metadata + 1;
         let mut others = Vec::with_capacity(12);
         for (name, range) in json_scan::members(text, metadata) {
             end = range.end;
@@ -93,7 +95,8 @@ impl<'a> Outline<'a> {
     pub fn grace_inputs(&self) -> GraceInputs<'a> {
         const PATHS: [[&str; 2]; 3] =
             [["spec", "nodeName"], ["spec", "terminationGracePeriodSeconds"], ["status", "phase"]];
-        let (text, mut found) = (self.text, [const { 0..0 }; PATHS.len()]);
+        let text = self.text;
+        let mut found = [const { 0..0 }; PATHS.len()];
         json_scan::find_all(text, 0, &|path, depth| PATHS[path].get(depth).copied(), &mut found);
         let [node, grace, phase] = found.map(|range| &text[range]);
         GraceInputs {

@@ -23,7 +23,8 @@ pub(crate) fn is_long_running(request: &ApiRequest<'_>) -> bool {
 /// Refuses a request that admission would see while one of its webhooks, policies, quotas or limit ranges cannot be
 /// decoded. Admitting it would ignore that restriction.
 fn check_restrictions(request: &ApiRequest<'_>) -> ApiResult<()> {
-    let (core, target) = (&request.cluster.core, &request.target);
+    let core = &request.cluster.core;
+    let target = &request.target;
     let connects = target.subresource.is_some_and(|sub| sub.is_stream() && sub != Subresource::Log);
     if target.resource().unstored || (matches!(request.verb, "get" | "list" | "watch") && !connects) {
         return Ok(());

@@ -73,7 +73,8 @@ async fn update(
     stays_text: EntriesTest<'_>,
     mut change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
 ) -> ApiResult<WriteResult> {
-    let (target, cluster) = (&request.target, request.cluster);
+    let target = &request.target;
+    let cluster = request.cluster;
     let resource = &**target.resource();
     let wanted = version.map(|version| version.parse().unwrap_or(0));
     let cached = CurrentObject::cached(&target.served.storage, &target.key(), wanted, stays_text);
@@ -136,7 +137,8 @@ async fn attempt(
     current: &mut CurrentObject,
     change: &mut (impl FnMut(&CurrentObject) -> ApiResult<Value> + Send),
 ) -> ApiResult<Outcome> {
-    let (target, cluster) = (&request.target, request.cluster);
+    let target = &request.target;
+    let cluster = request.cluster;
     let resource = &**target.resource();
     let dry_run = request.query.dry_run()?;
     let revision = current.object.mod_revision;
@@ -204,7 +206,8 @@ async fn check(
     current: &CurrentObject,
     new: &mut Value,
 ) -> ApiResult<()> {
-    let (resource, old) = (&**request.resource(), &current.value);
+    let resource = &**request.resource();
+    let old = &current.value;
     kinds::check_event(request, new, Some(old))?;
     request.notes.warn_all(prepare_update(resource, subresource, old, new)?);
     let has_empty_collection = request.notes.has_empty_collection.load(Ordering::Relaxed);
@@ -239,7 +242,8 @@ fn text_of(request: &ApiRequest<'_>, new: &Value, entries: Option<&str>, ending:
 
 /// Stores the result of [`text_of`], or removes the object if `ending` is set.
 async fn write(request: &ApiRequest<'_>, old: &Object, text: ApiResult<Bytes>, ending: bool) -> ApiResult<Outcome> {
-    let (cluster, bytes) = (request.cluster, text?);
+    let cluster = request.cluster;
+    let bytes = text?;
     let stored = cluster.stored_form(request.resource(), &bytes);
     // An old object from the watch cache is always JSON.
     let is_same = || bytes == old.value || stored == old.value;

@@ -247,7 +247,8 @@ async fn from_store(
     };
     let resource = request.resource();
     let remaining = usize::try_from(listed.count).unwrap_or(0).saturating_sub(listed.objects.len());
-    let (mut entries, mut undecodable) = (Vec::with_capacity(listed.objects.len()), Vec::new());
+    let mut entries = Vec::with_capacity(listed.objects.len());
+    let mut undecodable = Vec::new();
     for object in listed.objects {
         match Entry::new(resource, &object) {
             Some(entry) => entries.push(Arc::new(entry)),

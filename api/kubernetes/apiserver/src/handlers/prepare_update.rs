@@ -52,7 +52,8 @@ pub(super) fn check_preconditions(
     current: &CurrentObject,
     new: &mut Value,
 ) -> ApiResult<()> {
-    let (resource, name) = (request.resource(), &request.target.name);
+    let resource = request.resource();
+    let name = &request.target.name;
     let (uid, current_uid) = (metadata_text(new, "uid"), metadata_text(&current.value, "uid"));
     let is_indirect = matches!(subresource, Some(Subresource::Binding | Subresource::Scale));
     if (is_indirect || request.parts.method != Method::PATCH) && !uid.is_empty() && uid != current_uid {

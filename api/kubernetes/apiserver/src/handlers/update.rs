@@ -79,7 +79,8 @@ async fn decode_replacement(request: &ApiRequest<'_>) -> ApiResult<Value> {
 
 /// The current object in the version of the request.
 pub(super) fn served_view<'v>(request: &ApiRequest<'_>, current: &'v CurrentObject) -> ApiResult<Cow<'v, Value>> {
-    let (served, mut value) = (&request.target.served, Cow::Borrowed(&current.value));
+    let served = &request.target.served;
+    let mut value = Cow::Borrowed(&current.value);
     if !served.is_stored() {
         served.to_served(value.to_mut())?;
     }

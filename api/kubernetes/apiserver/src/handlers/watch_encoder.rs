@@ -149,7 +149,8 @@ impl EventEncoder {
             return Ok(());
         }
         let stored = entry.object_bytes();
-        let (text, start) = (self.served.present(&stored)?, to.len());
+        let text = self.served.present(&stored)?;
+        let start = to.len();
         if self.encoding == Encoding::Json {
             to.reserve(kind.head().len() + text.len() + 2);
             to.extend_from_slice(kind.head());

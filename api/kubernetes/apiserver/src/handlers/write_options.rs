@@ -15,9 +15,11 @@ const VALIDATIONS: [&str; 4] = ["", "Ignore", "Strict", "Warn"];
 /// # Errors
 /// 422 with all problems.
 pub(crate) fn check_options(request: &ApiRequest<'_>) -> ApiResult<()> {
-    let (query, method) = (&request.query, &request.parts.method);
+    let query = &request.query;
+    let method = &request.parts.method;
     let mut errors = Errors::default();
-    let (manager, manager_path) = (query.get("fieldManager"), Path::ROOT.field("fieldManager"));
+    let manager = query.get("fieldManager");
+    let manager_path = Path::ROOT.field("fieldManager");
     if field_manager::is_apply(request) {
         if manager.is_empty() {
             errors.required(&manager_path, "is required for apply patch");

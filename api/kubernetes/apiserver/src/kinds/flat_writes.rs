@@ -63,7 +63,8 @@ pub(crate) async fn create_event(request: &ApiRequest<'_>) -> ApiResult<Option<R
 /// The key and the text to store.
 fn new_event(request: &ApiRequest<'_>) -> Option<(String, Bytes)> {
     let (ty, text) = body(request)?;
-    let (namespace, now) = (&request.target.namespace, timestamp::now());
+    let namespace = &request.target.namespace;
+    let now = timestamp::now();
     let own = [namespace, &now, &new_uid()].map(|text| ["\"", text, "\""].concat());
     let event = usual_event(&text, ty, namespace).filter(|_| admission::admits_event(request))?;
     let entries = FieldManager::of(request).first_entries(&written_fields(&event)?, &now)?;
@@ -158,9 +159,10 @@ fn renewed_text(request: &ApiRequest<'_>, served: &[u8]) -> Option<Bytes> {
 /// The present Lease with the `renewTime` of the new one, and without its resource version. `None` if anything else
 /// differs, or the time does not. No rule reads this field, and an update may keep the errors of the other ones.
 fn renewed<'a>(present: &'a str, new: &'a str, ty: &'static Type) -> Option<FlatObject<'a>> {
-    let (mut lease, mut new) = (FlatObject::read(present, ty)?, FlatObject::read(new, ty)?);
-    let (before, time) =
-        (lease.structure_mut("spec")?.remove("renewTime")?, new.structure_mut("spec")?.remove("renewTime")?);
+    let mut lease = FlatObject::read(present, ty)?;
+    let mut new = FlatObject::read(new, ty)?;
+    let before = lease.structure_mut("spec")?.remove("renewTime")?;
+    let time = new.structure_mut("spec")?.remove("renewTime")?;
     let (metadata, written) = (lease.structure("metadata")?, new.structure("metadata")?);
     let is_renewal = before != time
         && lease.get("spec") == new.get("spec")
@@ -211,7 +213,8 @@ mod tests {
         let mut lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": "n", "resourceVersion": "7", "ownerReferences": [owner], "managedFields": [entry]},
             "spec": {"holderIdentity": "n", "leaseDurationSeconds": 40, "renewTime": "2026-01-01T00:00:00.000001Z"}});
-        let (present, ty) = (lease.to_string(), schema::kind("coordination.k8s.io", "v1", "Lease").unwrap());
+        let present = lease.to_string();
+        let ty = schema::kind("coordination.k8s.io", "v1", "Lease").unwrap();
         assert!(renewed(&present, &present, ty).is_none());
         lease["spec"]["renewTime"] = json!("2026-01-01T00:00:10.000001Z");
         for text in forms(&lease) {

@@ -80,7 +80,8 @@ fn unfold(schema: &mut Value) {
 
 /// Removes what version 2 cannot say, and what makes older clients refuse valid objects.
 fn reduce(schema: &mut Value) {
-    let (is_nullable, is_open) = (is_set(schema, "nullable"), is_set(schema, PRESERVE));
+    let is_nullable = is_set(schema, "nullable");
+    let is_open = is_set(schema, PRESERVE);
     let Value::Object(map) = schema else { return };
     map.retain(|name, _| !COMBINATIONS.contains(&name.as_str()) && name != "nullable");
     if is_nullable || is_open {
@@ -176,7 +177,8 @@ impl CustomResource<'_> {
     }
 
     fn add(&self, to: &mut Content, format: Format) {
-        let (object, list) = (self.name(self.resource.kind), self.name(self.list_kind));
+        let object = self.name(self.resource.kind);
+        let list = self.name(self.list_kind);
         let names = paths::Names { object: Some(object.clone()), list: Some(list.clone()), is_custom: true };
         paths::add(&mut to.paths, &self.resource, &names, format);
         let schemas = [

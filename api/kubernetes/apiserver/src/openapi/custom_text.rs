@@ -25,13 +25,15 @@ static OBJECT_PROPERTIES: LazyLock<String> = LazyLock::new(|| {
 
 /// Paths and definitions of the resources of one group and version.
 pub(crate) fn content(resources: &[CustomResource<'_>]) -> PartText {
-    let (mut paths, mut definitions) = (String::from("{"), String::from("{"));
+    let mut paths = String::from("{");
+    let mut definitions = String::from("{");
     for (at, custom) in resources.iter().enumerate() {
         if at > 0 {
             paths.push(',');
             definitions.push(',');
         }
-        let (object, list) = (custom.name(custom.resource.kind), custom.name(custom.list_kind));
+        let object = custom.name(custom.resource.kind);
+        let list = custom.name(custom.list_kind);
         template(&custom.resource).write(&custom.resource, &object, &list, &mut paths);
         definitions.push_str(&format!("{object:?}:"));
         write_object(custom, &mut definitions);
@@ -51,7 +53,8 @@ pub(crate) fn protobuf(resources: &[CustomResource<'_>]) -> Vec<u8> {
     let mut of_paths = Map::new();
     let mut definitions = Message::default();
     for custom in resources {
-        let (object, list) = (custom.name(custom.resource.kind), custom.name(custom.list_kind));
+        let object = custom.name(custom.resource.kind);
+        let list = custom.name(custom.list_kind);
         let names = paths::Names { object: Some(object.clone()), list: Some(list.clone()), is_custom: true };
         paths::add(&mut of_paths, &custom.resource, &names, Format::V2);
         let mut schema = match serde_json::from_slice::<Schema<'_>>(custom.schema) {
@@ -427,7 +430,10 @@ fn template(resource: &Resource<'_>) -> Arc<Template> {
 
 impl Template {
     fn new(namespaced: bool, subresources: Vec<Subresource>) -> Template {
-        let (group, version, kind, plural) = ("qqgroup.qqrest", "qqversion", "Qqkind", "qqplural");
+        let group = "qqgroup.qqrest";
+        let version = "qqversion";
+        let kind = "Qqkind";
+        let plural = "qqplural";
         let resource = Resource { group, version, kind, plural, namespaced, subresources };
         let names = paths::Names { object: Some("qqobject".into()), list: Some("qqlist".into()), is_custom: true };
         let mut paths = Map::new();
@@ -451,7 +457,8 @@ impl Template {
             let mut letters = text.chars();
             letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()
         };
-        let (tag_word, version_word) = (word(tag), word(resource.version));
+        let tag_word = word(tag);
+        let version_word = word(resource.version);
         for (text, variable) in &self.parts {
             to.push_str(text);
             to.push_str(match variable {

@@ -212,8 +212,8 @@ impl Documents {
 
     fn join(&self) -> Bytes {
         let remote = self.merge_remote();
-        let (remote_paths, remote_schemas) =
-            (Value::Object(remote.paths).to_string(), Value::Object(remote.schemas).to_string());
+        let remote_paths = Value::Object(remote.paths).to_string();
+        let remote_schemas = Value::Object(remote.schemas).to_string();
         let mut frame = self.frame();
         if let Some(frame) = frame.as_object_mut() {
             frame.remove("paths");

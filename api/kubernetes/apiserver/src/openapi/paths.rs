@@ -169,7 +169,9 @@ impl Page<'_> {
 
     /// An operation on the resource itself.
     fn operation(&self, method: &str, action: &str, suffix: &str, parameters: &[Parameter]) -> Value {
-        let (group, version, kind) = (self.resource.group, self.resource.version, self.resource.kind);
+        let group = self.resource.group;
+        let version = self.resource.version;
+        let kind = self.resource.kind;
         let status = || schema::kind("", "v1", "Status").map(schema::Type::openapi_name);
         let answer = match action {
             "list" => self.names.list.clone(),

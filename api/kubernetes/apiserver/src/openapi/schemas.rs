@@ -104,7 +104,8 @@ pub(super) fn reachable(resources: &[Resource<'_>], format: Format) -> Map<Strin
 
 /// The schemas of an APIResourceList.
 pub(super) fn of_discovery(format: Format) -> [(String, Value); 2] {
-    let (text, texts) = (json!({"type": "string"}), json!({"type": "array", "items": {"type": "string"}}));
+    let text = json!({"type": "string"});
+    let texts = json!({"type": "array", "items": {"type": "string"}});
     let resource = json!({
         "type": "object",
         "description": "A resource or subresource of a group version.",

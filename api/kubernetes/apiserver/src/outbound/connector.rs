@@ -107,7 +107,8 @@ fn verifier(trust: &Trust) -> Result<Option<Verifier>, String> {
 
 fn tls(server: &Server, verifier: Verifier) -> Result<Tls, String> {
     let load = |identity: &Arc<crate::pki::Identity>| {
-        let (certificate, key) = (identity.certificate.as_bytes(), identity.key.as_bytes());
+        let certificate = identity.certificate.as_bytes();
+        let key = identity.key.as_bytes();
         load_certificate("client certificate", certificate, "client key", key).map_err(|error| error.to_string())
     };
     let identity = server.identity.as_ref().map(load).transpose()?;

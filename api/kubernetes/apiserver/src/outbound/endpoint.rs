@@ -14,7 +14,8 @@ use crate::pki::Identity;
 
 /// The client certificate among credentials.
 pub(super) fn identity(credentials: &Credentials) -> Option<Arc<Identity>> {
-    let (certificate, key) = (credentials.client_certificate.clone(), credentials.client_key.clone());
+    let certificate = credentials.client_certificate.clone();
+    let key = credentials.client_key.clone();
     (!certificate.is_empty()).then(|| Arc::new(Identity { certificate, key }))
 }
 
@@ -26,7 +27,8 @@ fn server(endpoint: &Endpoint, uri: &Uri, network: Option<Network>) -> Option<Se
         "https" => (Trust::Bundle(endpoint.certificate_authority.clone().into()), 443),
         _ => return None,
     };
-    let (host, port) = (uri.host()?.trim_matches(['[', ']']).into(), uri.port_u16().unwrap_or(usual_port));
+    let host = uri.host()?.trim_matches(['[', ']']).into();
+    let port = uri.port_u16().unwrap_or(usual_port);
     let address = Address::Url { host, port, server_name: endpoint.tls_server_name.clone(), network };
     Some(Server { address, trust, identity: identity(&endpoint.credentials), http2: true })
 }
@@ -43,7 +45,8 @@ impl HttpClient for Outbound {
         let malformed = || CallFailure::new(format!("{:?} is no URL with https:// or http://", endpoint.url));
         let uri: Uri = endpoint.url.parse().map_err(|_| malformed())?;
         let server = server(endpoint, &uri, network).ok_or_else(malformed)?;
-        let (method, mut request) = (request.method().clone(), request.map(full));
+        let method = request.method().clone();
+        let mut request = request.map(full);
         *request.uri_mut() = uri;
         request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static("kube-apiserver"));
         let response = Outbound::fetch(self, &server, request, timeout).await;

@@ -26,7 +26,8 @@ impl KubeletClient {
     /// Fails early if the identity is of no use.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let failed = |error: kelson_common::tls::TlsError| Error::Certificate(error.to_string());
-        let (certificate, key) = (self.identity.certificate.as_bytes(), self.identity.key.as_bytes());
+        let certificate = self.identity.certificate.as_bytes();
+        let key = self.identity.key.as_bytes();
         if !certificate.is_empty() || !key.is_empty() {
             load_certificate("certificate", certificate, "key", key).map_err(failed)?;
         }

@@ -57,7 +57,8 @@ impl ServiceResolver {
             other => return Err(format!("unsupported service type {other:?}")),
         }
         self.choose(&service, (namespace, name), port, |endpoint, port| {
-            let (node, target) = (text(endpoint, "/nodeName"), &endpoint["targetRef"]);
+            let node = text(endpoint, "/nodeName");
+            let target = &endpoint["targetRef"];
             let pod = (target["kind"] == "Pod").then(|| (text(target, "/namespace"), text(target, "/name")));
             let forwarded = pod.and_then(|(namespace, name)| self.through_kubelet(node, namespace, name, port));
             forwarded.or_else(|| Some(Address::Host(endpoint.pointer("/addresses/0")?.as_str()?.to_string(), port)))
@@ -68,7 +69,8 @@ impl ServiceResolver {
     /// have. The right to write EndpointSlices gives no access to other servers.
     pub fn resolve_pod(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
         self.choose(&self.service(namespace, name)?, (namespace, name), port, |endpoint, port| {
-            let (ip, pod_name) = (text(endpoint, "/addresses/0"), text(endpoint, "/targetRef/name"));
+            let ip = text(endpoint, "/addresses/0");
+            let pod_name = text(endpoint, "/targetRef/name");
             if ip.is_empty() || text(endpoint, "/targetRef/namespace") != namespace {
                 return None;
             }
@@ -118,7 +120,8 @@ impl ServiceResolver {
     pub fn through_kubelet(&self, node: &str, namespace: &str, name: &str, port: u16) -> Option<Address> {
         let kubelets = self.kubelets.as_ref()?;
         let kubelet = self.kubelet(kubelets, node)?;
-        let (namespace, name) = (namespace.to_string(), name.to_string());
+        let namespace = namespace.to_string();
+        let name = name.to_string();
         Some(Address::Pod { kubelet: Box::new(kubelet), namespace, name, port })
     }
 

@@ -43,7 +43,8 @@ impl WebhookTarget {
         let text = |value: &Value| value.as_str().unwrap_or("").to_string();
         if let service @ Value::Object(_) = &config["service"] {
             let port = service["port"].as_u64().and_then(|port| u16::try_from(port).ok()).unwrap_or(DEFAULT_PORT);
-            let (namespace, name) = (text(&service["namespace"]), text(&service["name"]));
+            let namespace = text(&service["namespace"]);
+            let name = text(&service["name"]);
             let address = Address::Service { namespace, name, port };
             let server = Server { address, trust, identity: None, http2: false };
             return Ok(WebhookTarget { server, path: clean(&text(&service["path"])), credentials: None });

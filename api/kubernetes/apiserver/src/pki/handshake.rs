@@ -41,7 +41,8 @@ struct Hints {
 
 impl Handshake {
     pub fn new(certificates: ServerNames) -> Handshake {
-        let (certificates, signatures) = (ArcSwap::from_pointee(certificates), Verifier::accept_any().deferred());
+        let certificates = ArcSwap::from_pointee(certificates);
+        let signatures = Verifier::accept_any().deferred();
         Handshake { certificates, signatures, hints: Mutex::default() }
     }
 

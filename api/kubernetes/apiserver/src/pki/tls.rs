@@ -107,7 +107,8 @@ impl ServerTls {
             let why = "none of the key exchange groups is supported: add 23 (P-256), 24 (P-384) or 29 (X25519)";
             return Err(Error::Certificate(why.into()));
         }
-        let (handshake, clients) = (Arc::new(Handshake::new(by_name(identity, &options.named)?)), verifier(clients)?);
+        let handshake = Arc::new(Handshake::new(by_name(identity, &options.named)?));
+        let clients = verifier(clients)?;
         handshake.name_authorities(Clients::Users, &clients);
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(versions)?
@@ -183,7 +184,8 @@ impl ServerTls {
             [uid] if !uid.is_empty() => uid.into(),
             _ => return ClientCertificate::Refused,
         };
-        let (name, groups) = (subject.common_name().into(), subject.organizations().map(String::from).collect());
+        let name = subject.common_name().into();
+        let groups = subject.organizations().map(String::from).collect();
         let credential = format!("X509SHA256={}", hex::encode(Sha256::digest(end_entity)));
         let extra = BTreeMap::from([("authentication.kubernetes.io/credential-id".into(), vec![credential])]);
         ClientCertificate::User(Arc::new(User { name, uid, groups, extra }.authenticated()))

@@ -46,7 +46,8 @@ impl Served {
 
     /// This built-in resource, withheld from clients.
     pub fn disabled(&self) -> Arc<Served> {
-        let (resource, storage) = (self.resource.clone(), self.storage.clone());
+        let resource = self.resource.clone();
+        let storage = self.storage.clone();
         Arc::new(Served { resource, storage, webhook: None, is_storage: self.is_storage, is_disabled: true })
     }
 
@@ -229,7 +230,8 @@ impl Catalog {
         for served in enabled {
             let key = (served.resource.group.clone(), served.resource.version.clone());
             let at = *positions.entry(key).or_insert_with_key(|(group, version)| {
-                let (group, version) = (group.clone(), version.clone());
+                let group = group.clone();
+                let version = version.clone();
                 versions.push(GroupVersion { group, version, resources: Vec::new(), by_plural: FxHashMap::default() });
                 versions.len() - 1
             });

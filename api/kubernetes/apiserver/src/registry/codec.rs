@@ -49,7 +49,8 @@ pub fn api_version_of(text: &[u8]) -> &str {
 
 impl Codec {
     pub fn new(storage_version: String, types: Vec<(String, Arc<CustomType>)>, converter: Option<Converter>) -> Codec {
-        let (has_changed_text, has_other_versions) = (AtomicBool::new(false), AtomicBool::new(false));
+        let has_changed_text = AtomicBool::new(false);
+        let has_other_versions = AtomicBool::new(false);
         let replaced = CancellationToken::new();
         Codec { storage_version, types, converter, has_changed_text, has_other_versions, replaced }
     }

@@ -278,7 +278,8 @@ fn set_type((group, version, kind): (&str, &str, &str), object: &mut Value) {
 /// Refuses an object that names another kind. Beta versions of the same kind are still understood.
 fn check_type((group, version, kind): (&str, &str, &str), object: &Value) -> ApiResult<()> {
     let text = |field| object.get(field).and_then(Value::as_str).unwrap_or_default();
-    let (named_kind, named) = (text("kind"), text("apiVersion"));
+    let named_kind = text("kind");
+    let named = text("apiVersion");
     let GroupVersion { group: named_group, version: named_version } = GroupVersion::parse(named);
     let is_known = named_version.strip_prefix(version).is_some_and(|rest| rest.is_empty() || rest.starts_with("beta"));
     if (named_kind.is_empty() || named_kind == kind) && (named.is_empty() || named_group == group && is_known) {

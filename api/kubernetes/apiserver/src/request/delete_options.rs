@@ -130,7 +130,8 @@ impl DeleteOptions {
 
     fn check(&self) -> ApiResult<()> {
         const POLICIES: [&str; 4] = ["Foreground", "Background", "Orphan", "nil"];
-        let (mut errors, path) = (Errors::default(), Path::ROOT.field("propagationPolicy"));
+        let mut errors = Errors::default();
+        let path = Path::ROOT.field("propagationPolicy");
         if let Some(policy) = self.propagation_policy.as_deref() {
             if self.orphan_dependents.is_some() {
                 errors.invalid(&path, policy, "orphanDependents and deletionPropagation cannot be both set");
@@ -162,7 +163,8 @@ mod tests {
             "{} x",
             "null",
         ] {
-            let (headers, body) = (HeaderMap::new(), Bytes::from(body));
+            let headers = HeaderMap::new();
+            let body = Bytes::from(body);
             let of_tree = negotiation::decode(&headers, &body).and_then(DeleteOptions::from_value);
             assert_eq!(format!("{:?}", DeleteOptions::parse(&headers, &body)), format!("{of_tree:?}"));
         }

@@ -26,7 +26,9 @@ pub fn check(query: &Query, is_watch: bool) -> ApiResult<()> {
 }
 
 fn list(query: &Query, errors: &mut Errors) {
-    let (matching, version, path) = (query.get(MATCH), query.get("resourceVersion"), Path::ROOT.field(MATCH));
+    let matching = query.get(MATCH);
+    let version = query.get("resourceVersion");
+    let path = Path::ROOT.field(MATCH);
     if !matching.is_empty() {
         if version.is_empty() {
             errors.forbidden(&path, "resourceVersionMatch is forbidden unless resourceVersion is provided");
@@ -46,7 +48,8 @@ fn list(query: &Query, errors: &mut Errors) {
 }
 
 fn watch(query: &Query, errors: &mut Errors) {
-    let (matching, path) = (query.get(MATCH), Path::ROOT.field(MATCH));
+    let matching = query.get(MATCH);
+    let path = Path::ROOT.field(MATCH);
     if query.has(INITIAL_EVENTS) {
         if matching != "NotOlderThan" {
             errors.forbidden(&path, "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");

@@ -106,7 +106,9 @@ fn acceptable(range: &str, offer: Offer) -> Option<Accept> {
         PROTOBUF => Encoding::Protobuf,
         _ => return None,
     };
-    let (mut kind, mut group, mut version) = (None, None, None);
+    let mut kind = None;
+    let mut group = None;
+    let mut version = None;
     for part in parts {
         match part.split_once('=') {
             Some(("as", value)) => kind = Some(value),

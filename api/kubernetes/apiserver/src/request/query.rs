@@ -29,7 +29,8 @@ impl Query {
         let mut query = Query::default();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, raw) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, value) = (decode(name), decode(raw));
+            let name = decode(name);
+            let value = decode(raw);
             if name == "fieldSelector" && query.fields.is_none() {
                 query.fields = Some(check_encoding(raw).and_then(|()| fields::parse(&value)));
             }

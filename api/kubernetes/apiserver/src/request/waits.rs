@@ -28,7 +28,8 @@ impl Drop for Wait {
     fn drop(&mut self) {
         // A request whose client has left is no longer measured.
         let _ = WAITS.try_with(|waits| {
-            let ((sum, last), now) = (waits.get(), Instant::now());
+            let (sum, last) = waits.get();
+            let now = Instant::now();
             waits.set((sum + (now - last.map_or(self.0, |end| end.max(self.0))), Some(now)));
         });
     }

@@ -62,7 +62,8 @@ fn refuse(request: &ApiRequest<'_>, errors: Vec<Cause>) -> ApiResult<()> {
 /// The rules that all three have in common.
 fn check_spec(spec: &Value, names_user: bool) -> Vec<Cause> {
     let mut errors = Vec::new();
-    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let resource = &spec["resourceAttributes"];
+    let path = &spec["nonResourceAttributes"];
     match (resource.is_null(), path.is_null()) {
         (false, false) => {
             let why = "cannot be specified in combination with resourceAttributes";
@@ -131,7 +132,8 @@ fn user(spec: &Value) -> User {
 /// Asks the authorizer and fills in the status.
 async fn answer(request: &ApiRequest<'_>, user: &User, review: &mut Value) {
     let spec = &review["spec"];
-    let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
+    let resource = &spec["resourceAttributes"];
+    let path = &spec["nonResourceAttributes"];
     let text = |value: &'_ Value, field: &str| value[field].as_str().unwrap_or("").to_string();
     let (selector, problem) = field_selector(&resource["fieldSelector"]);
     let labels = label_selector(&resource["labelSelector"]);

@@ -14,7 +14,9 @@ pub fn own(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<()> {
     if namespace.is_empty() {
         return Err(StatusError::bad_request("no namespace on request"));
     }
-    let (mut resources, mut paths, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+    let mut resources = Vec::new();
+    let mut paths = Vec::new();
+    let mut problems = Vec::new();
     let mut incomplete = false;
     for mode in request.access.authorizer.modes() {
         match mode {

@@ -141,7 +141,8 @@ pub struct Reservation<'a> {
 impl Reservation<'_> {
     /// Never waits: requests that each hold a part of their body would wait for each other.
     fn grow_to(&mut self, bytes: usize) -> ApiResult<()> {
-        let (more, max_body) = (bytes - self.bytes, self.budget.max_body);
+        let more = bytes - self.bytes;
+        let max_body = self.budget.max_body;
         let mut usage = self.budget.usage.lock();
         let own = usage.by_user.get(self.user).copied().unwrap_or(0) + more;
         let bodies = if own <= max_body / SMALL_SHARE { 2 * TOTAL_BODIES } else { TOTAL_BODIES };

@@ -62,10 +62,12 @@ impl Client {
 
     /// The identity for a request that arrives now.
     pub fn identity(&self, authenticator: &Authenticator, registry: &Registry) -> Arc<ConnectionIdentity> {
-        let (now, mut verified) = (SystemTime::now(), self.verified.lock());
+        let now = SystemTime::now();
+        let mut verified = self.verified.lock();
         let generation = self.tls.generation();
         if now >= verified.1 || generation != verified.2 {
-            let (mut certificate, is_proxy) = (self.tls.client(&self.chain), authenticator.is_proxy(&self.chain));
+            let mut certificate = self.tls.client(&self.chain);
+            let is_proxy = authenticator.is_proxy(&self.chain);
             if let (ClientCertificate::User(user), false) = (&mut certificate, self.reads_uid)
                 && !user.uid.starts_with(UID_PREFIX)
             {

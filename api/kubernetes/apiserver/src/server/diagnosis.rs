@@ -45,7 +45,8 @@ static START: Metric = Metric::gauge("process_start_time_seconds", &[], "Start o
 /// # Errors
 /// 404 for a page that does not exist or is switched off, 406 for a form that it does not have.
 pub async fn answer(server: &ServerState, info: &RequestInfo<'_>, parts: &Parts) -> ApiResult<Response<Body>> {
-    let (config, features) = (&server.cluster.config, &server.cluster.config.features);
+    let config = &server.cluster.config;
+    let features = &server.cluster.config.features;
     if info.path == "/metrics" {
         let sizes = store_sizes(server).await;
         return Ok(exposition(config.metric_filter.apply(metrics(server) + &sizes.text())));
@@ -92,7 +93,8 @@ fn exposition(text: String) -> Response<Body> {
 }
 
 fn metrics(server: &ServerState) -> String {
-    let (mut load, mut current) = (server.limits.in_flight(), Registry::default());
+    let mut load = server.limits.in_flight();
+    let mut current = Registry::default();
     if let Some(flow) = &server.flow {
         let more = flow.load();
         for kind in 0..2 {

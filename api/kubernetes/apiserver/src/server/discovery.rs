@@ -97,7 +97,8 @@ fn group_entry(ServedGroup { name, versions }: &ServedGroup<'_>) -> Value {
 /// [`resource_entries`] with a hash of the version in which objects are stored. Clients notice by it when that changes.
 fn entries_with_hash(served: &Served) -> Vec<Value> {
     let mut entries = resource_entries(&served.resource);
-    let (Resource { group, kind, .. }, stored) = (&*served.storage.resource, served.storage_version());
+    let Resource { group, kind, .. } = &*served.storage.resource;
+    let stored = served.storage_version();
     let hash = Sha256::digest(format!("{group}/{}/{kind}", stored.rsplit('/').next().unwrap_or_default()));
     if !served.resource.unstored && features::enabled(Feature::StorageVersionHash) {
         entries[0]["storageVersionHash"] = STANDARD.encode(&hash[..8]).into();

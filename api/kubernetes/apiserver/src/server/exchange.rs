@@ -42,7 +42,8 @@ pub async fn answer(
     internal: bool,
 ) -> Response<Body> {
     let started = Instant::now();
-    let (catalog, uri) = (gateway.cluster.catalog.load_full(), parts.uri.clone());
+    let catalog = gateway.cluster.catalog.load_full();
+    let uri = parts.uri.clone();
     let path = DecodedPath::new(uri.path());
     let mut info = RequestInfo::new(&catalog, &parts.method, &path, uri.query());
     if let Route::Resource(Target { served, .. }) = &info.route
@@ -50,13 +51,17 @@ pub async fn answer(
     {
         info.route = Route::Unknown;
     }
-    let (label, own_path, has_secrets) = (RequestLabels::of(&parts, &info), info.own_path(), info.has_secrets());
+    let label = RequestLabels::of(&parts, &info);
+    let own_path = info.own_path();
+    let has_secrets = info.has_secrets();
     let trail = gateway.audit.as_ref().and_then(|audit| AuditTrail::begin(audit, sender, &parts, &info));
     let wishes = Presentation::of(&parts.headers, &info, &gateway.cluster.config.features);
     let deadline = started + gateway.cluster.config.request_timeout;
     let budgets = (!internal).then_some(&gateway.responses);
     let delivery = Delivery::new(budgets, gateway.cluster.config.request_timeout, info.span());
-    let (notes, is_authorized, class) = (Notes::default(), false, None);
+    let notes = Notes::default();
+    let is_authorized = false;
+    let class = None;
     let mut exchange = Exchange {
         gateway,
         catalog: &catalog,
@@ -102,7 +107,8 @@ pub async fn answer(
     exchange.class.iter().for_each(|class| class.write_headers(headers));
     headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
-    let (status, is_terminated) = (response.status(), failure.as_ref().is_some_and(is_termination));
+    let status = response.status();
+    let is_terminated = failure.as_ref().is_some_and(is_termination);
     gateway.metrics.observe(label, Outcome { status, took: started.elapsed(), waited, is_terminated });
     if exchange.parts.method == Method::HEAD {
         *response.body_mut() = full(Bytes::new());
@@ -143,7 +149,8 @@ struct Exchange<'a> {
 
 impl Exchange<'_> {
     async fn run(&mut self, info: RequestInfo<'_>, body: RequestBody) -> ApiResult<Response<Body>> {
-        let (gateway, sender) = (self.gateway, self.sender);
+        let gateway = self.gateway;
+        let sender = self.sender;
         if let Some(trail) = &mut self.trail {
             Box::pin(trail.confirm_start()).await?;
         }
@@ -187,7 +194,9 @@ impl Exchange<'_> {
             }
         };
         let has_protobuf = matches!(target.served.resource.object, ObjectType::BuiltIn(_));
-        let (parts, notes, internal) = (&self.parts, &self.notes, self.internal);
+        let parts = &self.parts;
+        let notes = &self.notes;
+        let internal = self.internal;
         let is_reply =
             matches!(target.subresource, Some(Subresource::Binding | Subresource::Eviction | Subresource::Token));
         let table = !is_reply && target.served.resource.allows("get");
@@ -210,7 +219,8 @@ impl Exchange<'_> {
                  application/yaml",
             ));
         }
-        let (verb, query) = (info.verb, info.query);
+        let verb = info.verb;
+        let query = info.query;
         let request = ApiRequest {
             cluster: &gateway.cluster,
             access: &gateway.access,
@@ -297,7 +307,9 @@ impl Exchange<'_> {
 
     /// Answers a path that is no resource of the catalog.
     async fn answer_path(&mut self, user: &User, info: RequestInfo<'_>, body: &Bytes) -> ApiResult<Response<Body>> {
-        let (gateway, catalog, parts) = (self.gateway, self.catalog, &self.parts);
+        let gateway = self.gateway;
+        let catalog = self.catalog;
+        let parts = &self.parts;
         if let Some(api) = gateway.aggregator.route(catalog, &info) {
             let request = ForwardedRequest { user, parts, body, info: &info };
             return aggregator::forward(&gateway.cluster, &gateway.aggregator, &api, request).await;
@@ -325,7 +337,8 @@ impl Exchange<'_> {
     /// meanwhile, expired lists, and disruption budgets. Messages of handlers and webhooks about a client's mistake
     /// quote its objects, so only their reason is logged.
     fn log_failure(&self, path: &str, has_secrets: bool, failure: &StatusError) {
-        let (user, verb) = (&*self.sender.name, self.parts.method.as_str());
+        let user = &*self.sender.name;
+        let verb = self.parts.method.as_str();
         let is_safe = !self.is_authorized || (failure.code().is_server_error() && !has_secrets);
         let message = if is_safe { failure.message() } else { failure.reason() };
         match failure.code().as_u16() {

@@ -52,7 +52,8 @@ fn describe<'a>(user: &'a User, info: &'a RequestInfo<'_>) -> FlowRequest<'a> {
 
 fn cost(info: &RequestInfo<'_>) -> Cost {
     let Route::Resource(target) = &info.route else { return Cost::Single };
-    let (cache, query) = (&target.served.storage.cache, &info.query);
+    let cache = &target.served.storage.cache;
+    let query = &info.query;
     let begins_with_list = || query.flag("sendInitialEvents") || matches!(query.get("resourceVersion"), "" | "0");
     match info.verb {
         "get" => Cost::Single,

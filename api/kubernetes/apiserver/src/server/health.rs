@@ -38,7 +38,8 @@ pub async fn answer(gateway: &ServerState, path: &str, query: &Query) -> Respons
             None => text(StatusCode::NOT_FOUND, "404 page not found\n".into()),
         };
     }
-    let (mut report, mut is_healthy) = (String::new(), true);
+    let mut report = String::new();
+    let mut is_healthy = true;
     for (name, result) in &checks {
         if is_excluded(name) {
             report += &format!("[+]{name} excluded: ok\n");

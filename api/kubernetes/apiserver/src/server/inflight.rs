@@ -56,7 +56,8 @@ impl InflightLimits {
         if let Ok(permit) = permits.clone().try_acquire_owned() {
             return Ok(permit);
         }
-        let (own, other) = (&self.waiting[usize::from(is_write)], &self.waiting[usize::from(!is_write)]);
+        let own = &self.waiting[usize::from(is_write)];
+        let other = &self.waiting[usize::from(!is_write)];
         let already = own.fetch_add(1, Ordering::Relaxed) + other.load(Ordering::Relaxed);
         let _waiting = Waiting(own);
         if already >= self.max_waiting {

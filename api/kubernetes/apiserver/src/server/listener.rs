@@ -109,7 +109,8 @@ impl Gateway {
         let cut = CancellationToken::new();
         while let Some(Accepted { stream, place, .. }) = shutdown.run_until_cancelled(listener.accept()).await {
             // Each poll of a token takes its lock, so connections do not share one.
-            let (shutdown, cut) = (shutdown.child_token(), cut.child_token());
+            let shutdown = shutdown.child_token();
+            let cut = cut.child_token();
             let connection = Connection { gateway: self.clone(), extension: extension.clone(), shutdown };
             let tls = tls.clone();
             connections.spawn(async move {
@@ -200,7 +201,8 @@ impl Connection {
         limits.send_timeout = self.gateway.0.cluster.config.request_timeout;
         limits.max_streams = MAX_STREAMS;
 
-        let (shutdown, connection) = (self.shutdown.clone(), Arc::new(self));
+        let shutdown = self.shutdown.clone();
+        let connection = Arc::new(self);
         let service = move |request| connection.clone().respond(&client, request);
         Some(limits.serve_tls(stream, service, shutdown))
     }

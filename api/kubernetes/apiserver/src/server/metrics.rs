@@ -61,7 +61,8 @@ impl RequestLabels {
             Route::Bindings(_) => (&*BINDINGS, None),
             _ => {
                 let path = COUNTED_PATHS.into_iter().find(|path| *path == info.path).unwrap_or("");
-                let (verb, resource) = (verb_name(&parts.method), NO_RESOURCE.clone());
+                let verb = verb_name(&parts.method);
+                let resource = NO_RESOURCE.clone();
                 return RequestLabels { verb, resource, subresource: path, scope: "", dry_run: "" };
             }
         };
@@ -140,7 +141,8 @@ impl Default for Metrics {
 impl Metrics {
     /// Counts one answered request. Watches count when they are opened.
     pub fn observe(&self, label: RequestLabels, outcome: Outcome) {
-        let (is_watch, is_dry) = (label.verb == "WATCH", !label.dry_run.is_empty());
+        let is_watch = label.verb == "WATCH";
+        let is_dry = !label.dry_run.is_empty();
         let mut requests = self.requests.lock();
         let stats = requests.entry(label).or_default();
         *stats.codes.entry(outcome.status.as_u16()).or_default() += 1;

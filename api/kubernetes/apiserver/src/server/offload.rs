@@ -96,7 +96,8 @@ impl Offload {
             return work.await;
         }
         let mut threads = share.map(|share| PollSemaphore::new(share.threads.clone()));
-        let (mut permits, mut own) = (PollSemaphore::new(self.all.clone()), None);
+        let mut permits = PollSemaphore::new(self.all.clone());
+        let mut own = None;
         poll_fn(|context| {
             if let Some(threads) = threads.as_mut().filter(|_| own.is_none()) {
                 own = ready!(threads.poll_acquire(context));
@@ -130,7 +131,8 @@ pub async fn run_with_webhook<F: Future>(is_long: bool, mut work: Pin<&mut F>) -
 
 /// Most objects that a list or the start of a watch reads.
 fn most_objects(request: &ApiRequest<'_>) -> usize {
-    let (query, all) = (&request.query, request.cache().len());
+    let query = &request.query;
+    let all = request.cache().len();
     let selector = Selector::of(&request.target.served, query).unwrap_or_default();
     if selector.name().is_some() {
         return 1;
@@ -158,7 +160,8 @@ pub fn is_bulk(request: &ApiRequest<'_>) -> bool {
 
 /// Whether handling a request may take long. Handing a thread over costs more than most requests do.
 pub fn is_long(request: &ApiRequest<'_>) -> bool {
-    let (cache, length) = (request.cache(), request.body.len());
+    let cache = request.cache();
+    let length = request.body.len();
     let is_yaml = || negotiation::content_type(&request.parts.headers).ends_with("yaml");
     if length >= LARGE_OBJECT || (length >= LARGE_YAML && is_yaml()) {
         return true;
@@ -212,7 +215,8 @@ mod tests {
         let offload = Offload { cores: 1, ..Offload::default() };
         let mut unsent: Vec<_> = (0..MIN_TURNS).map(|_| at_once(&offload, "flood", true).unwrap()).collect();
         assert!(at_once(&offload, "flood", true).is_none());
-        let (share, began) = (offload.share("flood"), tokio::time::Instant::now());
+        let share = offload.share("flood");
+        let began = tokio::time::Instant::now();
         unsent.pop();
         let _of_the_sent_list = share.turns.acquire().await;
         let _of_a_stalled_list = share.turns.acquire().await;

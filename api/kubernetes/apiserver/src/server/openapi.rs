@@ -133,7 +133,8 @@ fn documents(
     apis: &[Arc<AggregatedApi>],
     known: Option<&Documents>,
 ) -> Arc<Documents> {
-    let (mut added, mut only_v3) = (BTreeMap::new(), BTreeMap::new());
+    let mut added = BTreeMap::new();
+    let mut only_v3 = BTreeMap::new();
     // Custom resources in a built-in version are not served.
     for entry in catalog.versions().iter().filter(|entry| !entry.is_builtin()) {
         let is_custom = |resource: &&Arc<Resource>| matches!(resource.object, ObjectType::Custom(_));
@@ -172,7 +173,8 @@ fn documents(
 
 impl OpenApiCache {
     fn get(&self, catalog: &Arc<Catalog>, apis: &Arc<Vec<Arc<AggregatedApi>>>) -> Arc<Documents> {
-        let (of_catalog, of_apis) = (Arc::downgrade(catalog), Arc::downgrade(apis));
+        let of_catalog = Arc::downgrade(catalog);
+        let of_apis = Arc::downgrade(apis);
         let mut cached = self.current.lock();
         if let Some(current) = &*cached
             && current.catalog.ptr_eq(&of_catalog)
@@ -204,7 +206,8 @@ impl OpenApiCache {
         info: &RequestInfo<'_>,
         parts: &http::request::Parts,
     ) -> ApiResult<Response<Body>> {
-        let (route, documents) = (&info.route, self.get(catalog, apis));
+        let route = &info.route;
+        let documents = self.get(catalog, apis);
         let is_protobuf = matches!(route, Route::OpenApiV2) && negotiation::wants(&parts.headers, PROTOBUF);
         if !is_protobuf {
             negotiation::accept(&parts.headers, negotiation::Offer { protobuf: false, ..negotiation::Offer::PLAIN })?;

@@ -194,7 +194,8 @@ mod tests {
     fn indentation_does_not_depend_on_the_pieces() {
         let value = serde_json::json!({"a": [1, {"b": "x\\\"{,:] "}, [], {}], "c": {"d": null}, "e\\": ""});
         for size in [1, 3, 100] {
-            let (mut indenter, text) = (Indenter::default(), value.to_string());
+            let mut indenter = Indenter::default();
+            let text = value.to_string();
             let pieces =
                 text.as_bytes().chunks(size).flat_map(|piece| BodyFilter::write(&mut indenter, piece).unwrap());
             assert_eq!(String::from_utf8(pieces.collect()).unwrap(), format!("{value:#}"));

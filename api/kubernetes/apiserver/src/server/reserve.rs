@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn the_reserve_gets_work_only_while_the_first_thread_is_saturated() {
-        let (mut now, mut busy) = (Instant::now(), Duration::ZERO);
+        let mut now = Instant::now();
+        let mut busy = Duration::ZERO;
         let mut balance = Balance::new(now);
         let mut parts_after = |windows: u32, load: f64| {
             (now, busy) = (now + WINDOW * windows, busy + (WINDOW * windows).mul_f64(load));
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn work_on_the_reserve_returns_its_result_and_ends_with_its_future() {
-        let (first, reserve) = (with_threads(1).unwrap(), with_threads(1).unwrap());
+        let first = with_threads(1).unwrap();
+        let reserve = with_threads(1).unwrap();
         let run = |work: BoxFuture<'static, u8>| run_on(&reserve, work, || 0);
         assert_eq!(first.block_on(run(Box::pin(async { 7 }))), 7);
         assert_eq!(first.block_on(run(Box::pin(async { panic!("a planted fault") }))), 0);

@@ -30,7 +30,8 @@ pub(crate) async fn answer(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
         }
         Method::PATCH => match handlers::patch_kind(request)? {
             PatchKind::Apply => {
-                let (config, force) = (handlers::configuration(request)?, request.query.flag("force"));
+                let config = handlers::configuration(request)?;
+                let force = request.query.flag("force");
                 write(request, |live| normalized(field_manager(request).apply(Some(live), &config, force)?.object))
                     .await?
             }

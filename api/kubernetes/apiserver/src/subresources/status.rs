@@ -45,7 +45,8 @@ const MAX_ATTEMPTS: usize = 2;
 /// # Errors
 /// Those of the store.
 pub(crate) async fn write(request: &ApiRequest<'_>, how: Option<PatchKind>) -> ApiResult<Option<Response<Body>>> {
-    let (target, cluster) = (&request.target, request.cluster);
+    let target = &request.target;
+    let cluster = request.cluster;
     if target.subresource != Some(Subresource::Status)
         || target.resource().strategy.status_inputs.is_none()
         || !target.served.is_stored()
@@ -146,7 +147,8 @@ fn patched(request: &ApiRequest<'_>, entry: &Entry, how: Option<PatchKind>) -> O
     }
     let mut edits = Vec::with_capacity(4);
     if let Some([_, new]) = &annotations {
-        let (text, first) = (new["annotations"].to_string(), metadata.start + 1);
+        let text = new["annotations"].to_string();
+        let first = metadata.start + 1;
         // No member of metadata sorts before this one.
         edits.push(match annotated.is_empty() {
             true => Edit { at: first..first, text: format!("\"annotations\":{text},") },

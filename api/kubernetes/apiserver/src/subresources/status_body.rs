@@ -24,7 +24,8 @@ impl StatusBody {
             Some(Value::Object(metadata)) => metadata,
             Some(_) => return None,
         };
-        let (uid, version) = (metadata.remove("uid"), metadata.remove("resourceVersion"));
+        let uid = metadata.remove("uid");
+        let version = metadata.remove("resourceVersion");
         let annotations = match metadata.remove("annotations") {
             None => None,
             Some(Value::Object(annotations)) => Some(strings(annotations)?),
@@ -40,12 +41,14 @@ impl StatusBody {
     pub fn of_replacement(body: &[u8], served: &str) -> Option<StatusBody> {
         // Go's encoder ends an object with a line feed.
         let body = std::str::from_utf8(body.strip_suffix(b"\n").unwrap_or(body)).ok()?;
-        let (mut sent, mut stored) = (MemberTexts::read(body)?, MemberTexts::read(served)?);
+        let mut sent = MemberTexts::read(body)?;
+        let mut stored = MemberTexts::read(served)?;
         let (status, _) = (sent.take("status")?, stored.take("status"));
         let mut sent_metadata = MemberTexts::read(sent.take("metadata")?)?;
         let mut stored_metadata = MemberTexts::read(stored.take("metadata")?)?;
         let (annotations, before) = (sent_metadata.take("annotations"), stored_metadata.take("annotations"));
-        let (entries, stored_entries) = (sent_metadata.take("managedFields"), stored_metadata.take("managedFields"));
+        let entries = sent_metadata.take("managedFields");
+        let stored_entries = stored_metadata.take("managedFields");
         if sent_metadata != stored_metadata || sent != stored || (entries.is_some() && entries != stored_entries) {
             return None;
         }
@@ -73,7 +76,8 @@ struct MemberTexts<'a>(Vec<(&'a [u8], &'a str)>);
 impl<'a> MemberTexts<'a> {
     /// `None` for an empty object, a duplicate name, or anything but one comma between two members.
     fn read(object: &'a str) -> Option<MemberTexts<'a>> {
-        let (mut members, mut end) = (Vec::with_capacity(16), 0);
+        let mut members = Vec::with_capacity(16);
+        let mut end = 0;
         for (name, range) in json_scan::members(object.as_bytes(), 0) {
             let separator = if end == 0 { b'{' } else { b',' };
             if object.as_bytes().get(end) != Some(&separator) || range.start != end + name.len() + r#","":"#.len() {

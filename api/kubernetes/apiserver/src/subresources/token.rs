@@ -131,7 +131,8 @@ fn check_names(request: &ApiRequest<'_>, body: &Value, account: &Value) -> ApiRe
             return Err(StatusError::invalid_kind(GROUP, KIND, &target.name, vec![cause]));
         }
     }
-    let (given, uid) = (metadata_text(body, "uid"), metadata_text(account, "uid"));
+    let given = metadata_text(body, "uid");
+    let uid = metadata_text(account, "uid");
     if !given.is_empty() && given != uid {
         let why =
             format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
@@ -155,7 +156,9 @@ fn check_expiration(seconds: i64) -> ApiResult<()> {
 async fn bind(request: &ApiRequest<'_>, reference: &Value, claims: &mut KubernetesClaims) -> ApiResult<()> {
     let core = &request.cluster.core;
     let text = |field: &str| reference[field].as_str().unwrap_or("");
-    let (version, kind, name) = (text("apiVersion"), text("kind"), text("name"));
+    let version = text("apiVersion");
+    let kind = text("kind");
+    let name = text("name");
     let namespace = request.target.namespace.as_str();
     let found = match (version.contains('/'), kind) {
         (false, "Pod") => {

@@ -54,7 +54,8 @@ async fn admission_reads_subjects_as_authentication_does() {
 
 #[test]
 fn certificates_name_the_user_that_go_reads() {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let serving = Authority::ephemeral().unwrap().admin().unwrap();
     let tls = ServerTls::new(&serving, &params.self_signed(&key).unwrap().pem()).unwrap();
@@ -90,7 +91,8 @@ async fn with_proxies() -> Cluster {
 /// The user of a request with its groups, or the status code, and the names of the headers that remain.
 async fn authenticate(cluster: &Cluster, connection: &ConnectionIdentity, headers: &[(&str, &str)]) -> String {
     let pairs = headers.iter().map(|(name, value)| (name.parse::<http::HeaderName>().unwrap(), value.parse().unwrap()));
-    let (mut parts, state) = (http::Request::new(()).into_parts().0, &cluster.gateway.0);
+    let mut parts = http::Request::new(()).into_parts().0;
+    let state = &cluster.gateway.0;
     parts.headers = pairs.collect::<HeaderMap>();
     match state.access.authenticator.authenticate(&state.cluster, connection, &mut parts).await {
         Ok(user) => format!("{} {} {:?}", user.name, user.groups.join(","), parts.headers.keys().collect::<Vec<_>>()),
@@ -117,7 +119,8 @@ async fn credentials_and_claimed_users_end_at_authentication() {
 
 #[tokio::test]
 async fn malformed_tokens_are_refused_and_subprotocols_count_for_websockets_only() {
-    let (cluster, plain) = (with_proxies().await, ConnectionIdentity::default());
+    let cluster = with_proxies().await;
+    let plain = ConnectionIdentity::default();
     assert_eq!(authenticate(&cluster, &plain, &[("authorization", "Bearer é")]).await, "401");
     let token = format!("base64url.bearer.authorization.k8s.io.{}", URL_SAFE_NO_PAD.encode("abc"));
     for (upgrade, protocols, user) in [

@@ -32,7 +32,8 @@ async fn grant(cluster: &Cluster, name: &str, rule: Value) {
     let mut role = json!({"metadata": {"name": name}, "rules": [rule]});
     role["rules"][0]["apiGroups"] = json!(["certificates.k8s.io"]);
     cluster.post(&format!("{RBAC}/clusterroles"), role).await.ok();
-    let (role, subject) = (json!({"kind": "ClusterRole", "name": name}), json!({"kind": "User", "name": "ada"}));
+    let role = json!({"kind": "ClusterRole", "name": name});
+    let subject = json!({"kind": "User", "name": "ada"});
     let binding = json!({"metadata": {"name": name}, "roleRef": role, "subjects": [subject]});
     cluster.post(&format!("{RBAC}/clusterrolebindings"), binding).await.ok();
     // A list waits for the cache, which authorization reads.
@@ -74,7 +75,8 @@ async fn a_beta_version_needs_its_gate_and_shares_the_objects_of_v1() {
 #[tokio::test]
 async fn a_trust_bundle_has_authorities_and_needs_the_consent_of_its_signer() {
     let cluster = with_beta(&[Feature::ClusterTrustBundle]).await;
-    let (path, key) = (format!("{CERTIFICATES}/clustertrustbundles"), KeyPair::generate().unwrap());
+    let path = format!("{CERTIFICATES}/clustertrustbundles");
+    let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     let leaf = params.self_signed(&key).unwrap().pem();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -88,7 +90,8 @@ async fn a_trust_bundle_has_authorities_and_needs_the_consent_of_its_signer() {
     ] {
         cluster.post(&path, refused).await.fails_with(422, why);
     }
-    let (ada, body) = (User::new("ada", &[]), bundle("a.io:b:c", &authority).to_string());
+    let ada = User::new("ada", &[]);
+    let body = bundle("a.io:b:c", &authority).to_string();
     grant(&cluster, "write", json!({"verbs": ["create"], "resources": ["clustertrustbundles"]})).await;
     cluster.send_as(&ada, Method::POST, &path, JSON, &body).await.fails_with(403, "not permitted to attest");
     grant(&cluster, "attest", json!({"verbs": ["attest"], "resources": ["signers"], "resourceNames": ["a.io/*"]}))
@@ -99,8 +102,8 @@ async fn a_trust_bundle_has_authorities_and_needs_the_consent_of_its_signer() {
 #[tokio::test]
 async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
     let cluster = with_beta(&[Feature::PodCertificateRequest]).await;
-    let (path, key) =
-        (format!("{CERTIFICATES}/namespaces/default/podcertificaterequests"), KeyPair::generate().unwrap());
+    let path = format!("{CERTIFICATES}/namespaces/default/podcertificaterequests");
+    let key = KeyPair::generate().unwrap();
     let stub = CertificateParams::default().serialize_request(&key).unwrap();
     let mut spec = json!({"signerName": "a.io/b", "stubPKCS10Request": STANDARD.encode(stub.der())});
     let volume = json!({"name": "v", "projected": {"sources": [{"podCertificate": {"signerName": "a.io/b"}}]}});
@@ -147,9 +150,11 @@ async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
             "conditions": [{"type": "Issued", "status": "True", "reason": "R", "lastTransitionTime": timestamp::now()}],
         }})
     };
-    let (status, ada) = (format!("{own}/status"), User::new("ada", &[]));
+    let status = format!("{own}/status");
+    let ada = User::new("ada", &[]);
     grant(&cluster, "write", json!({"verbs": ["patch"], "resources": ["podcertificaterequests/status"]})).await;
-    let (media, body) = ("application/merge-patch+json", issued(&key).to_string());
+    let media = "application/merge-patch+json";
+    let body = issued(&key).to_string();
     cluster.send_as(&ada, Method::PATCH, &status, media, &body).await.fails_with(422, "is not permitted to \"sign\"");
     let wrong = issued(&KeyPair::generate().unwrap());
     cluster.merge(&status, wrong).await.fails_with(422, "was not issued to the requested public key");

@@ -138,7 +138,8 @@ async fn patches_retry_unless_they_name_a_version() {
     let path = format!("{MAPS}/a");
     let writers: Vec<_> = (0..20)
         .map(|number| {
-            let (cluster, path) = (cluster.clone(), path.clone());
+            let cluster = cluster.clone();
+            let path = path.clone();
             tokio::spawn(async move { cluster.merge(&path, json!({"data": {format!("k{number}"): "x"}})).await.ok() })
         })
         .collect();
@@ -367,7 +368,8 @@ async fn an_object_stays_what_it_is() {
         assert_eq!(cluster.put(&path, update).await.code, 400);
     }
     // What an earlier version stored under another name is repaired by the next patch.
-    let (key, revision) = (Bytes::from_static(b"/registry/configmaps/default/a"), cluster.store.revision());
+    let key = Bytes::from_static(b"/registry/configmaps/default/a");
+    let revision = cluster.store.revision();
     let mut broken = config_map("a");
     broken["apiVersion"] = json!("v0");
     cluster.store.put(key, broken.to_string().into(), revision, 0).await.unwrap();

@@ -106,7 +106,8 @@ async fn a_status_in_process_is_patched_like_any_other() {
     let condition = |kind: &str, status: &str| json!({"type": kind, "status": status, "lastProbeTime": null});
     for (how, directive) in [("strategic-merge-patch", "$patch"), ("merge-patch", "reason")] {
         let media = format!("application/{how}+json");
-        let (ours, theirs) = (component.create(&generated()).await, component.create(&generated()).await);
+        let ours = component.create(&generated()).await;
+        let theirs = component.create(&generated()).await;
         let path = |pod: &Value| format!("{PODS}/{}/status", pod["metadata"]["name"].as_str().unwrap());
         for pod in [&ours, &theirs] {
             let status = json!({"status": {"phase": "Unknown", "hostIP": "10.1.0.9", "message": "kept"}});
@@ -202,7 +203,8 @@ async fn a_status_in_process_is_checked_like_any_other() {
     let controllers = "/api/v1/namespaces/default/replicationcontrollers";
     cluster.post(controllers, replicas).await.ok();
     cluster.post(PODS, pod("p")).await.ok();
-    let (of_pod, of_controller) = (format!("{PODS}/p/status"), format!("{controllers}/r/status"));
+    let of_pod = format!("{PODS}/p/status");
+    let of_controller = format!("{controllers}/r/status");
     for (path, patch, code, warned) in [
         (&of_pod, r#"{"status":{"qosClass":"Guaranteed"}}"#, 422, 0),
         (&of_pod, r#"{"status":{"podIPs":[{"ip":"none"}]}}"#, 422, 0),
@@ -262,7 +264,8 @@ async fn a_usual_binding_ends_like_any_other() {
         cluster.post("/api/v1/namespaces", json!({"metadata": {"name": case}})).await.ok();
         let pods = format!("/api/v1/namespaces/{case}/pods");
         for name in ["a", "b"] {
-            let (path, media) = (format!("{pods}/{name}?fieldManager=m"), "application/apply-patch+yaml");
+            let path = format!("{pods}/{name}?fieldManager=m");
+            let media = "application/apply-patch+yaml";
             match case {
                 "applied" => cluster.send(Method::PATCH, &path, media, pod(name).to_string()).await.ok(),
                 _ => cluster.post(&pods, pod(name)).await.ok(),

@@ -42,7 +42,8 @@ async fn a_document_changes_with_its_group_only() {
     let cluster = Cluster::new().await;
     cluster.post(DEFINITIONS, definition("a.example.com", "Tab", "x")).await.ok();
     cluster.post(DEFINITIONS, definition("b.example.com", "Tab", "x")).await.ok();
-    let (a, b) = (url(&cluster, "a.example.com").await, url(&cluster, "b.example.com").await);
+    let a = url(&cluster, "a.example.com").await;
+    let b = url(&cluster, "b.example.com").await;
     let kept = cluster.get(&a).await;
     assert!(kept.headers[header::CACHE_CONTROL].to_str().unwrap().contains("immutable"));
     let everything = cluster.get("/openapi/v2").await;

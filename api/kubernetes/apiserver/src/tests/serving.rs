@@ -78,7 +78,8 @@ async fn an_open_connection_follows_the_validity_of_its_certificate() {
     let key = KeyPair::from_pem(&std::fs::read_to_string(directory.path().join("ca.key")).unwrap()).unwrap();
     let issuer = Issuer::from_ca_cert_pem(server.authority.certificate(), key).unwrap();
     let client = |seconds: std::ops::Range<i64>| {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");
         let after = |seconds| time::OffsetDateTime::now_utc() + time::Duration::seconds(seconds);
         (params.not_before, params.not_after) = (after(seconds.start), after(seconds.end));
@@ -87,7 +88,8 @@ async fn an_open_connection_follows_the_validity_of_its_certificate() {
     };
     // Both connections must begin before the change, which takes another attempt on a slow machine.
     for seconds in [2, 5, 15] {
-        let (expiring, early) = (client(-60..seconds), client(seconds..600));
+        let expiring = client(-60..seconds);
+        let early = client(seconds..600);
         let codes = async || (get(&expiring, MAPS).await.0, get(&early, MAPS).await.0);
         if codes().await == (200, 401) {
             return poll::until(async || codes().await == (401, 200)).await;
@@ -296,13 +298,15 @@ async fn a_watch_over_a_websocket_has_one_event_in_each_message() {
         let (near, far) = tokio::io::duplex(1 << 16);
         let gateway = cluster.gateway.clone();
         let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
-            let (gateway, request) = (gateway.clone(), request.map(|_| Bytes::new()));
+            let gateway = gateway.clone();
+            let request = request.map(|_| Bytes::new());
             async move { Ok::<_, std::convert::Infallible>(gateway.handle(&admin(), request).await) }
         });
         let connection =
             hyper::server::conn::http1::Builder::new().serve_connection(hyper_util::rt::TokioIo::new(far), service);
         tokio::spawn(connection.with_upgrades());
-        let (mut stream, mut head) = (near, Vec::new());
+        let mut stream = near;
+        let mut head = Vec::new();
         let handshake = format!(
             "GET /api/v1/watch/namespaces/default/configmaps HTTP/1.1\r\nHost: a\r\nAccept: {accept}\r\n\
              Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: a\r\n\r\n"

@@ -51,7 +51,8 @@ async fn run_cases(section: &str) {
     let cases = all[section].as_array().unwrap();
     for (at, case) in cases.iter().enumerate() {
         let base = &all["bases"][case["base"].as_str().unwrap()];
-        let (path, name) = (base["path"].as_str().unwrap(), format!("case-{at}"));
+        let path = base["path"].as_str().unwrap();
+        let name = format!("case-{at}");
         let mut object = merged(base["object"].clone(), case.get("create").unwrap_or(&json!({})));
         object["metadata"]["name"] = name.as_str().into();
         let mut reply = cluster.post(path, object).await;
@@ -135,7 +136,8 @@ async fn the_spec_of_a_signing_request_never_changes() {
 async fn only_the_approval_decides_a_signing_request_and_only_once() {
     let cluster = Cluster::new().await;
     cluster.post(REQUESTS, signing_request("a")).await.ok();
-    let (approval, status) = (format!("{REQUESTS}/a/approval"), format!("{REQUESTS}/a/status"));
+    let approval = format!("{REQUESTS}/a/approval");
+    let status = format!("{REQUESTS}/a/status");
     let reply = cluster.merge(&status, conditions(&["Approved"])).await;
     assert_invalid(&reply, "updates may not add a condition of type \"Approved\"");
     let denied = cluster.merge(&approval, conditions(&["Denied"])).await.ok();

@@ -192,7 +192,8 @@ async fn the_audit_log_tells_what_happened() {
 #[tokio::test]
 async fn a_node_gets_the_audiences_of_the_drivers_of_its_volumes() {
     let cluster = Cluster::with(Config { enabled_admission_plugins: vec!["NodeRestriction".into()], ..config() }).await;
-    let (pods, drivers) = ("/api/v1/namespaces/default/pods", "/apis/storage.k8s.io/v1/csidrivers");
+    let pods = "/api/v1/namespaces/default/pods";
+    let drivers = "/apis/storage.k8s.io/v1/csidrivers";
     cluster.post(ACCOUNTS, json!({"metadata": {"name": "robot"}})).await.ok();
     let spec = json!({
         "nodeName": "n", "serviceAccountName": "robot", "containers": [{"name": "c", "image": "i"}],
@@ -201,7 +202,8 @@ async fn a_node_gets_the_audiences_of_the_drivers_of_its_volumes() {
     let uid = cluster.post(pods, json!({"metadata": {"name": "p"}, "spec": spec})).await.ok()["metadata"]["uid"].take();
     // A list waits for the cache, which admission reads.
     cluster.get(pods).await.ok();
-    let (node, path) = (User::new("system:node:n", &["system:nodes"]), format!("{ACCOUNTS}/robot/token"));
+    let node = User::new("system:node:n", &["system:nodes"]);
+    let path = format!("{ACCOUNTS}/robot/token");
     let ask = async |audience: &str| {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid});
         let body = json!({"spec": {"audiences": [audience], "boundObjectRef": pod}}).to_string();

@@ -41,7 +41,8 @@ async fn autoscalers_and_events_have_two_versions() {
 #[tokio::test]
 async fn the_new_version_of_events_has_stricter_rules() {
     let cluster = Cluster::new().await;
-    let (new, core) = ("/apis/events.k8s.io/v1/namespaces/default/events", "/api/v1/namespaces/default/events");
+    let new = "/apis/events.k8s.io/v1/namespaces/default/events";
+    let core = "/api/v1/namespaces/default/events";
     let mut event = json!({
         "metadata": {"name": "e"}, "regarding": {"kind": "Pod", "name": "p", "namespace": "default"}, "note": "hello",
         "reason": "Test", "action": "Run", "eventTime": "2026-01-01T00:00:00.000000Z",

@@ -213,7 +213,8 @@ async fn a_busy_watch_of_a_whole_resource_gets_all_changes_in_order_and_in_batch
     let from = version(&cluster.get(path).await.ok());
     let mut body = cluster.watch(&format!("{path}?watch=1&resourceVersion={from}")).await.body;
     let store = &cluster.store;
-    let (mut written, mut seen) = (0, 0);
+    let mut written = 0;
+    let mut seen = 0;
     let mut write = async |count: usize| {
         for _ in 0..count {
             let value = json!({"metadata": {"name": written.to_string()}}).to_string();
@@ -227,7 +228,8 @@ async fn a_busy_watch_of_a_whole_resource_gets_all_changes_in_order_and_in_batch
     };
     // Returns the number of frames.
     let mut read = async |count: usize| {
-        let (end, mut frames) = (seen + count, 0);
+        let end = seen + count;
+        let mut frames = 0;
         while seen < end {
             let frame = tokio::time::timeout(DEADLINE, body.frame()).await.unwrap().unwrap().unwrap();
             for event in serde_json::Deserializer::from_slice(frame.data_ref().unwrap()).into_iter::<Value>() {

@@ -40,7 +40,8 @@ impl Hook {
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (acceptor, seen) = (acceptor.clone(), seen.clone());
+                let acceptor = acceptor.clone();
+                let seen = seen.clone();
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else { return };
                     let serve = service_fn(move |request: Request<Incoming>| {
@@ -130,8 +131,8 @@ async fn webhooks_change_objects_one_after_another() {
         let seen = request["object"]["data"]["b"].as_str().unwrap_or("none");
         patch(&json!([{"op": "add", "path": "/metadata/labels", "value": {"second": seen}}]))
     });
-    let (first, second) =
-        (first.await, Hook::start(|_| patch(&json!([{"op": "add", "path": "/data/b", "value": "2"}]))).await);
+    let first = first.await;
+    let second = Hook::start(|_| patch(&json!([{"op": "add", "path": "/data/b", "value": "2"}]))).await;
     first.register(&cluster, "mutating", &["configmaps"], json!({"reinvocationPolicy": "IfNeeded"})).await;
     second.register(&cluster, "mutating", &["configmaps"], json!({})).await;
     let made = cluster.post(MAPS, config_map("a")).await.ok();

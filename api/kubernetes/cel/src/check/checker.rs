@@ -227,7 +227,8 @@ impl Checker<'_> {
 
     /// The common type of the keys, and that of the values.
     fn entries(&mut self, entries: &mut [Entry]) -> (Option<Type>, Option<Type>) {
-        let (mut keys, mut values) = (None, None);
+        let mut keys = None;
+        let mut values = None;
         for entry in entries {
             if let Some(key) = entry.key.as_mut().map(|key| self.check(key)) {
                 keys = Some(self.join(keys, key));
@@ -261,7 +262,8 @@ impl Checker<'_> {
             };
             let wanted = self.field(&ty, name, *offset);
             if !self.inference.fits(&wanted, &found) {
-                let (wanted, found) = (wanted.short(), found.short());
+                let wanted = wanted.short();
+                let found = found.short();
                 self.mistake(
                     *offset,
                     format!("expected type of field '{name}' is '{wanted}' but provided type is '{found}'"),
@@ -275,7 +277,8 @@ impl Checker<'_> {
     }
 
     fn comprehension(&mut self, it: &mut Comprehension) -> Type {
-        let (range, accumulated) = (self.check(&mut it.range), self.check(&mut it.initial));
+        let range = self.check(&mut it.range);
+        let accumulated = self.check(&mut it.initial);
         let types = match self.inference.resolve(&range) {
             Type::List(element) if it.variables.len() == 1 => [Type::clone(&element), Type::Dyn],
             Type::List(element) => [Type::Int, Type::clone(&element)],

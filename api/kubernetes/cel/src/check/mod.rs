@@ -47,7 +47,8 @@ impl Checked {
             if issues.is_empty() {
                 literals::check(&tree, false, &mut issues);
             }
-            let (ty, has_mistakes) = (tree.ty.clone(), !issues.is_empty());
+            let ty = tree.ty.clone();
+            let has_mistakes = !issues.is_empty();
             if has_mistakes && dialect != Dialect::Stored {
                 Err(issues)
             } else {

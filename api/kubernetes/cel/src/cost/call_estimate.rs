@@ -74,7 +74,8 @@ fn equality(one: &Operand<'_>, other: &Operand<'_>) -> Option<u64> {
 /// The cost without that of the arguments, and the size of the result if the overload determines it.
 pub fn call(name: &str, overload: &Overload, operands: &[Operand<'_>]) -> (u64, Option<Size>) {
     let size = |at: usize| operands.get(at).and_then(|operand| operand.size).unwrap_or(Size::UNKNOWN);
-    let (first, second) = (size(0), size(1));
+    let first = size(0);
+    let second = size(1);
     let element_type = operands.first().and_then(|first| first.expr.ty.parameters().next());
     let is_text = |ty: &Type| matches!(ty, Type::String | Type::Bytes);
     let new_list = |size: Size, factor: f64| (scaled(size.max, factor).saturating_add(1 + LIST_COST), Some(size));

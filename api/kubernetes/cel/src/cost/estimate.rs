@@ -150,7 +150,9 @@ impl<'s> Estimator<'s> {
     }
 
     fn comprehension(&mut self, it: &'s Comprehension) -> Estimate<'s> {
-        let (range, initial, outer) = (self.estimate(&it.range), self.estimate(&it.initial), self.locals.len());
+        let range = self.estimate(&it.range);
+        let initial = self.estimate(&it.initial);
+        let outer = self.locals.len();
         let is_list = range.contents.map_or(matches!(it.range.ty, Type::List(_)), |contents| contents.is_list);
         let origin = self.inner(range.origin, |sizes| sizes.keys.as_deref().filter(|_| !is_list));
         let key = Estimate { size: range.contents.map(|contents| contents.keys), origin, ..Estimate::default() };
@@ -162,8 +164,9 @@ impl<'s> Estimator<'s> {
         self.locals.push((ACCUMULATOR, initial));
         let variables = if is_list && it.variables.len() == 1 { [value, key] } else { [key, value] };
         self.locals.extend(it.variables.iter().map(String::as_str).zip(variables));
-        let (condition, step, result) =
-            (self.estimate(&it.condition), self.estimate(&it.step), self.estimate(&it.result));
+        let condition = self.estimate(&it.condition);
+        let step = self.estimate(&it.step);
+        let result = self.estimate(&it.result);
         self.locals.truncate(outer);
         let rounds = range.size().max.saturating_mul(sum([condition.cost, step.cost]));
         let cost = sum([range.cost, initial.cost, result.cost, rounds]);
@@ -183,8 +186,8 @@ impl<'s> Estimator<'s> {
                 return Estimate { cost: value.cost.saturating_add(1), origin: Origin::Computed, ..*value };
             }
             ("_?_:_", [condition, one, other]) => {
-                let (cost, size) =
-                    (sum([condition.cost, one.cost.max(other.cost)]), Some(one.size().union(other.size())));
+                let cost = sum([condition.cost, one.cost.max(other.cost)]);
+                let size = Some(one.size().union(other.size()));
                 return Estimate { cost, size, contents: one.contents_with(other), ..result };
             }
             _ => {}

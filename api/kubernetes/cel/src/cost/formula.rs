@@ -135,7 +135,8 @@ impl Formula {
     pub fn before<'v>(self, arguments: &[Value<'v>], meter: &Meter) -> Outcome<u64> {
         let missing = Value::Null;
         let argument = |at: usize| arguments.get(at).unwrap_or(&missing);
-        let (first, second) = (|| size(argument(0)), || size(argument(1)));
+        let first = || size(argument(0));
+        let second = || size(argument(1));
         Ok(match (self, argument(0)) {
             (Formula::Fixed(cost), _) => cost,
             (Formula::Read(times), _) => scaled(first(), times * 0.1),

@@ -101,7 +101,8 @@ impl Clause {
 
     fn print(&self, value: &Value<'_>, meter: &Meter) -> Outcome<String> {
         let whole = |number: i128| {
-            let (sign, magnitude) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
+            let sign = if number < 0 { "-" } else { "" };
+            let magnitude = number.unsigned_abs();
             match self.verb {
                 'b' => format!("{sign}{magnitude:b}"),
                 'o' => format!("{sign}{magnitude:o}"),
@@ -130,8 +131,9 @@ impl Clause {
     }
 
     fn double(&self, number: f64) -> String {
-        let (sign, magnitude, precision) =
-            (if number < 0.0 { "-" } else { "" }, number.abs(), self.precision.unwrap_or(6));
+        let sign = if number < 0.0 { "-" } else { "" };
+        let magnitude = number.abs();
+        let precision = self.precision.unwrap_or(6);
         let text = match self.verb {
             _ if number.is_nan() => "NaN".to_string(),
             _ if number.is_infinite() => format!("{sign}\u{221e}"),

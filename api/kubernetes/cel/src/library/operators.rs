@@ -117,7 +117,8 @@ pub fn add<'v>(one: Value<'v>, other: &Value<'v>, meter: &Meter) -> Outcome<Valu
 fn concatenate<'v>(mut list: List<'v>, more: &List<'v>, meter: &Meter) -> Outcome<List<'v>> {
     let mut identities = Identities::of(&list, meter)?;
     for element in more.iter(meter) {
-        let (element, mut at) = (element?, list.len());
+        let element = element?;
+        let mut at = list.len();
         if let Some(identities) = &mut identities {
             match identities.find(&element, &list, meter)? {
                 Some(same) => at = same,

@@ -124,7 +124,8 @@ impl<'v> Interpreter<'_, 'v> {
 
     /// The values of all arguments, with null for those that fail, and the first error.
     fn arguments(&mut self, nodes: &[Node]) -> (Vec<Value<'v>>, Outcome<()>) {
-        let (mut values, mut failure) = (Vec::with_capacity(nodes.len()), Ok(()));
+        let mut values = Vec::with_capacity(nodes.len());
+        let mut failure = Ok(());
         for node in nodes {
             values.push(self.evaluate(node).unwrap_or_else(|error| {
                 failure = mem::replace(&mut failure, Ok(())).and(Err(error));
@@ -135,10 +136,12 @@ impl<'v> Interpreter<'_, 'v> {
     }
 
     fn call(&mut self, call: &CallNode) -> Outcome<Value<'v>> {
-        let ((arguments, failure), meter) = (self.arguments(&call.arguments), self.meter);
+        let (arguments, failure) = self.arguments(&call.arguments);
+        let meter = self.meter;
         meter.read(arguments.iter().map(Value::bytes).sum())?;
         meter.charge(call.formula.before(&arguments, meter)?)?;
-        let (name, pattern) = (call.function.name.as_str(), call.pattern.as_ref());
+        let name = call.function.name.as_str();
+        let pattern = call.pattern.as_ref();
         let invocation = Invocation { name, arguments: &arguments, pattern, meter, result: &Type::Dyn };
         let outcome = failure.and_then(|()| call.function.run(&call.candidates, invocation));
         meter.charge(call.formula.after(outcome.as_ref().unwrap_or(&Value::Null))).and(outcome)
@@ -183,7 +186,8 @@ impl<'v> Interpreter<'_, 'v> {
     }
 
     fn comprehension(&mut self, it: &Loop) -> Outcome<Value<'v>> {
-        let (range, meter) = (self.evaluate(&it.range)?, self.meter);
+        let range = self.evaluate(&it.range)?;
+        let meter = self.meter;
         let variables: Box<dyn Iterator<Item = [Outcome<Value<'v>>; 2]> + '_> = match (&range, it.has_two_variables) {
             (Value::List(list), false) => Box::new(list.iter(meter).map(|element| [element, Ok(Value::Null)])),
             (Value::List(list), true) => {

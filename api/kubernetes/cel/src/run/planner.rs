@@ -113,7 +113,8 @@ impl<'e> Planner<'e> {
             ExprKind::Structure(name, fields) => Node::Map(Some(name.as_str().into()), self.entries(fields)?),
             ExprKind::Comprehension(comprehension) => self.comprehension(comprehension)?,
             ExprKind::Bind(name, value, body) => {
-                let (value, slot) = (self.node(value)?, self.declare(name));
+                let value = self.node(value)?;
+                let slot = self.declare(name);
                 let body = self.node(body)?;
                 self.locals.pop();
                 Node::Bind(slot, Box::new([value, body]))
@@ -131,12 +132,16 @@ impl<'e> Planner<'e> {
     }
 
     fn comprehension(&mut self, it: &'e Comprehension) -> Outcome<Node> {
-        let (range, initial, outer) = (self.node(&it.range)?, self.node(&it.initial)?, self.locals.len());
+        let range = self.node(&it.range)?;
+        let initial = self.node(&it.initial)?;
+        let outer = self.locals.len();
         let slot = self.declare(ACCUMULATOR);
         for variable in &it.variables {
             self.declare(variable);
         }
-        let (condition, step, result) = (self.node(&it.condition)?, self.node(&it.step)?, self.node(&it.result)?);
+        let condition = self.node(&it.condition)?;
+        let step = self.node(&it.step)?;
+        let result = self.node(&it.result)?;
         self.locals.truncate(outer);
         let has_two_variables = it.variables.len() == 2;
         Ok(Node::Loop(Box::new(Loop { range, slot, has_two_variables, initial, condition, step, result })))

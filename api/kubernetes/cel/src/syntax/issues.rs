@@ -25,9 +25,10 @@ impl Issue {
         let Some((before, after)) = self.offset.and_then(|offset| source.split_at_checked(offset)) else {
             return format!("ERROR: <input>:-1:0: {}", self.message);
         };
-        let (left, right) =
-            (before.rsplit('\n').next().unwrap_or_default(), after.split('\n').next().unwrap_or_default());
-        let (line, column) = (1 + before.matches('\n').count(), 1 + left.chars().count());
+        let left = before.rsplit('\n').next().unwrap_or_default();
+        let right = after.split('\n').next().unwrap_or_default();
+        let line = 1 + before.matches('\n').count();
+        let column = 1 + left.chars().count();
         let head = format!("ERROR: <input>:{line}:{column}: {}", self.message);
         if source.is_empty() || left.len() + right.len() > MAX_SNIPPET {
             return head;

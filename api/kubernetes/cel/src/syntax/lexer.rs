@@ -33,7 +33,8 @@ struct Malformed {
 
 /// All tokens; the last one is [`TokenKind::End`]. What is no token is reported and left out.
 pub fn tokens<'s>(source: &'s str, issues: &mut Vec<Issue>) -> Vec<Token<'s>> {
-    let (mut tokens, mut rest) = (Vec::new(), source);
+    let mut tokens = Vec::new();
+    let mut rest = source;
     loop {
         rest = rest.trim_start_matches([' ', '\t', '\r', '\n', '\x0c']);
         if rest.starts_with("//") {
@@ -115,10 +116,13 @@ fn number(text: &str) -> (TokenKind, usize) {
 
 /// A string or bytes, with `r` or `b` in the prefix.
 fn quoted(text: &str, prefix: &str) -> Result<(TokenKind, usize), Malformed> {
-    let (is_raw, is_bytes) = (prefix.contains(['r', 'R']), prefix.contains(['b', 'B']));
+    let is_raw = prefix.contains(['r', 'R']);
+    let is_bytes = prefix.contains(['b', 'B']);
     let opened = &text[prefix.len()..];
     let quote = &opened[..if opened.starts_with("'''") || opened.starts_with("\"\"\"") { 3 } else { 1 }];
-    let (mut rest, mut value, mut mistake) = (&opened[quote.len()..], Vec::new(), None);
+    let mut rest = &opened[quote.len()..];
+    let mut value = Vec::new();
+    let mut mistake = None;
     while !rest.starts_with(quote) {
         let at = text.len() - rest.len();
         let length = match rest.chars().next() {

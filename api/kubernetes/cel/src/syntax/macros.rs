@@ -42,7 +42,8 @@ pub fn expand(
         }
         ("optMap" | "optFlatMap", true, 3) => {
             let variable = variable(&arguments[1], &format!("{name}() variable name must be a simple identifier"))?;
-            let (body, target) = (arguments.remove(2), arguments.remove(0));
+            let body = arguments.remove(2);
+            let target = arguments.remove(0);
             let present = build.bind(variable, build.member("value", vec![target.clone()]), body);
             let present = if name == "optMap" { build.call("optional.of", vec![present]) } else { present };
             let choices =
@@ -113,7 +114,8 @@ impl Builder {
         let body = arguments.remove(arguments.len() - 1);
         let mut filter = arguments.drain(count + 1..).next();
         let so_far = || self.name(ACCUMULATOR);
-        let (mut condition, mut result) = (self.literal(Literal::Bool(true)), so_far());
+        let mut condition = self.literal(Literal::Bool(true));
+        let mut result = so_far();
         let append = |value| {
             let last = self.node(ExprKind::List(vec![Entry { key: None, value, is_optional: false }]));
             (ExprKind::List(Vec::new()), self.call("_+_", vec![so_far(), last]))
@@ -145,7 +147,8 @@ impl Builder {
         if let Some(filter) = filter {
             step = self.call("_?_:_", vec![filter, step, so_far()]);
         }
-        let (range, initial) = (arguments.remove(0), self.node(initial));
+        let range = arguments.remove(0);
+        let initial = self.node(initial);
         Ok(self.node(ExprKind::Comprehension(Box::new(Comprehension {
             range,
             variables,

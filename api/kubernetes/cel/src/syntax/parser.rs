@@ -126,7 +126,8 @@ impl<'s> Parser<'s> {
     }
 
     fn logical(&mut self, operator: &str) -> Parsed {
-        let (mut terms, mut offsets) = (Vec::new(), Vec::new());
+        let mut terms = Vec::new();
+        let mut offsets = Vec::new();
         loop {
             terms.push(if operator == "||" { self.logical("&&") } else { self.binary(0) }?);
             let Some(offset) = self.take(operator) else { break };
@@ -152,7 +153,8 @@ impl<'s> Parser<'s> {
     }
 
     fn unary(&mut self) -> Parsed {
-        let (operator, offset) = (if self.is(0, "!") { "!" } else { "-" }, self.peek(0).offset);
+        let operator = if self.is(0, "!") { "!" } else { "-" };
+        let offset = self.peek(0).offset;
         let count = if self.is_negative_number() { 0 } else { std::iter::from_fn(|| self.take(operator)).count() };
         let operand = self.member()?;
         if count % 2 == 0 {
@@ -171,7 +173,8 @@ impl<'s> Parser<'s> {
                 Expr::call(function, false, vec![expr, index], offset)
             } else if let Some(offset) = self.take(".") {
                 let is_optional = self.take("?").is_some();
-                let (place, field) = (self.peek(0).offset, self.name()?);
+                let place = self.peek(0).offset;
+                let field = self.name()?;
                 if is_optional {
                     let field = Expr::new(ExprKind::Literal(Literal::String(field)), place);
                     Expr::call("_?._", false, vec![expr, field], offset)
@@ -198,7 +201,8 @@ impl<'s> Parser<'s> {
     }
 
     fn call(&mut self, function: &str, target: Option<Expr>) -> Parsed {
-        let (offset, is_member) = (self.expect("(")?, target.is_some());
+        let offset = self.expect("(")?;
+        let is_member = target.is_some();
         let mut arguments = Vec::from_iter(target);
         let mut has_more = !self.is(0, ")");
         while has_more {
@@ -249,7 +253,8 @@ impl<'s> Parser<'s> {
 
     /// Reads a variable, a global call or a structure.
     fn named(&mut self) -> Parsed {
-        let (offset, mut name) = (self.peek(0).offset, self.name()?);
+        let offset = self.peek(0).offset;
+        let mut name = self.name()?;
         let is_part = |part: &usize| self.is(2 * part, ".") && self.peek(2 * part + 1).kind == TokenKind::Name;
         let parts = (0..).take_while(is_part).count();
         if self.is(2 * parts, "{") {
@@ -269,7 +274,8 @@ impl<'s> Parser<'s> {
     }
 
     fn literal(&mut self) -> Parsed<Literal> {
-        let (offset, is_negative) = (self.peek(0).offset, self.is_negative_number());
+        let offset = self.peek(0).offset;
+        let is_negative = self.is_negative_number();
         self.at += usize::from(is_negative);
         let Token { kind, text, .. } = self.peek(0).clone();
         let sign = if is_negative { "-" } else { "" };

@@ -175,7 +175,8 @@ impl<'v> Value<'v> {
     /// Adds a key to the map of [`Value::from_entries`].
     pub fn add_entry(&mut self, name: Arc<str>, value: Result<Value<'v>, EvaluationError>) {
         let Value::Map(Map::Built(map)) = self else { return };
-        let (map, name) = (Arc::make_mut(map), Text::Shared(name));
+        let map = Arc::make_mut(map);
+        let name = Text::Shared(name);
         let value = value.and_then(|value| {
             map.depth = value.depth_around()?.max(map.depth);
             Ok(value)

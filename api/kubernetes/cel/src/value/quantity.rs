@@ -21,7 +21,8 @@ fn short_power(text: &str) -> Option<i32> {
     let (number, suffix) =
         text.split_at(text.find(|next: char| !next.is_ascii_digit() && next != '.').unwrap_or(text.len()));
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let (whole, fraction) = (i32::try_from(whole.len().max(1)).ok()?, i32::try_from(fraction.len()).ok()?);
+    let whole = i32::try_from(whole.len().max(1)).ok()?;
+    let fraction = i32::try_from(fraction.len()).ok()?;
     let place = |suffixes: &[&str]| (0..).zip(suffixes).find(|(_, known)| **known == suffix).map(|(at, _)| at);
     if let Some(at) = place(&["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"]) {
         return (fraction == 0 && whole + 3 * (at + 1) <= 14).then_some(0);

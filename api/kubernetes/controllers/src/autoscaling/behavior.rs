@@ -133,7 +133,8 @@ impl History {
         limits: &Limits<'_>,
         now: Seconds,
     ) -> (i64, Reason) {
-        let (up, down) = (policies(&behavior.scale_up, true), policies(&behavior.scale_down, false));
+        let up = policies(&behavior.scale_up, true);
+        let down = policies(&behavior.scale_down, false);
         let longest = up.iter().chain(&down).map(|policy| policy.period_seconds).max().unwrap_or(0);
         self.added.retain(|entry| entry.at > now - longest);
         self.removed.retain(|entry| entry.at > now - longest);

@@ -232,7 +232,8 @@ impl Autoscalers {
         scaled: &ScaledWorkload,
         metric: &ResourceMetric,
     ) -> Result<(Proposal, String), String> {
-        let (name, container) = (metric.name.as_str(), metric.container.as_str());
+        let name = metric.name.as_str();
+        let container = metric.container.as_str();
         let samples = client.resource(&scaled.selector, name, container).await;
         let samples = samples.map_err(|error| format!("unable to get metrics for resource {name}: {error}"))?;
         let workload = self.workload(scaled);
@@ -326,11 +327,13 @@ impl Autoscalers {
             }
             MetricSpec { object: Some(metric), .. } => {
                 let fail = fail("FailedGetObjectMetric");
-                let (name, object) = (&metric.metric.name, &metric.described_object);
+                let name = &metric.metric.name;
+                let object = &metric.described_object;
                 let gvr = self.context.discovery.find(&object.api_version, &object.kind).await;
                 let gvr = gvr.map_err(|error| fail(error.to_string()))?;
                 let value = client.object(gvr, &object.name, &metric.metric).await.map_err(|error| {
-                    let (kind, namespace) = (&object.kind, client.namespace);
+                    let kind = &object.kind;
+                    let namespace = client.namespace;
                     fail(format!("unable to get metric {name}: {kind} on {namespace} {}/{error}", object.name))
                 })?;
                 let found = self.single_value(scaled, value, &metric.target).map_err(fail)?;
@@ -364,7 +367,9 @@ impl Autoscalers {
     ) -> Option<(i64, String)> {
         let meta = &autoscaler.metadata;
         let client = MetricsClient { client: &self.context.client, namespace: &meta.namespace };
-        let (mut best, mut first_error, mut failed) = ((0, String::new()), None, 0);
+        let mut best = (0, String::new());
+        let mut first_error = None;
+        let mut failed = 0;
         status.current_metrics = Vec::new();
         for spec in &autoscaler.spec.metrics {
             match self.metric(&client, scaled, spec).await {
@@ -417,7 +422,8 @@ impl Autoscalers {
         pods.retain(|pod| selector.matches(&pod.labels));
         let controlling = self.controlling(meta, selector, &pods);
         if controlling.len() > 1 {
-            let (selector, all) = (&scale.status.selector, controlling.join(" "));
+            let selector = &scale.status.selector;
+            let all = controlling.join(" ");
             let message = format!("pods by selector {selector} are controlled by multiple HPAs: [{all}]");
             self.events.warning(&AUTOSCALERS, meta, "AmbiguousSelector", &message);
             set_condition(status, "ScalingActive", false, "AmbiguousSelector", &message);
@@ -428,7 +434,8 @@ impl Autoscalers {
 
     /// Records the selector of an autoscaler. Returns the keys of all autoscalers that select one of its pods.
     fn controlling(&self, autoscaler: &ObjectMeta, selector: LabelSelector, pods: &[Arc<Pod>]) -> Vec<Key> {
-        let (key, prefix): (Key, Key) = (autoscaler.key().into(), format!("{}/", autoscaler.namespace).into());
+        let key: Key = autoscaler.key().into();
+        let prefix: Key = format!("{}/", autoscaler.namespace).into();
         let mut selectors = self.selectors.lock();
         if self.autoscalers.get(&key).is_some() {
             selectors.insert(key, selector);
@@ -446,7 +453,8 @@ impl Autoscalers {
         scale: &Scale,
         status: &mut AutoscalerStatus,
     ) -> Option<(i64, String)> {
-        let (spec, current) = (&autoscaler.spec, scale.spec.replicas);
+        let spec = &autoscaler.spec;
+        let current = scale.spec.replicas;
         let min = spec.min_replicas.unwrap_or(1);
         if current == 0 {
             let message = "scaling is disabled since the replica count of the target is zero";
@@ -487,7 +495,8 @@ impl Autoscalers {
     }
 
     async fn set_replicas(&self, gvr: &Gvr, autoscaler: &Autoscaler, replicas: i64) -> Result<(), Error> {
-        let (namespace, name) = (&autoscaler.metadata.namespace, &autoscaler.spec.scale_target_ref.name);
+        let namespace = &autoscaler.metadata.namespace;
+        let name = &autoscaler.spec.scale_target_ref.name;
         let patch = json!({"spec": {"replicas": replicas}});
         let kind = kelson_wire::kube::PatchKind::Merge;
         self.context.client.patch::<IgnoredAny>(gvr, namespace, name, "scale", kind, &patch).await?;
@@ -504,7 +513,8 @@ impl Autoscalers {
     }
 
     async fn reconcile(&self, key: &Key, autoscaler: &Autoscaler, status: &mut AutoscalerStatus) -> Result<(), Error> {
-        let (meta, target) = (&autoscaler.metadata, &autoscaler.spec.scale_target_ref);
+        let meta = &autoscaler.metadata;
+        let target = &autoscaler.spec.scale_target_ref;
         let client = &self.context.client;
         let found = match self.context.discovery.find(&target.api_version, &target.kind).await {
             Ok(gvr) => client
@@ -523,7 +533,8 @@ impl Autoscalers {
                 return Ok(());
             }
         };
-        let (current, now) = (scale.spec.replicas, since_epoch(SystemTime::now()));
+        let current = scale.spec.replicas;
+        let now = since_epoch(SystemTime::now());
         let message = "the HPA controller was able to get the target's current scale";
         set_condition(status, "AbleToScale", true, "SucceededGetScale", message);
         self.histories.lock().entry(key.clone()).or_default().begin(current, now);

@@ -293,7 +293,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_certificate_has_what_was_requested() {
-        let (authority, now) = (authority(), SystemTime::now());
+        let authority = authority();
+        let now = SystemTime::now();
         let issuer = Issuer::new(&authority, YEAR).unwrap();
         let request =
             parse(request("system:node:a", "system:nodes", &["a.example.com", "10.0.0.1"]).as_bytes()).unwrap();
@@ -335,7 +336,8 @@ pub(super) mod tests {
 
     #[test]
     fn an_authority_with_another_key_is_refused() {
-        let (one, other) = (authority(), authority());
+        let one = authority();
+        let other = authority();
         let mixed = SigningAuthority { certificate_pem: one.certificate_pem, key_pem: other.key_pem };
         assert!(Issuer::new(&mixed, YEAR).is_err());
     }

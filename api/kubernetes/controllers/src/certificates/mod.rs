@@ -156,7 +156,8 @@ impl Certificates {
         subresource: &str,
         (kind, reason, message): (&str, &str, &str),
     ) -> Result<(), Error> {
-        let (meta, now) = (&object.metadata, timestamp::now());
+        let meta = &object.metadata;
+        let now = timestamp::now();
         let mut conditions = json!(object.status.conditions);
         if let Some(conditions) = conditions.as_array_mut() {
             conditions.push(json!({
@@ -185,7 +186,8 @@ impl Certificates {
 
     async fn issue(&self, object: &CertificateRequest, request: &Request) -> Result<(), Error> {
         let Some(issuer) = self.issuer(object) else { return Ok(()) };
-        let (spec, meta) = (&object.spec, &object.metadata);
+        let spec = &object.spec;
+        let meta = &object.metadata;
         let request = enrollment::with_enrollment(object, request);
         let certificate = issuer.issue(&request, &spec.usages, spec.expiration_seconds, SystemTime::now())?;
         let patch = json!({

@@ -97,7 +97,8 @@ pub(super) fn answer(
         return wait;
     }
     let Ok(request) = request else { return wait };
-    let (signer, usages) = (object.spec.signer_name.as_str(), &object.spec.usages);
+    let signer = object.spec.signer_name.as_str();
+    let usages = &object.spec.usages;
     let verdict = check(signer, request, usages);
     if is_true(object, "Approved") {
         return match verdict {

@@ -56,7 +56,8 @@ impl TrustBundlePublisher {
         for byte in &digest(&SHA256, authority_pem.as_bytes()).as_ref()[..NAME_HASH] {
             let _ = write!(name, "{byte:02x}");
         }
-        let (that, key) = (this.clone(), Key::from(name));
+        let that = this.clone();
+        let key = Key::from(name);
         this.queue.add(key.clone());
         this.bundles.on_change(move |_| that.queue.add(key.clone()));
         this
@@ -71,7 +72,8 @@ impl Controller for TrustBundlePublisher {
     }
 
     async fn sync(&self, name: &Key) -> Result<Option<Duration>, Error> {
-        let (client, spec) = (&self.context.client, json!({"signerName": SIGNER, "trustBundle": self.authority_pem}));
+        let client = &self.context.client;
+        let spec = json!({"signerName": SIGNER, "trustBundle": self.authority_pem});
         let (own, others): (Vec<_>, Vec<_>) =
             self.bundles.all().into_iter().partition(|one| one.metadata.name == *name);
         match own.first() {

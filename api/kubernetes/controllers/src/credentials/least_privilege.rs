@@ -318,7 +318,9 @@ mod tests {
         let direct = gateway.transport(kelson_kube::User::new("admin", &["system:masters"]));
         let recorded = Arc::new(WithoutPatch(direct.clone(), Mutex::default()));
         let limited = LeastPrivilege::new(recorded.clone(), recorded.clone(), Arc::default());
-        let (admin, limited, gvr) = (Client::new(direct, "a"), Client::new(Arc::new(limited), "b"), &Gvr::CONFIG_MAPS);
+        let admin = Client::new(direct, "a");
+        let limited = Client::new(Arc::new(limited), "b");
+        let gvr = &Gvr::CONFIG_MAPS;
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}});
         admin.create::<Value>(gvr, "default", &map).await.unwrap();
         let set = async |client: &Client, key: &str| {

@@ -44,7 +44,9 @@ impl Generations {
 
 /// Returns the key of an object and its state. `None` for text that API servers do not usually send.
 fn parse(resource: &str, text: &str) -> Option<(String, RecentObject)> {
-    let (mut namespace, mut name, mut version) = ("", "", "");
+    let mut namespace = "";
+    let mut name = "";
+    let mut version = "";
     let mut cursor = Cursor::new(text);
     cursor.enter("metadata")?;
     cursor.members(|field, cursor| {
@@ -150,7 +152,8 @@ mod tests {
 
     #[test]
     fn managed_fields_are_not_kept() {
-        let (recent, plain) = (RecentObjects::default(), object("a", 1, 3));
+        let recent = RecentObjects::default();
+        let plain = object("a", 1, 3);
         recent.add("sets", &plain.replace(r#""name":"#, r#""managedFields":[{"manager":"m"}],"name":"#));
         assert_eq!(*recent.get("sets", "n", "a").unwrap().text, plain);
     }

@@ -71,7 +71,9 @@ impl CronJobs {
     /// Starts the Job of a scheduled time. Its name is derived from the time, so a Job is never started twice. Returns
     /// `None` if the name belongs to a Job of another owner.
     async fn start(&self, cron: &CronJob, scheduled: Seconds) -> Result<Option<Job>, Error> {
-        let (client, meta, name) = (&self.context.client, &cron.metadata, plan::job_name(cron, scheduled));
+        let client = &self.context.client;
+        let meta = &cron.metadata;
+        let name = plan::job_name(cron, scheduled);
         match client.create::<Job>(&Gvr::JOBS, &meta.namespace, &job_body(cron, scheduled)).await {
             Ok(job) => {
                 self.events.normal(&CRON_JOBS, meta, "SuccessfulCreate", &format!("Created job {name}"));
@@ -110,7 +112,8 @@ impl CronJobs {
     }
 
     async fn delete(&self, cron: &CronJob, job: &Job) -> Result<(), Error> {
-        let (client, meta) = (&self.context.client, &job.metadata);
+        let client = &self.context.client;
+        let meta = &job.metadata;
         let options = json!({"propagationPolicy": "Background", "preconditions": {"uid": meta.uid}});
         match client.delete(&Gvr::JOBS, &meta.namespace, &meta.name, &options).await {
             Err(error) if !error.is_not_found() => return Err(error.into()),

@@ -96,7 +96,8 @@ mod tests {
     fn templates_become_revisions_and_old_ones_are_used_again() {
         let first = plan(&set("v1"), vec![], &[]);
         assert_eq!(first.create, Some(1));
-        let (one, two) = (revision("v1", 1), revision("v2", 2));
+        let one = revision("v1", 1);
+        let two = revision("v2", 2);
         assert!(is_current(&set("v1"), &one) && !is_current(&set("v1"), &two));
         let steady = plan(&set("v2"), vec![one.clone(), two.clone()], &[]);
         assert!(steady.create.is_none() && steady.renumber.is_none() && steady.remove.is_empty());

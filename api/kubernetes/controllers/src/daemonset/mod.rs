@@ -200,8 +200,11 @@ impl DaemonSets {
         if !history::may_be_current(set, revision) {
             return Ok(false);
         }
-        let (client, meta) = (&self.context.client, &set.metadata);
-        let (gvr, kind, template) = (&Gvr::DAEMON_SETS, PatchKind::Strategic, revision.data.value());
+        let client = &self.context.client;
+        let meta = &set.metadata;
+        let gvr = &Gvr::DAEMON_SETS;
+        let kind = PatchKind::Strategic;
+        let template = revision.data.value();
         match client.dry_run_patch::<DaemonSet>(gvr, &meta.namespace, &meta.name, kind, &template).await {
             Ok(then) => Ok(then.spec.template.canonical() == set.spec.template.canonical()),
             // The API server does not accept the old template any more, or the role allows no dry run.
@@ -213,7 +216,8 @@ impl DaemonSets {
     /// Creates a revision. Returns whether it exists afterwards. If its name is used for another template, the next run
     /// uses another name.
     async fn create_revision(&self, set: &DaemonSet, hash: &str, number: i64) -> Result<bool, Error> {
-        let (client, meta) = (&self.context.client, &set.metadata);
+        let client = &self.context.client;
+        let meta = &set.metadata;
         let name = format!("{}-{}", meta.name, set.spec.template.hash(set.status.collision_count));
         let mut labels = set.spec.template.value()["metadata"]["labels"].take();
         if !labels.is_object() {

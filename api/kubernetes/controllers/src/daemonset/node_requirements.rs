@@ -50,7 +50,9 @@ impl NodeRequirements {
         let spec = template.get("spec").cloned().unwrap_or_default();
         let mut requirements: NodeRequirements = serde_json::from_value(spec).unwrap_or_default();
         for (key, effect) in automatic(requirements.host_network) {
-            let (key, operator, effect) = (key.to_string(), "Exists".to_string(), effect.to_string());
+            let key = key.to_string();
+            let operator = "Exists".to_string();
+            let effect = effect.to_string();
             requirements.tolerations.push(Toleration { key, operator, effect, ..Toleration::default() });
         }
         requirements
@@ -58,7 +60,8 @@ impl NodeRequirements {
 
     /// Checks a node.
     pub(super) fn place(&self, node: &Node) -> DaemonDecision {
-        let (name, labels) = (&node.metadata.name, &node.metadata.labels);
+        let name = &node.metadata.name;
+        let labels = &node.metadata.labels;
         let fits = (self.node_name.is_empty() || *self.node_name == **name)
             && self.node_selector.iter().all(|(key, value)| labels.get(key) == Some(value))
             && self.affinity.matches(name, |key| labels.get(key));

@@ -72,7 +72,8 @@ fn node_daemons(
 ) -> (Vec<NodeDaemons>, Vec<Arc<Pod>>) {
     // Comparisons read these adjacent copies, because the nodes of a large cluster do not fit into the CPU caches.
     let names: String = nodes.iter().map(|node| &*node.metadata.name).collect();
-    let (mut sites, mut rest) = (Vec::with_capacity(nodes.len()), names.as_str());
+    let mut sites = Vec::with_capacity(nodes.len());
+    let mut rest = names.as_str();
     for node in nodes {
         let (name, later) = rest.split_at(node.metadata.name.len());
         let site = NodeDaemons { name: node.metadata.name.clone(), place: requirements.place(node), pods: Vec::new() };
@@ -150,8 +151,11 @@ fn manage(
 fn roll(set: &DaemonSet, node_daemons: &[NodeDaemons], surge: i64, hash: &str, now: Seconds, plan: &mut Plan) {
     let min_ready = set.spec.min_ready_seconds;
     let desired = plan.status.desired_number_scheduled;
-    let (mut busy, mut available) = (0, 0);
-    let (mut broken, mut candidates, mut misplaced) = (Vec::new(), Vec::new(), Vec::new());
+    let mut busy = 0;
+    let mut available = 0;
+    let mut broken = Vec::new();
+    let mut candidates = Vec::new();
+    let mut misplaced = Vec::new();
     for site in node_daemons.iter().filter(|site| site.place == DaemonDecision::Run || !site.pods.is_empty()) {
         let live = || site.pods.iter().filter(|pod| pod.deleted == 0);
         let new = live().find(|pod| is_updated(set, pod, hash));

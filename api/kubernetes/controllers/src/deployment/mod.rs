@@ -157,7 +157,8 @@ impl Deployments {
     }
 
     async fn roll_back(&self, deployment: &Deployment, rollback: rollback::Rollback) -> Result<(), Error> {
-        let (client, meta) = (&self.context.client, &deployment.metadata);
+        let client = &self.context.client;
+        let meta = &deployment.metadata;
         // A merge patch would keep the fields that only the newer template has.
         let mut whole: Value = client.get(&Gvr::DEPLOYMENTS, &meta.namespace, &meta.name).await?;
         whole["metadata"]["resourceVersion"] = json!(meta.resource_version);

@@ -88,8 +88,9 @@ fn count(planner: &mut Planner) {
     let sum = |of: fn(&crate::view::ReplicaSetStatus) -> i64| -> i64 {
         planner.members.iter().map(|member| of(&member.set.status)).sum()
     };
-    let (replicas, ready, available) =
-        (sum(|status| status.replicas), sum(|status| status.ready_replicas), sum(|status| status.available_replicas));
+    let replicas = sum(|status| status.replicas);
+    let ready = sum(|status| status.ready_replicas);
+    let available = sum(|status| status.available_replicas);
     let terminating = planner.members.iter().map(|member| member.set.status.terminating_replicas).sum();
     let updated = planner.new.map_or(0, |new| planner.members[new].set.status.replicas);
     let (_, max_unavailable) = deployment.surge_and_unavailable();
@@ -109,7 +110,8 @@ fn count(planner: &mut Planner) {
 }
 
 fn progress(planner: &mut Planner) {
-    let (deployment, before) = (planner.deployment, &planner.deployment.status);
+    let deployment = planner.deployment;
+    let before = &planner.deployment.status;
     let reason = condition(&planner.status.conditions, PROGRESSING).map(|progressing| progressing.reason.clone());
     let after = &planner.status;
     if after.replicas == after.updated_replicas && reason.as_deref() == Some(NEW_SET_AVAILABLE) {

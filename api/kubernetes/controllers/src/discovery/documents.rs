@@ -129,7 +129,10 @@ fn intern(group: &str, version: &str, entry: &ResourceEntry) -> Result<&'static 
         return Err(format!("the controllers have seen {MAX_RESOURCES} different resources; restart them"));
     }
     let keep = |text: &str| -> &'static str { Box::leak(text.into()) };
-    let (group, version, resource, kind) = (keep(group), keep(version), keep(name), keep(kind));
+    let group = keep(group);
+    let version = keep(version);
+    let resource = keep(name);
+    let kind = keep(kind);
     let gvr: &'static Gvr = Box::leak(Box::new(Gvr { group, version, resource, kind, namespaced: *namespaced }));
     known.insert(key, gvr);
     Ok(gvr)

@@ -35,7 +35,8 @@ struct ScaleSpec {
 /// # Errors
 /// Returns an error if the scale of a controller is unknown.
 pub(super) async fn total(context: &ControllerContext, pods: &[Arc<Pod>]) -> Result<i64, Error> {
-    let (mut seen, mut scales) = (FxHashSet::default(), FxHashMap::default());
+    let mut seen = FxHashSet::default();
+    let mut scales = FxHashMap::default();
     for pod in pods {
         let Some(owner) = pod.controller().filter(|owner| seen.insert(owner.uid.clone())) else { continue };
         let namespace = &pod.metadata.namespace;

@@ -28,7 +28,8 @@ fn is_marked(pod: &Pod) -> bool {
 impl StaleDisruptions {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<StaleDisruptions> {
-        let (queue, timeout) = (WorkQueue::new(Duration::ZERO), config.stale_pod_disruption_timeout);
+        let queue = WorkQueue::new(Duration::ZERO);
+        let timeout = config.stale_pod_disruption_timeout;
         let this = Arc::new(StaleDisruptions { context: context.clone(), queue, timeout });
         let that = this.clone();
         context.pods.on_change(move |delta| {

@@ -60,7 +60,8 @@ fn shares(nodes: &[Arc<Node>], count: usize) -> Result<BTreeMap<&str, f64>, Stri
     if shares.len() > count {
         return Err(format!("Insufficient number of endpoints {numbers}"));
     }
-    let (total, mut required): (f64, f64) = (shares.values().sum(), 0.0);
+    let total: f64 = shares.values().sum();
+    let mut required: f64 = 0.0;
     for share in shares.values_mut() {
         let even = *share / total * count as f64;
         let least = (even / MAX_LOAD).ceil();
@@ -93,7 +94,8 @@ pub(super) fn balance(nodes: &[Arc<Node>], endpoints: &mut [&mut Endpoint]) -> R
         let entries = || lack.iter().map(|(zone, lack)| (*zone, *lack));
         let by_lack = |one: &(&str, f64), other: &(&str, f64)| one.1.total_cmp(&other.1);
         let Some((giver, taker)) = entries().min_by(by_lack).zip(entries().max_by(by_lack)) else { break };
-        let (smaller, larger) = (taker.1.min(-giver.1), taker.1.max(-giver.1));
+        let smaller = taker.1.min(-giver.1);
+        let larger = taker.1.max(-giver.1);
         let moved = zones.iter_mut().find(|zone| ***zone == *giver.0);
         let Some(moved) = moved.filter(|_| smaller >= 0.5 && larger >= 1.0) else { break };
         *moved = taker.0.into();
@@ -137,7 +139,8 @@ mod tests {
             prefer_close(&service, &mut endpoints.iter_mut().collect::<Vec<_>>());
             json!([endpoints[0].hints, endpoints[1].hints])
         };
-        let (zones, nodes) = (json!([{"name": "a"}]), json!([{"name": "n"}]));
+        let zones = json!([{"name": "a"}]);
+        let nodes = json!([{"name": "n"}]);
         assert_eq!(hints(Value::Null), json!([null, null]));
         assert_eq!(hints(json!("PreferClose")), json!([{"forZones": zones}, null]));
         assert_eq!(hints(json!("PreferSameNode")), json!([{"forZones": zones, "forNodes": nodes}, null]));

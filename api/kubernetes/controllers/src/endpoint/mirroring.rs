@@ -238,7 +238,8 @@ impl EndpointMirror {
         let that = this.clone();
         context.services.on_change(move |delta| {
             let has_selector = |service: &Arc<crate::view::Service>| !service.spec.selector.is_empty();
-            let (old, new) = (delta.old.as_ref().map(has_selector), delta.new.as_ref().map(has_selector));
+            let old = delta.old.as_ref().map(has_selector);
+            let new = delta.new.as_ref().map(has_selector);
             if old != new && (old == Some(false) || new == Some(false)) {
                 that.queue.add(delta.latest().metadata.key().into());
             }

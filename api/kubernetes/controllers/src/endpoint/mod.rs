@@ -271,7 +271,8 @@ impl EndpointWriter {
             control::delete(client, &Gvr::ENDPOINT_SLICES, &slice.metadata).await?;
         }
         unplaced.first().map_or(Ok(()), |pod| {
-            let (name, node) = (&pod.metadata.name, &pod.node);
+            let name = &pod.metadata.name;
+            let node = &pod.node;
             Err(Error::Pending(format!("skipping Pod {name} for Service {key}: Node {node} Not Found")))
         })
     }

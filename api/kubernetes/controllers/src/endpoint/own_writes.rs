@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn only_the_first_event_of_a_write_of_the_last_run_is_expected() {
-        let (writes, key) = (OwnWrites::default(), Key::from("n/a"));
+        let writes = OwnWrites::default();
+        let key = Key::from("n/a");
         writes.expect(&key, 1);
         writes.clear(&key);
         writes.expect(&key, 2);

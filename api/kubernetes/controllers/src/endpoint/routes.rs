@@ -209,8 +209,9 @@ pub(super) mod tests {
 
     #[test]
     fn only_live_pods_with_an_address_are_selected() {
-        let (mut ended, mut bare, mut stranger) =
-            (Pod::clone(&pod(1, true)), Pod::clone(&pod(2, true)), Pod::clone(&pod(3, true)));
+        let mut ended = Pod::clone(&pod(1, true));
+        let mut bare = Pod::clone(&pod(2, true));
+        let mut stranger = Pod::clone(&pod(3, true));
         ended.phase = Phase::Succeeded;
         bare.ips = Box::default();
         stranger.labels = Arc::default();

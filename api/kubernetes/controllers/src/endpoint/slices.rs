@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn an_empty_service_has_one_empty_slice() {
-        let (mut slices, mut counter) = (Vec::new(), 0);
+        let mut slices = Vec::new();
+        let mut counter = 0;
         apply(step(&[], &slices), &mut slices, &mut counter);
         assert_eq!(slices.len(), 1);
         let again = step(&[], &slices);
@@ -206,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_few_changes_cost_few_writes() {
-        let (mut slices, mut counter) = (Vec::new(), 0);
+        let mut slices = Vec::new();
+        let mut counter = 0;
         let mut pods: Vec<_> = (0..350).map(|number| (number, true)).collect();
         apply(step(&pods, &slices), &mut slices, &mut counter);
         assert_eq!(slices.len(), 4);
@@ -229,7 +231,8 @@ mod tests {
         fn slices_always_hold_exactly_the_pods(
             rounds in prop::collection::vec(prop::collection::btree_map(0usize..400, any::<bool>(), 0..300), 1..6),
         ) {
-            let (mut slices, mut counter) = (Vec::new(), 0);
+            let mut slices = Vec::new();
+            let mut counter = 0;
             for round in rounds {
                 let pods: Vec<_> = round.into_iter().collect();
                 apply(step(&pods, &slices), &mut slices, &mut counter);

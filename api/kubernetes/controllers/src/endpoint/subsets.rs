@@ -18,7 +18,8 @@ pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Vec<EndpointSubs
     let family = families(service).first().copied().unwrap_or("IPv4");
     let publish = service.spec.publish_not_ready_addresses;
     let mut subsets: Vec<Subset> = Vec::new();
-    let (mut ready_total, mut total) = (0, 0);
+    let mut ready_total = 0;
+    let mut total = 0;
     for pod in pods.iter().filter(|pod| publish || pod.deleted == 0) {
         if address(pod, family).is_none() {
             continue;
@@ -45,7 +46,8 @@ pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Vec<EndpointSubs
     }
     let cut = total > CAPACITY;
     // Ready addresses have priority.
-    let (mut ready_room, mut other_room) = (CAPACITY, CAPACITY.saturating_sub(ready_total));
+    let mut ready_room = CAPACITY;
+    let mut other_room = CAPACITY.saturating_sub(ready_total);
     let mut out = Vec::new();
     for mut subset in subsets {
         take(&mut subset.ready, &mut ready_room);

@@ -111,7 +111,8 @@ impl Graph {
         let uid = &meta.uid;
         let has = |finalizer: &str| meta.finalizers.iter().any(|each| each == finalizer);
         let deleting = meta.is_terminating();
-        let (foreground, orphan) = (has(FOREGROUND), has(ORPHAN));
+        let foreground = has(FOREGROUND);
+        let orphan = has(ORPHAN);
         let mut work = Vec::new();
         let before = match self.objects.get_mut(uid) {
             Some(object) => {
@@ -290,8 +291,10 @@ impl Graph {
         if object.deleting {
             return GcAction::Keep;
         }
-        let (mut has_owner, mut unknown) = (false, Vec::new());
-        let (mut dangling, mut waiting) = (Vec::new(), Vec::new());
+        let mut has_owner = false;
+        let mut unknown = Vec::new();
+        let mut dangling = Vec::new();
+        let mut waiting = Vec::new();
         for owner in &object.owners.0 {
             let found = self.objects.get(owner.uid.as_str());
             let is_real = || found.is_some_and(|found| found.is_named_by(&object.namespace, owner));

@@ -90,7 +90,8 @@ impl GarbageCollector {
         });
         let that = this.clone();
         context.definitions.on_change(move |delta| {
-            let (name, mut deleted) = (&delta.latest().metadata.name, that.deleted_definitions.lock());
+            let name = &delta.latest().metadata.name;
+            let mut deleted = that.deleted_definitions.lock();
             deleted.retain(|each| each != name);
             if delta.new.is_none() {
                 deleted.truncate(MAX_DELETED_DEFINITIONS - 1);
@@ -159,7 +160,8 @@ impl GarbageCollector {
     }
 
     async fn act(&self, uid: &str) -> Result<(), Error> {
-        let (mut present, mut unobserved) = (FxHashSet::default(), Vec::new());
+        let mut present = FxHashSet::default();
+        let mut unobserved = Vec::new();
         loop {
             let (action, object) = {
                 let graph = self.graph.lock();
@@ -220,7 +222,8 @@ impl GarbageCollector {
         if !self.graph.lock().get(&owner.uid).is_some_and(is_elsewhere) {
             return;
         }
-        let (namespace, name) = (object.namespace.clone(), object.name.clone());
+        let namespace = object.namespace.clone();
+        let name = object.name.clone();
         let message = format!(
             "ownerRef [{}/{}, namespace: {namespace}, name: {}, uid: {}] does not exist in namespace {namespace:?}",
             owner.api_version, owner.kind, owner.name, owner.uid
@@ -326,7 +329,9 @@ impl GarbageCollector {
             metadata["uid"] = json!(uid);
             metadata["resourceVersion"] = json!(meta.resource_version);
             let patch = json!({"metadata": metadata});
-            let (client, namespace, name) = (&self.context.client, &object.namespace, &object.name);
+            let client = &self.context.client;
+            let namespace = &object.namespace;
+            let name = &object.name;
             match client.patch::<IgnoredAny>(object.gvr, namespace, name, "", PatchKind::Merge, &patch).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.is_not_found() => return Ok(()),

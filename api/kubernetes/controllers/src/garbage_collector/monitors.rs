@@ -120,10 +120,12 @@ impl Monitors {
 
     fn start(&self, gvr: &'static Gvr) -> Monitor {
         let informer = Informer::<PartialObject>::new(*gvr);
-        let (collector, watched) = (self.collector.clone(), Arc::new(Mutex::new(gvr)));
+        let collector = self.collector.clone();
+        let watched = Arc::new(Mutex::new(gvr));
         let current = watched.clone();
         informer.on_change(move |delta| {
-            let (gvr, meta) = (*current.lock(), delta.latest().meta());
+            let gvr = *current.lock();
+            let meta = delta.latest().meta();
             collector.changed(gvr, meta, &owners_of(meta), delta.new.is_none());
         });
         Monitor { task: self.spawn(&informer, gvr), informer, gvr: watched, retires: None }

@@ -125,7 +125,8 @@ impl Jobs {
     }
 
     async fn patch_pod(&self, pod: &ObjectMeta, metadata: Value) -> Result<(), Error> {
-        let (client, patch) = (&self.context.client, json!({"metadata": metadata}));
+        let client = &self.context.client;
+        let patch = json!({"metadata": metadata});
         let patched =
             client.patch::<IgnoredAny>(&Gvr::PODS, &pod.namespace, &pod.name, "", PatchKind::Strategic, &patch).await;
         control::ignore_gone(patched)

@@ -109,7 +109,8 @@ impl Jobs {
     async fn release(&self, pod: &Pod) -> Result<(), Error> {
         let meta = &pod.metadata;
         let patch = json!({"metadata": {"uid": meta.uid, "$deleteFromPrimitiveList/finalizers": [TRACKING]}});
-        let (client, kind) = (&self.context.client, PatchKind::Strategic);
+        let client = &self.context.client;
+        let kind = PatchKind::Strategic;
         control::ignore_gone(
             client.patch::<IgnoredAny>(&Gvr::PODS, &meta.namespace, &meta.name, "", kind, &patch).await,
         )

@@ -400,7 +400,8 @@ proptest! {
     ) {
         let mut model = Model::new(json!({"parallelism": 3, "completions": 10, "backoffLimit": 1000}));
         let mut views = vec![model.view()];
-        let (mut succeeded, mut failed) = (0, 0);
+        let mut succeeded = 0;
+        let mut failed = 0;
         for (writes, age, success, ends) in steps {
             if ends == 0 && model.end_one(if success { Phase::Succeeded } else { Phase::Failed }) {
                 if success { succeeded += 1 } else { failed += 1 }

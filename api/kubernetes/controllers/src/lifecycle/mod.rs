@@ -213,7 +213,8 @@ impl Nodes {
                 let patch = json!({"metadata": {"uid": pod.metadata.uid}, "status": {"conditions": [
                     {"type": "Ready", "status": "False", "lastTransitionTime": rfc3339(now)},
                 ]}});
-                let (namespace, name) = (&pod.metadata.namespace, &pod.metadata.name);
+                let namespace = &pod.metadata.namespace;
+                let name = &pod.metadata.name;
                 let client = &self.context.client;
                 client.patch_status(&Gvr::PODS, namespace, name, PatchKind::Strategic, &patch).await?;
                 self.events.warning(&Gvr::PODS, &pod.metadata, "NodeNotReady", "Node is not ready");

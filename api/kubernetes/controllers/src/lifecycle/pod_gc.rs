@@ -103,7 +103,8 @@ impl PodGarbageCollector {
 
     /// Marks a pod as failed, so that its owner can count it, and deletes it without a grace period.
     async fn remove(&self, pod: &Pod) -> Result<(), Error> {
-        let (client, meta) = (&self.context.client, &pod.metadata);
+        let client = &self.context.client;
+        let meta = &pod.metadata;
         if !pod.is_finished() {
             let mut status = json!({"phase": "Failed", "observedGeneration": meta.generation});
             if !pod.node.is_empty() && self.context.nodes.get(&pod.node).is_none() {

@@ -80,7 +80,9 @@ impl Controller for TaintEviction {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let before = self.deadlines.lock().remove(key).unwrap_or_default();
         let Some(node) = self.context.nodes.get(key) else { return Ok(None) };
-        let (now, mut deadlines, mut due) = (Instant::now(), Deadlines::default(), Vec::new());
+        let now = Instant::now();
+        let mut deadlines = Deadlines::default();
+        let mut due = Vec::new();
         for pod in self.context.pods_by_node.get(&key.to_string()).into_iter().filter(|pod| pod.deleted == 0) {
             let planned = before.get(&pod.metadata.uid).copied();
             match deadline(&pod.tolerations, &node.spec.taints, planned, now) {

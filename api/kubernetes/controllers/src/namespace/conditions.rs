@@ -45,7 +45,8 @@ impl Remains {
 /// Returns the message for the group versions that could not be discovered, if there are any.
 pub(super) fn discovery_failure(served: &ApiResources) -> Option<String> {
     let failures: Vec<_> = served.failures().iter().map(|(name, reason)| format!("{name}: {reason}")).collect();
-    let (count, reasons) = (failures.len(), failures.join(", "));
+    let count = failures.len();
+    let reasons = failures.join(", ");
     let what = "unable to retrieve the complete list of server APIs";
     (count > 0).then(|| format!("Discovery failed for some groups, {count} failing: {what}: {reasons}"))
 }

@@ -72,7 +72,8 @@ fn is_settled(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
 /// Whether a changed status can wait for the next one. The desired state, conditions, and a loss of available pods,
 /// which rollouts must not miss, cannot.
 pub(super) fn is_intermediate(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
-    let (wanted, stored) = (set.replicas(), &set.status);
+    let wanted = set.replicas();
+    let stored = &set.status;
     status != stored
         && !is_settled(set, status)
         && status.conditions == stored.conditions

@@ -57,7 +57,8 @@ pub(crate) struct ReplicaSets {
 impl ReplicaSets {
     /// Creates the controller of ReplicaSets and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<ReplicaSets> {
-        let (sets, by_namespace) = (&context.replica_sets, &context.replica_sets_by_namespace);
+        let sets = &context.replica_sets;
+        let by_namespace = &context.replica_sets_by_namespace;
         ReplicaSets::of(context, config, Gvr::REPLICA_SETS, "replicaset-controller", sets, by_namespace)
     }
 

@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_claim_of_a_scaled_down_pod_is_not_used_again() {
-        let (deleting, pod) = (set("Retain", "Delete"), meta("db-1", "pu"));
+        let deleting = set("Retain", "Delete");
+        let pod = meta("db-1", "pu");
         let claim =
             ObjectMeta { owner_references: owner(&deleting, Some(&pod)).into_iter().collect(), ..meta("c", "cu") };
         assert!(is_doomed(&deleting, &claim, "db-1") && !is_doomed(&deleting, &claim, "db-2"));
@@ -139,7 +140,8 @@ mod tests {
     #[test]
     fn owners_of_others_are_kept() {
         let set = set("Delete", "Retain");
-        let (pod, wanted) = (meta("db-1", "pu"), owner(&set, None));
+        let pod = meta("db-1", "pu");
+        let wanted = owner(&set, None);
         let mut claim = meta("data-db-1", "cu");
         let owners = new_owners(&claim, &set.metadata, &pod, wanted.clone()).unwrap();
         assert_eq!(owners, wanted.clone().into_iter().collect::<Vec<_>>());

@@ -199,7 +199,8 @@ impl StatefulSets {
         if !Template::from(&revision.template_value()).may_equal(&set.spec.template) {
             return Ok(false);
         }
-        let (client, patch) = (&self.context.client, revision.data.value());
+        let client = &self.context.client;
+        let patch = revision.data.value();
         let then = client
             .dry_run_patch::<StatefulSet>(&STATEFUL_SETS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch)
             .await;
@@ -217,7 +218,8 @@ impl StatefulSets {
     /// Creates the revision of the current template and returns its name. `None` if the name is used for another
     /// template; the next run uses another name.
     async fn create_revision(&self, set: &StatefulSet, number: i64) -> Result<Option<String>, Error> {
-        let (client, meta) = (&self.context.client, &set.metadata);
+        let client = &self.context.client;
+        let meta = &set.metadata;
         let hash = set.spec.template.revision_hash(set.status.collision_count);
         let name = format!("{}-{hash}", meta.name.get(..MAX_REVISION_PREFIX).unwrap_or(&meta.name));
         let mut labels = set.spec.template.value()["metadata"]["labels"].take();
@@ -311,7 +313,8 @@ impl StatefulSets {
     }
 
     async fn create(&self, set: &StatefulSet, revisions: &Revisions, new: NewPod) -> Result<(), Error> {
-        let (meta, name) = (&set.metadata, format!("{}-{}", set.metadata.name, new.ordinal));
+        let meta = &set.metadata;
+        let name = format!("{}-{}", set.metadata.name, new.ordinal);
         for (_, claim) in claims::claims(set, new.ordinal) {
             let key = join(&meta.namespace, claim["metadata"]["name"].as_str().unwrap_or_default());
             if self.context.volume_claims.get(&key).is_some_and(|claim| claims::is_doomed(set, &claim.metadata, &name))

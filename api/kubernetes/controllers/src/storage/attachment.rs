@@ -288,7 +288,8 @@ impl Attachments {
         if node.volumes_attached == volumes {
             return Ok(());
         }
-        let (client, meta) = (&self.storage.context.client, &node.metadata);
+        let client = &self.storage.context.client;
+        let meta = &node.metadata;
         let volumes = Some(volumes).filter(|volumes| !volumes.is_empty());
         let patch = json!({"metadata": {"uid": meta.uid}, "status": {"volumesAttached": volumes}});
         control::ignore_gone(client.patch_status(&Gvr::NODES, "", &meta.name, PatchKind::Merge, &patch).await)
@@ -309,7 +310,8 @@ impl Attachments {
 
     /// Deletes an attachment, unless its node has begun to mount the volume. Returns whether it did.
     async fn detach(&self, attachment: &VolumeAttachment, unique_name: &str, is_overdue: bool) -> Result<bool, Error> {
-        let (client, name) = (&self.storage.context.client, &attachment.spec.node_name);
+        let client = &self.storage.context.client;
+        let name = &attachment.spec.node_name;
         let volume = &attachment.spec.source.persistent_volume_name;
         self.update(volume, |progress| progress.leaving.extend([name.clone()]));
         if let Some(node) = self.storage.context.nodes.get(name) {
@@ -341,7 +343,8 @@ impl Attachments {
         let driver = self.storage.drivers.get(&csi.driver);
         let is_attachable = driver.is_none_or(|driver| driver.spec.attach_required != Some(false));
         let users = if is_attachable { self.users(volume) } else { Users::new() };
-        let (now, unique) = (Instant::now(), csi.unique_name());
+        let now = Instant::now();
+        let unique = csi.unique_name();
         let progress = self.update(name, |progress| progress.observe(&users, &attachments, now));
         let is_overdue = |node: &str| self.forces_detach && progress.is_overdue(node, now);
         let mount = |node: &str| mount_on(self.storage.context.nodes.get(node).as_deref(), &unique, is_overdue(node));
@@ -457,7 +460,9 @@ mod tests {
 
     #[test]
     fn the_six_minutes_begin_when_the_last_pod_is_gone() {
-        let (start, attachments, mut progress) = (Instant::now(), [attachment("a")], Progress::default());
+        let start = Instant::now();
+        let attachments = [attachment("a")];
+        let mut progress = Progress::default();
         let at = |minutes: u64| start + Duration::from_secs(minutes * 60);
         progress.observe(&users(&["a"]), &attachments, at(0));
         progress.observe(&users(&["b"]), &attachments, at(60));

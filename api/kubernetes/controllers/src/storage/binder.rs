@@ -83,7 +83,8 @@ struct Surroundings<'a> {
 }
 
 fn claim_step(claim: &VolumeClaim, around: &Surroundings<'_>) -> ClaimStep {
-    let (name, annotations) = (claim.spec.volume_name.as_str(), &claim.metadata.annotations);
+    let name = claim.spec.volume_name.as_str();
+    let annotations = &claim.metadata.annotations;
     let named = around.volumes.iter().find(|volume| *volume.metadata.name == *name);
     if annotations.contains_key(BIND_COMPLETED) {
         let lost = |reason, message: &str| ClaimStep::Lost(warning(reason, message));

@@ -75,7 +75,8 @@ impl Controller for EphemeralVolumes {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(pod) = self.storage.context.pods.get(key).filter(|pod| pod.deleted == 0) else { return Ok(None) };
-        let (client, meta) = (&self.storage.context.client, &pod.metadata);
+        let client = &self.storage.context.client;
+        let meta = &pod.metadata;
         let full: Value = match client.get(&Gvr::PODS, &meta.namespace, &meta.name).await {
             Ok(full) => full,
             Err(error) if error.is_not_found() => return Ok(None),

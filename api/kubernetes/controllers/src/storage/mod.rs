@@ -41,7 +41,8 @@ impl StorageStartup<'_, '_> {
 
 /// Creates the selected storage controllers.
 pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
-    let (shared, config) = (startup.shared.clone(), startup.config.clone());
+    let shared = startup.shared.clone();
+    let config = startup.config.clone();
     let storage = StorageInformers::new(&shared);
     let mut informers = reads!(shared: pods nodes volume_claims);
     informers.extend(shared.take_requested());

@@ -53,7 +53,8 @@ fn is_wanted(claim: &VolumeClaim, class: Option<&StorageClass>, aliases: &[Strin
 
 /// Returns the volume for a claim. `zone`: zone of the node that needs it.
 fn volume_body(claim: &VolumeClaim, class: &StorageClass, zone: Option<&str>) -> Value {
-    let (meta, spec) = (&claim.metadata, &claim.spec);
+    let meta = &claim.metadata;
+    let spec = &claim.spec;
     let name = format!("pvc-{}", meta.uid);
     let affinity = zone.map(|zone| {
         let expression = json!({"key": ZONE, "operator": "In", "values": [zone]});
@@ -195,7 +196,8 @@ impl SimulatedDriver {
 
     /// Deletes a volume that its claim has released, when it is attached to no node.
     async fn reclaim(&self, volume: &Volume) -> Result<(), Error> {
-        let (meta, spec) = (&volume.metadata, &volume.spec);
+        let meta = &volume.metadata;
+        let spec = &volume.spec;
         if !self.storage.attachments_by_volume.get(&*meta.name).is_empty() {
             // The deletion of the attachment queues the volume again.
             return Ok(());

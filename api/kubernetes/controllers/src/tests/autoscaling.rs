@@ -37,7 +37,8 @@ impl Transport for WithMetrics {
 async fn the_number_of_pods_follows_their_usage() {
     let gateway = Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::default()).await.unwrap();
     let user = User::new("system:kube-controller-manager", &["system:masters", "system:authenticated"]);
-    let (inner, millicores) = (gateway.transport(user), Arc::new(AtomicUsize::new(200)));
+    let inner = gateway.transport(user);
+    let millicores = Arc::new(AtomicUsize::new(200));
     let api = Client::new(inner.clone(), "test");
     let transport = WithMetrics { api, inner, millicores: millicores.clone() };
     let config = Config {

@@ -66,7 +66,8 @@ async fn an_owner_that_never_was_is_looked_up_once() {
 
 /// Returns an owner reference to an object.
 fn reference_to(object: &Value) -> Value {
-    let (meta, kind) = (&object["metadata"], &object["kind"]);
+    let meta = &object["metadata"];
+    let kind = &object["kind"];
     json!([{"apiVersion": object["apiVersion"], "kind": kind, "name": meta["name"], "uid": meta["uid"]}])
 }
 
@@ -74,7 +75,8 @@ fn reference_to(object: &Value) -> Value {
 async fn owners_count_only_where_they_can_be_referred_to() {
     let cluster = Cluster::start(0).await;
     let owner = cluster.create(&Gvr::CONFIG_MAPS, json!({"metadata": {"name": "owner"}})).await;
-    let (by_owner, lasting) = (reference_to(&owner), ["team", "late"]);
+    let by_owner = reference_to(&owner);
+    let lasting = ["team", "late"];
     let namespace = |name| json!({"metadata": {"name": name, "namespace": "", "ownerReferences": by_owner}});
     cluster.create(&Gvr::NAMESPACES, namespace(lasting[0])).await;
     let near = json!({"metadata": {"name": "near", "ownerReferences": by_owner}});
@@ -184,7 +186,9 @@ async fn two_candidates_never_lead_together() {
             Duration::from_secs(10),
             Duration::from_millis(20),
         );
-        let (leading, terms, stop) = (leading.clone(), terms.clone(), stop.clone());
+        let leading = leading.clone();
+        let terms = terms.clone();
+        let stop = stop.clone();
         let client = cluster.client.clone();
         candidates.spawn(async move {
             election

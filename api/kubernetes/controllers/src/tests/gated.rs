@@ -22,7 +22,9 @@ async fn the_root_authority_is_published_and_migrations_end() {
     client.create::<IgnoredAny>(&TRUST_BUNDLES, "", &old).await.unwrap();
     let controllers =
         ["svm", "kube-apiserver-serving-clustertrustbundle-publisher-controller"].map(String::from).into();
-    let (root_ca_pem, cluster_trust_bundle, storage_version_migrator) = (pem.clone(), true, true);
+    let root_ca_pem = pem.clone();
+    let cluster_trust_bundle = true;
+    let storage_version_migrator = true;
     let config =
         Config { controllers, root_ca_pem, cluster_trust_bundle, storage_version_migrator, ..Config::default() };
     let cluster = Cluster::on(client, 0, config).await;

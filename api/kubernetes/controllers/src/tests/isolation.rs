@@ -38,7 +38,8 @@ impl Controller for FaultyController {
 async fn a_panic_in_a_handler_or_a_run_skips_one_object() {
     let client = api_server().await;
     let controller = Arc::new(FaultyController { queue: WorkQueue::new(Duration::ZERO), runs: Mutex::default() });
-    let (informer, queued) = (Informer::<PartialObject>::new(Gvr::SECRETS), controller.clone());
+    let informer = Informer::<PartialObject>::new(Gvr::SECRETS);
+    let queued = controller.clone();
     informer.on_change(|delta| assert_ne!(&*delta.latest().metadata.name, "bad"));
     informer.on_change(move |delta| queued.queue.add(delta.latest().metadata.key().into()));
     let mut tasks = JoinSet::new();
@@ -48,7 +49,8 @@ async fn a_panic_in_a_handler_or_a_run_skips_one_object() {
         create(&client, &Gvr::SECRETS, json!({"metadata": {"name": name}})).await;
     }
     let attempts = poll::until("a second attempt", async || {
-        let (bad, good) = (controller.runs_of("default/bad"), controller.runs_of("default/good"));
+        let bad = controller.runs_of("default/bad");
+        let good = controller.runs_of("default/good");
         if bad.len() >= 2 && good.len() == 1 { Ok(bad) } else { Err((bad, good)) }
     })
     .await;

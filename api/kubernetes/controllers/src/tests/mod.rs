@@ -70,7 +70,8 @@ impl Controller for Simulation {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(pod) = self.pods.get(key) else { return Ok(None) };
-        let (namespace, name) = (&pod.metadata.namespace, &pod.metadata.name);
+        let namespace = &pod.metadata.namespace;
+        let name = &pod.metadata.name;
         if pod.deleted != 0 && (!pod.node.is_empty() || pod.is_finished()) {
             let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}});
             match self.client.delete(&Gvr::PODS, namespace, name, &options).await {
@@ -155,7 +156,8 @@ impl Cluster {
             next,
             bound: AtomicUsize::new(0),
         });
-        let (seen, made) = (stand.clone(), pods_made.clone());
+        let seen = stand.clone();
+        let made = pods_made.clone();
         pods.on_change(move |delta| {
             if delta.old.is_none() {
                 made.fetch_add(1, Ordering::Relaxed);
@@ -166,7 +168,8 @@ impl Cluster {
         });
         start(&stand, 16, &mut tasks, &shutdown);
         tasks.spawn(pods.run(client.clone()));
-        let (all, stop) = (client.clone(), shutdown.clone());
+        let all = client.clone();
+        let stop = shutdown.clone();
         tasks.spawn(async move { crate::run(all, config, stop).await.unwrap() });
         Cluster { client, pods_made, shutdown, _tasks: tasks }
     }

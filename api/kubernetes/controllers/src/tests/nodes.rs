@@ -40,7 +40,8 @@ fn taints(node: &Value) -> Vec<(&str, &str)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_node_is_tainted_emptied_and_welcomed_back() {
     let cluster = Cluster::with(2, quick()).await;
-    let (alive, mute) = (CancellationToken::new(), CancellationToken::new());
+    let alive = CancellationToken::new();
+    let mute = CancellationToken::new();
     tokio::spawn(renew(cluster.client.clone(), "node-0", alive.clone()));
     tokio::spawn(renew(cluster.client.clone(), "node-1", mute.clone()));
     let mut object = deployment(4);

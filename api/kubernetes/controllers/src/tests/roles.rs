@@ -126,7 +126,8 @@ async fn an_attributes_class_stays_while_a_bound_volume_has_it() {
     let class = json!({"metadata": {"name": "fast"}, "driverName": "d", "parameters": {"a": "b"}});
     cluster.create(&ATTRIBUTES_CLASSES, class).await;
     let shared = json!({"accessModes": ["ReadWriteOnce"], "volumeAttributesClassName": "fast"});
-    let (mut volume, mut claim) = (shared.clone(), shared);
+    let mut volume = shared.clone();
+    let mut claim = shared;
     (volume["capacity"], volume["csi"]) = (json!({"storage": "1Gi"}), json!({"driver": "d", "volumeHandle": "h"}));
     claim["resources"] = json!({"requests": {"storage": "1Gi"}});
     cluster.create(&VOLUMES, json!({"metadata": {"name": "v"}, "spec": volume})).await;

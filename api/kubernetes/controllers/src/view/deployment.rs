@@ -93,7 +93,8 @@ impl Deployment {
             Some(fence) => fence.of(self.replicas(), round_up),
             None => IntOrPercent::Percent(DEFAULT_FENCE.into()).of(self.replicas(), round_up),
         };
-        let (surge, unavailable) = (of(&rolling.max_surge, true).max(0), of(&rolling.max_unavailable, false).max(0));
+        let surge = of(&rolling.max_surge, true).max(0);
+        let unavailable = of(&rolling.max_unavailable, false).max(0);
         if surge == 0 && unavailable == 0 { (0, 1) } else { (surge, unavailable.min(self.replicas())) }
     }
 }

@@ -161,7 +161,8 @@ impl Pod {
     /// Returns the keys of the volume claims that the pod uses.
     pub(crate) fn claim_keys(&self) -> Vec<Arc<str>> {
         let Some(volumes) = &self.volumes else { return Vec::new() };
-        let (namespace, name) = (&self.metadata.namespace, &self.metadata.name);
+        let namespace = &self.metadata.namespace;
+        let name = &self.metadata.name;
         let own = volumes.ephemeral.iter().map(|volume| format!("{namespace}/{name}-{volume}").into());
         volumes.claims.iter().map(|claim| format!("{namespace}/{claim}").into()).chain(own).collect()
     }

@@ -85,8 +85,11 @@ fn write_value(out: &mut String, go_type: &str, value: Value) -> fmt::Result {
     match (go_type, value) {
         ("resource.Quantity", value) => write_quantity(out, value.as_str().unwrap_or("0")),
         ("intstr.IntOrString", value) => {
-            let (tag, number, text) = (u8::from(value.is_string()), value.as_i64(), value.as_str());
-            let (number, text) = (number.unwrap_or(0), text.unwrap_or_default());
+            let tag = u8::from(value.is_string());
+            let number = value.as_i64();
+            let text = value.as_str();
+            let number = number.unwrap_or(0);
+            let text = text.unwrap_or_default();
             write!(out, "{{Type:(intstr.Type){tag} IntVal:(int32){number} StrVal:(string){text}}}")
         }
         ("v1.Time", Value::Null) => out.write_str(ZERO_TIME),
@@ -138,7 +141,8 @@ fn write_quantity(out: &mut String, text: &str) -> fmt::Result {
     } else {
         let factor = 10_u128.saturating_pow(scale.saturating_add(9).unsigned_abs());
         let nanos = amount.unsigned_abs().saturating_mul(factor);
-        let (low, high) = (nanos & u128::from(u64::MAX), nanos >> 64);
+        let low = nanos & u128::from(u64::MAX);
+        let high = nanos >> 64;
         let words = if high == 0 { low.to_string() } else { format!("{low} {high}") };
         let sign = amount < 0;
         (0, 0, format!("{{unscaled:(big.Int){{neg:(bool){sign} abs:(big.nat)[{words}]}} scale:(inf.Scale)9}}"))

@@ -13,7 +13,8 @@ use crate::{convert, raw};
 
 /// Checks that `apiVersion` and `kind` are those of the arguments of plugin `name`.
 fn head(name: &str, fields: &mut Fields<'_>) {
-    let (version, kind) = (fields.text("apiVersion"), fields.text("kind"));
+    let version = fields.text("apiVersion");
+    let kind = fields.text("kind");
     if let Some(version) = version.filter(|version| version != VERSION) {
         fields.invalid("apiVersion", format!("{version:?}"), &format!("must be {VERSION}"));
     }

@@ -73,7 +73,8 @@ impl<'a> Fields<'a> {
 
     /// Takes an object.
     pub fn object(&mut self, name: &str) -> Fields<'_> {
-        let (path, value) = (self.at(name), self.take(name));
+        let path = self.at(name);
+        let value = self.take(name);
         Fields::of(path, value, self.complaints)
     }
 

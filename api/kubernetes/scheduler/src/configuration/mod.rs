@@ -176,7 +176,8 @@ fn waits(fields: &mut Fields<'_>) -> QueueConfig {
 
 fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
     let mut core = Profile::default();
-    let (mut bind_within, mut devices_within) = (BIND_WITHIN, BIND_WITHIN);
+    let mut bind_within = BIND_WITHIN;
+    let mut devices_within = BIND_WITHIN;
     if let Some(name) = fields.text("schedulerName") {
         if name.is_empty() {
             let path = fields.at("schedulerName");

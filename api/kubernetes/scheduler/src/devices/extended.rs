@@ -78,7 +78,8 @@ impl ResourceRequests {
         let users = containers.iter().filter(|one| *one.resource == *resource);
         let (short_lived, long_lived): (Vec<&ContainerResource>, Vec<_>) = users.partition(|one| one.is_short_lived);
         let lenders = |borrower: &ContainerResource| {
-            let (mut missing, mut names) = (borrower.count, Vec::new());
+            let mut missing = borrower.count;
+            let mut names = Vec::new();
             for lender in long_lived.iter().filter(|lender| lender.position > borrower.position) {
                 if missing > 0 {
                     missing = missing.saturating_sub(lender.count);
@@ -125,7 +126,8 @@ impl ExtendedClaim {
         let is_allocated = |resource: &&DeviceBackedResource| {
             resource.requests.iter().any(|(name, _)| allocation.devices.iter().any(|one| one.request == *name))
         };
-        let (mut requests, mut mappings) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut mappings = Vec::new();
         for resource in resources.iter().filter(is_allocated) {
             for (name, count) in &resource.requests {
                 let exactly =

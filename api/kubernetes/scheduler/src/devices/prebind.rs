@@ -90,7 +90,8 @@ async fn write_each(
         None if writes.has_stale_status => &Value::Null,
         None => return Ok(()),
     };
-    let (namespace, pod) = (&writes.pod.namespace, &writes.pod);
+    let namespace = &writes.pod.namespace;
+    let pod = &writes.pod;
     let patch = json!({"metadata": {"uid": &*pod.uid}, "status": {"extendedResourceClaimStatus": status}});
     retry(None, || client.patch_status(&Gvr::PODS, namespace, &pod.name, PatchKind::Merge, &patch)).await.map_err(
         |error| format!("update pod {namespace}/{} ExtendedResourceClaimStatus: {}", pod.name, error_message(error)),
@@ -100,7 +101,8 @@ async fn write_each(
 /// Creates the claim for extended resources.
 async fn create(client: &Client, object: &Value) -> Result<Arc<ResourceClaimView>, String> {
     let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
-    let (namespace, name) = (text("namespace"), text("name"));
+    let namespace = text("namespace");
+    let name = text("name");
     let created: Result<ResourceClaimView, ApiError> =
         match retry(None, || client.create(&RESOURCE_CLAIMS, namespace, object)).await {
             // Created by a request whose answer was lost.
@@ -123,7 +125,8 @@ async fn create(client: &Client, object: &Value) -> Result<Arc<ResourceClaimView
 /// Returns the error of the API server.
 pub async fn delete(client: &Client, claim: &ResourceClaimView) -> Result<(), ApiError> {
     let meta = claim.meta();
-    let (namespace, name) = (&meta.namespace, &meta.name);
+    let namespace = &meta.namespace;
+    let name = &meta.name;
     let patch = json!({"metadata": {"uid": &*meta.uid, "$deleteFromPrimitiveList/finalizers": [PROTECTION]}});
     let options = json!({"preconditions": {"uid": &*meta.uid}});
     let deleted = async {
@@ -192,7 +195,8 @@ async fn attempt(
 ) -> Result<ResourceClaimView, (bool, ApiError)> {
     let meta = claim.meta();
     let mut version = meta.resource_version.clone();
-    let (namespace, name) = (&meta.namespace, &meta.name);
+    let namespace = &meta.namespace;
+    let name = &meta.name;
     if given.is_some() && !meta.finalizers.iter().any(|have| have == PROTECTION) {
         let finalizers: Vec<&str> = meta.finalizers.iter().map(String::as_str).chain([PROTECTION]).collect();
         let patch = json!({"metadata": {"uid": &*meta.uid, "resourceVersion": &*version, "finalizers": finalizers}});
@@ -224,7 +228,8 @@ pub async fn release(client: &Client, claims: Vec<Arc<ResourceClaimView>>, pod: 
             "metadata": {"uid": &*meta.uid},
             "status": {"reservedFor": [{"$patch": "delete", "uid": pod}]},
         });
-        let (namespace, name) = (&meta.namespace, &meta.name);
+        let namespace = &meta.namespace;
+        let name = &meta.name;
         let patched: Result<ResourceClaimView, ApiError> =
             retry(None, || client.patch(&RESOURCE_CLAIMS, namespace, name, "status", PatchKind::Strategic, &patch))
                 .await;

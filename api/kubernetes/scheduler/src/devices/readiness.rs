@@ -30,7 +30,8 @@ impl Readiness {
             let conditions = status.devices.iter().find(is_of_device).map_or(&[][..], |one| &one.conditions);
             let if_true = |kind: &Text<'_>| conditions.iter().find(|one| *one.kind == **kind && one.status == "True");
             if let Some(failure) = result.binding_failure_conditions.iter().find_map(if_true) {
-                let (reason, message) = (failure.reason.as_str(), failure.message.as_str());
+                let reason = failure.reason.as_str();
+                let message = failure.message.as_str();
                 return Readiness::Failed(format!("reason={reason}, message={message:?}").into());
             }
             if !result.binding_conditions.iter().all(|kind| if_true(kind).is_some()) {

@@ -162,7 +162,8 @@ fn allocation(raw: &raw::Allocation<'_>) -> Allocation {
 
 impl From<raw::Claim<'_>> for ResourceClaimView {
     fn from(raw: raw::Claim<'_>) -> ResourceClaimView {
-        let (meta, devices) = (raw.metadata, raw.spec.devices);
+        let meta = raw.metadata;
+        let devices = raw.spec.devices;
         let mut claim = ResourceClaim {
             requests: devices.requests.iter().map(request).collect(),
             constraints: devices.constraints.iter().map(constraint).collect(),

@@ -594,7 +594,8 @@ impl Model {
             self.unconfirmed.pop_front();
             if let (Some(tracked), Some(node)) = (tracked, self.cluster.placed(id)) {
                 let node = self.cluster.node_name(node).clone();
-                let (attempts, since) = (tracked.attempts, tracked.since.unwrap_or_default());
+                let attempts = tracked.attempts;
+                let since = tracked.since.unwrap_or_default();
                 let profile = self.profile(&tracked.view).unwrap_or(0);
                 unconfirmed_bindings.push(PodBinding {
                     id,
@@ -614,8 +615,10 @@ impl Model {
     /// Returns the sizes of the queues and of the cache.
     pub fn sizes(&self) -> Sizes {
         let [active, backoff, unschedulable] = self.queue.depths();
-        let (nodes, pods) = (self.cluster.nodes(), self.cluster.pods());
-        let (gated, assumed) = (self.gated.len(), self.unconfirmed.len());
+        let nodes = self.cluster.nodes();
+        let pods = self.cluster.pods();
+        let gated = self.gated.len();
+        let assumed = self.unconfirmed.len();
         Sizes { active, backoff, unschedulable, gated, nodes, pods, assumed }
     }
 

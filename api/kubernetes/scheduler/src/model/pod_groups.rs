@@ -33,7 +33,8 @@ impl Model {
     pub(super) fn schedule_group(&mut self, id: PodId, now: u64, batch: &mut BatchResult) {
         let Some((key, group)) = self.pod_groups.get(id) else { return };
         let (key, minimum) = (key.clone(), self.pod_groups.minimum(key));
-        let (have, placed) = (group.waiting.len() + group.placed.len(), group.placed.len());
+        let have = group.waiting.len() + group.placed.len();
+        let placed = group.placed.len();
         let waiting: Vec<PodId> = group.waiting.iter().copied().collect();
         if have < minimum {
             for pod in &waiting {

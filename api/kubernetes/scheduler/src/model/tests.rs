@@ -177,7 +177,8 @@ fn a_binding_that_the_watch_never_shows_is_asked_about() {
 #[test]
 fn another_pod_of_the_same_name_is_another_pod() {
     let mut world = World::new(&["n"]);
-    let (old, new) = (bound("a", "n"), pending("b"));
+    let old = bound("a", "n");
+    let new = pending("b");
     world.see(&old, 0);
     world.model.pod_changed(&Delta { old: Some(old), new: Some(new) }, 0);
     assert_eq!(names(&world.schedule(0)), ["b"]);

@@ -64,7 +64,8 @@ pub async fn write(client: &Client, writes: &VolumeWrites) -> Result<WrittenVolu
 
 /// Writes the claim reference of a volume.
 async fn bind(client: &Client, volume: &VolumeView, claim: &ClaimView) -> Result<i64, ApiError> {
-    let (meta, claim) = (volume.meta(), claim.meta());
+    let meta = volume.meta();
+    let claim = claim.meta();
     let is_for = |volume: &VolumeView| {
         let reference = volume.volume.claim.as_ref();
         reference.is_some_and(|one| one.namespace == claim.namespace && one.name == claim.name && one.uid == claim.uid)

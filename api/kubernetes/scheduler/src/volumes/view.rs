@@ -126,7 +126,8 @@ impl From<raw::Claim<'_>> for ClaimView {
 
 impl From<raw::Volume<'_>> for VolumeView {
     fn from(raw: raw::Volume<'_>) -> VolumeView {
-        let (meta, spec) = (raw.metadata, raw.spec);
+        let meta = raw.metadata;
+        let spec = raw.spec;
         let affinity = spec.node_affinity.and_then(|affinity| affinity.required);
         let volume = Volume {
             capacity: bytes(&spec.capacity).unwrap_or(0),

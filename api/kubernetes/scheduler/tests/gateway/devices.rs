@@ -53,7 +53,8 @@ impl World {
             "lastTransitionTime": "2026-01-01T00:00:00Z",
         });
         let device = json!({"driver": DRIVER, "pool": "n", "device": "gpu-0", "conditions": [condition]});
-        let (claims, patch) = (resource("resourceclaims"), json!({"status": {"devices": [device]}}));
+        let claims = resource("resourceclaims");
+        let patch = json!({"status": {"devices": [device]}});
         let mut pace = tokio::time::interval(super::PACE);
         let reported = async {
             while !self.claims().await.iter().any(|one| one["status"]["allocation"].is_object()) {
@@ -137,7 +138,8 @@ async fn an_extended_resource_gets_a_claim_when_a_class_provides_it() {
     world.until("no node has it", |pods| condition_message(&pods["a"]).contains("Insufficient example.com/gpu")).await;
     world.class(json!({"extendedResourceName": "example.com/gpu"})).await;
     let pods = world.until("the class provides it", all_bound).await;
-    let (claims, status) = (world.claims().await, &pods["a"]["status"]["extendedResourceClaimStatus"]);
+    let claims = world.claims().await;
+    let status = &pods["a"]["status"]["extendedResourceClaimStatus"];
     let [claim] = claims.as_slice() else { panic!("{claims:?}") };
     assert_eq!(status["resourceClaimName"], claim["metadata"]["name"]);
     let mapping = |container: &str, position: u32| json!({"containerName": container, "resourceName": "example.com/gpu", "requestName": format!("container-{position}-request-0")});

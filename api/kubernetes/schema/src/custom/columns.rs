@@ -39,7 +39,8 @@ impl Columns {
         let list = if list.is_empty() { &age[..] } else { list };
         let name =
             json!({"name": "Name", "type": "string", "format": "name", "description": NAME_DESCRIPTION, "priority": 0});
-        let (mut definitions, mut columns) = (vec![name], Vec::new());
+        let mut definitions = vec![name];
+        let mut columns = Vec::new();
         for column in list {
             let text = |name: &str| column.get(name).and_then(Value::as_str).unwrap_or_default();
             // As in kube-apiserver, the table ends before a column with a malformed path.

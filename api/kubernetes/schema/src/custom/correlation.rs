@@ -48,7 +48,8 @@ pub(crate) fn is_unchanged(new: &Value, old: &Value, schema: &Schema) -> bool {
                 })
         }
         (Value::Array(elements), Value::Array(before)) if matches!(schema.list, ListType::Map(_)) => {
-            let (old, items) = (OldElements::new(Some(old), schema), schema.items.as_deref());
+            let old = OldElements::new(Some(old), schema);
+            let items = schema.items.as_deref();
             elements.len() == before.len()
                 && elements
                     .iter()

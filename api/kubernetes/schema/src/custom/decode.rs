@@ -19,7 +19,8 @@ pub fn decode(object: &mut Value, schema: &Schema) -> Result<Vec<String>, Decode
     if let Some(metadata) = object.get_mut("metadata") {
         decode_metadata(metadata, &Path::ROOT, &mut messages)?;
     }
-    let (mut pruned, mut embedded) = (Vec::new(), Vec::new());
+    let mut pruned = Vec::new();
+    let mut embedded = Vec::new();
     prune(object, schema, true, &mut pruned);
     decode_embedded(object, schema, &Path::ROOT, &mut embedded).map_err(|error| DecodeError(error.to_string()))?;
     for mut more in [pruned, embedded] {

@@ -10,7 +10,8 @@ pub fn find<'s>(schema: &'s Schema, path: &str, allows_brackets: bool) -> Result
     let mut tokens = tokens(path).into_iter();
     let mut next = move || tokens.next();
     let end = || "unexpected end of JSON path".to_string();
-    let (mut steps, mut schema) = (Vec::new(), schema);
+    let mut steps = Vec::new();
+    let mut schema = schema;
     while let Some(token) = next() {
         let name = match token {
             "." => next().ok_or_else(end)?.to_string(),

@@ -43,7 +43,8 @@ impl JsonPath {
 
     /// `depth` is the number of levels of brackets that may follow.
     fn read(mut text: &str, depth: usize) -> Option<JsonPath> {
-        let (mut steps, depth) = (Vec::new(), depth.checked_sub(1)?);
+        let mut steps = Vec::new();
+        let depth = depth.checked_sub(1)?;
         loop {
             text = text.trim_start_matches([' ', '@', '$']);
             let (step, rest) = if let Some(rest) = text.strip_prefix("[?(") {
@@ -115,7 +116,8 @@ impl Step {
                 (Step::Slice { .. }, Value::Null) => {}
                 (Step::Slice { start, end, stride }, Value::Array(elements)) => {
                     let position = |at: i64| usize::try_from(if at < 0 { at + elements.len() as i64 } else { at }).ok();
-                    let (start, end) = (position(*start)?, end.map_or(Some(elements.len()), position)?);
+                    let start = position(*start)?;
+                    let end = end.map_or(Some(elements.len()), position)?;
                     let stride = usize::try_from(*stride).ok().filter(|stride| *stride > 0)?;
                     found.extend(elements.get(start..end)?.iter().step_by(stride));
                 }
@@ -147,7 +149,8 @@ fn is_selected(
 ) -> Option<bool> {
     let left = left.follow(vec![element], visits);
     let Some((operator, right)) = comparison else { return Some(left.is_none_or(|values| !values.is_empty())) };
-    let (left, right) = (left?, right.follow(vec![element], visits)?);
+    let left = left?;
+    let right = right.follow(vec![element], visits)?;
     let order = match (left.as_slice(), right.as_slice()) {
         ([], _) | ([_], []) => return Some(false),
         ([Value::String(left)], [Value::String(right)]) => left.cmp(right),
@@ -239,7 +242,8 @@ fn filter(text: &str, depth: usize) -> Option<(Step, &str)> {
         end += 1 + unescaped(&text[end + 1..], &[quote]);
         end += text[end..].find(')')?;
     }
-    let (condition, rest) = (&text[..end], text[end..].strip_prefix(")]")?);
+    let condition = &text[..end];
+    let rest = text[end..].strip_prefix(")]")?;
     let (left, comparison) = condition.split_at(condition.find(OPERATOR).unwrap_or(condition.len()));
     let right = comparison.trim_start_matches(OPERATOR);
     let comparison = match &comparison[..comparison.len() - right.len()] {

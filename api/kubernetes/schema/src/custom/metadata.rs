@@ -14,7 +14,8 @@ use crate::validate::{Errors, Path, meta};
 /// # Errors
 /// What is wrong with them.
 pub fn check_converted_entries(field: &str, entries: &Map<String, Value>) -> Result<(), String> {
-    let (metadata, mut errors) = (json!({field: entries}), Errors::default());
+    let metadata = json!({field: entries});
+    let mut errors = Errors::default();
     meta::labels(metadata.get("labels"), &Path::ROOT.field("metadata.labels"), &mut errors);
     // The path is in the singular in kube-apiserver.
     meta::annotations(&metadata, &Path::ROOT.field("metadata.annotation"), &mut errors);
@@ -26,7 +27,8 @@ pub fn finalizer_warnings(object: &Value, old: Option<&Value>) -> Vec<String> {
     fn finalizers(object: &Value) -> BTreeSet<&str> {
         list(child(object, "metadata"), "finalizers").iter().filter_map(Value::as_str).collect()
     }
-    let (new, old) = (finalizers(object), old.map(finalizers).unwrap_or_default());
+    let new = finalizers(object);
+    let old = old.map(finalizers).unwrap_or_default();
     let is_odd = |name: &&&str| !name.contains('/') && !["orphan", "foregroundDeletion", "kubernetes"].contains(name);
     let warning = |name: &&str| {
         let path = if name.contains('.') { " including a path (/)" } else { "" };

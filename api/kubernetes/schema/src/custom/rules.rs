@@ -77,7 +77,8 @@ pub(crate) fn check_default(
     budget: &mut Budget,
     errors: &mut Errors,
 ) {
-    let (known, whole) = (errors.0.len(), *budget);
+    let known = errors.0.len();
+    let whole = *budget;
     for old in [Some(default), None] {
         if errors.0.len() == known {
             let mut left = whole;
@@ -96,7 +97,8 @@ impl Rule {
 
     /// The path of the field that errors name.
     fn field_path(&self, schema: &Schema, path: &Path<'_>) -> String {
-        let (mut below, mut schema) = (String::new(), Some(schema));
+        let mut below = String::new();
+        let mut schema = Some(schema);
         for name in
             schema.and_then(|schema| field_path::find(schema, &self.field, true).ok()).into_iter().flat_map(|it| it.0)
         {
@@ -134,7 +136,8 @@ impl Run<'_> {
                     let Some(inner) = schema.field(name) else { continue };
                     // The type of an object is never ratcheted.
                     let is_type = matches!(name.as_str(), "apiVersion" | "kind") && path.to_string().is_empty();
-                    let (old, around) = (old.and_then(|old| old.get(name)), around.filter(|_| !is_type));
+                    let old = old.and_then(|old| old.get(name));
+                    let around = around.filter(|_| !is_type);
                     let part = Subject { value, old, schema: inner, is_resource: inner.embedded };
                     self.descend(part, around, &schema.path_of(name, path))?;
                 }
@@ -194,7 +197,8 @@ impl Run<'_> {
                 "oldSelf" => old.map(typed),
                 _ => None,
             };
-            let (outcome, name) = (expression.evaluate(&scope, self.budget), rule.name());
+            let outcome = expression.evaluate(&scope, self.budget);
+            let name = rule.name();
             let goes_on = !self.budget.is_spent() && !matches!(outcome, Err(EvaluationError::Cost));
             let detail = match outcome {
                 _ if self.budget.is_spent() => Budget::SPENT.to_string(),
@@ -202,7 +206,8 @@ impl Run<'_> {
                 Ok(_) => {
                     let message = rule.message_of.get_or_init(|| compile(&rule.message_expression));
                     let detail = self.message(rule, message.as_ref(), &scope);
-                    let (goes_on, field) = (detail.is_ok(), rule.field_path(schema, path));
+                    let goes_on = detail.is_ok();
+                    let field = rule.field_path(schema, path);
                     let error = match detail {
                         Ok(detail) => broken(rule, subject, field, detail),
                         Err(too_expensive) => failure(field, schema, too_expensive),

@@ -20,7 +20,8 @@ fn find<'v>(object: &'v Value, path: &str, wanted: &str) -> Result<Option<&'v Va
     let mismatch = |path: &str, value: &Value, wanted: &str| {
         format!("{path} accessor error: {} is of the type {}, expected {wanted}", go_text(value), go_type(value))
     };
-    let (mut value, mut end) = (object, 0);
+    let mut value = object;
+    let mut end = 0;
     for name in path.split('.').skip(1) {
         end += 1 + name.len();
         if !value.is_object() && !value.is_null() {

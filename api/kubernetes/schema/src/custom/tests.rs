@@ -72,7 +72,8 @@ fn formats_accept_what_upstream_accepts() {
 
 #[test]
 fn columns_show_what_upstream_shows() {
-    let (record, mut differences) = (records("row").next().unwrap(), Differences::default());
+    let record = records("row").next().unwrap();
+    let mut differences = Differences::default();
     for (path, wanted) in record["cells"].as_object().unwrap() {
         let columns = ["string", "integer", "number", "boolean"].map(|kind| json!({"type": kind, "jsonPath": path}));
         differences.values(path, &Columns::parse(&columns).cells(&record["row"], SystemTime::now()).into(), wanted);
@@ -110,7 +111,8 @@ fn errors_of<R>(check: impl FnOnce(&mut Errors) -> R) -> Vec<FieldError> {
 
 #[test]
 fn objects_are_pruned_defaulted_and_validated_as_upstream_does() {
-    let (mut differences, mut normal) = (Differences::default(), 0);
+    let mut differences = Differences::default();
+    let mut normal = 0;
     for record in records("objects") {
         let version = &record["definition"]["spec"]["versions"][0];
         let mut ty = CustomType::new(version["schema"]["openAPIV3Schema"].to_string().into(), true, Columns::default());

@@ -77,7 +77,8 @@ mod tests {
     fn an_empty_list_stays_only_where_the_stored_object_has_it() {
         let ty = schema::kind("", "v1", "Pod").unwrap();
         let pod = |projected: Value| json!({"spec": {"volumes": [{"name": "a", "projected": projected}]}});
-        let (with, without) = (pod(json!({"sources": []})), pod(json!({})));
+        let with = pod(json!({"sources": []}));
+        let without = pod(json!({}));
         for (old, expected) in [(&Value::Null, &without), (&without, &without), (&with, &with)] {
             let mut written = with.clone();
             remove_empty(&mut written, old, ty);

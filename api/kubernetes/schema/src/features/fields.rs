@@ -144,7 +144,8 @@ mod tests {
     #[test]
     fn a_disabled_field_stays_only_where_it_is_in_use() {
         let job = |container: Value| json!({"spec": {"template": {"spec": {"initContainers": [container]}}}});
-        let (with, without) = (job(json!({"name": "a", "restartPolicyRules": [{}]})), job(json!({"name": "a"})));
+        let with = job(json!({"name": "a", "restartPolicyRules": [{}]}));
+        let without = job(json!({"name": "a"}));
         let written = |old: Option<&Value>| {
             let mut new = with.clone();
             let gates = FeatureGates::DEFAULT.with(Feature::ContainerRestartRules, false);

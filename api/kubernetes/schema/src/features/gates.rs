@@ -114,7 +114,8 @@ impl FeatureGates {
     /// These gates with one of them set, whatever its lock and its dependencies say.
     #[must_use]
     pub const fn with(mut self, feature: Feature, is_on: bool) -> FeatureGates {
-        let (word, bit) = (feature as usize / 64, 1 << (feature as usize % 64));
+        let word = feature as usize / 64;
+        let bit = 1 << (feature as usize % 64);
         self.bits[word] = if is_on { self.bits[word] | bit } else { self.bits[word] & !bit };
         self
     }

@@ -50,7 +50,9 @@ pub fn local_availability() -> Value {
 /// The rules of an APIService.
 fn validate(object: &Value, errors: &mut Errors) {
     let spec = child(object, "spec");
-    let (group, version, name) = (text(spec, "group"), text(spec, "version"), text(child(object, "metadata"), "name"));
+    let group = text(spec, "group");
+    let version = text(spec, "version");
+    let name = text(child(object, "metadata"), "name");
     let wanted = format!("{version}.{group}");
     if !name.is_empty() && name != wanted && format::path_segment(name).is_empty() {
         let why = format!("must be `spec.version+\".\"+spec.group`: {wanted:?}");

@@ -32,8 +32,10 @@ const MAX_BUNDLE: usize = 1 << 20;
 const OMITTED: &str = "<value omitted>";
 
 fn validate_create(object: &Value, errors: &mut Errors) {
-    let (metadata, spec) = (child(object, "metadata"), child(object, "spec"));
-    let (signer, path) = (text(spec, "signerName"), Path::ROOT.field("metadata"));
+    let metadata = child(object, "metadata");
+    let spec = child(object, "spec");
+    let signer = text(spec, "signerName");
+    let path = Path::ROOT.field("metadata");
     let of_prefix: fn(&str) -> format::Problems = |prefix| format::generate_name(prefix, format::dns_subdomain);
     for (field, rule) in [("generateName", of_prefix), ("name", format::dns_subdomain)] {
         let name = text(metadata, field);

@@ -41,7 +41,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 }
 
 fn warn(capacity: &Value, warnings: &mut Warnings) {
-    let (topology, path) = (child(capacity, "nodeTopology"), Path::ROOT.field("nodeTopology"));
+    let topology = child(capacity, "nodeTopology");
+    let path = Path::ROOT.field("nodeTopology");
     node_labels::warn_term(topology, &path, warnings);
     for key in map(topology, "matchLabels").into_iter().flat_map(|labels| labels.keys()) {
         if let Some(advice) = node_labels::deprecation(key) {

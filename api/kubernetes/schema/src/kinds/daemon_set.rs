@@ -95,7 +95,8 @@ fn set_template_generation(map: &mut Map<String, Value>, generation: i64) {
 /// The rules of a DaemonSet.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    let (wanted, selector_path) = (child(spec, "selector"), path.field("selector"));
+    let wanted = child(spec, "selector");
+    let selector_path = path.field("selector");
     label_selector(wanted, &selector_path, errors);
     let (template, template_path) = (child(spec, "template"), path.field("template"));
     if selector::matches(wanted, labels_of(template)) == Some(false) && selector::is_valid(wanted) {
@@ -106,7 +107,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
     long_running(template, "DaemonSet", &template_path, errors);
     non_negative(spec, &["minReadySeconds", "revisionHistoryLimit"], &path, errors);
-    let (strategy, strategy_path) = (child(spec, "updateStrategy"), path.field("updateStrategy"));
+    let strategy = child(spec, "updateStrategy");
+    let strategy_path = path.field("updateStrategy");
     let rolling_path = strategy_path.field("rollingUpdate");
     match (text(strategy, "type"), strategy.get("rollingUpdate")) {
         ("OnDelete", _) => {}

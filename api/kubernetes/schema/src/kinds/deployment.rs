@@ -61,7 +61,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         "RollingUpdate" => match rolling {
             None => errors.required(&rolling_path, "this should be defaulted and never be nil"),
             Some(rolling) => {
-                let (unavailable, surge) = (rolling.get("maxUnavailable"), rolling.get("maxSurge"));
+                let unavailable = rolling.get("maxUnavailable");
+                let surge = rolling.get("maxSurge");
                 let unavailable_path = rolling_path.field("maxUnavailable");
                 count_or_percent(unavailable, &unavailable_path, errors);
                 count_or_percent(surge, &rolling_path.field("maxSurge"), errors);

@@ -99,12 +99,14 @@ fn validate(object: &Value, errors: &mut Errors) {
 fn hints(hints: &Value, path: &Path<'_>, errors: &mut Errors) {
     const MAX_HINTS: usize = 8;
     for (name, rule) in [("forZones", format::label_value as fn(&str) -> _), ("forNodes", format::dns_subdomain)] {
-        let (all, path) = (list(hints, name), path.field(name));
+        let all = list(hints, name);
+        let path = path.field(name);
         if all.len() > MAX_HINTS {
             return errors.too_many(&path, all.len(), MAX_HINTS);
         }
         for (at, hint) in all.iter().enumerate() {
-            let (name, path) = (text(hint, "name"), path.index(at));
+            let name = text(hint, "name");
+            let path = path.index(at);
             if all[..at].contains(hint) {
                 errors.duplicate(&path.field("name"), name);
             }

@@ -160,7 +160,8 @@ pub fn events_v1(event: &Value, old: Option<&Value>, errors: &mut Vec<FieldError
 }
 
 fn new_event(event: &Value, errors: &mut Errors) {
-    let (root, name) = (Path::ROOT, text(child(event, "metadata"), "name"));
+    let root = Path::ROOT;
+    let name = text(child(event, "metadata"), "name");
     if !name.is_empty() {
         problems(format::dns_subdomain(name), name, &root.field("metadata.name"), errors);
     }

@@ -90,11 +90,13 @@ fn rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (at, one) in list(rule, "subjects").iter().enumerate() {
         subject(one, &subjects.index(at), errors);
     }
-    let (resources, others) = (list(rule, "resourceRules"), list(rule, "nonResourceRules"));
+    let resources = list(rule, "resourceRules");
+    let others = list(rule, "nonResourceRules");
     if resources.is_empty() && others.is_empty() {
         errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
     }
-    let (resources_path, others_path) = (path.field("resourceRules"), path.field("nonResourceRules"));
+    let resources_path = path.field("resourceRules");
+    let others_path = path.field("nonResourceRules");
     for (at, rule) in resources.iter().enumerate() {
         resource_rule(rule, &resources_path.index(at), errors);
     }
@@ -185,7 +187,8 @@ fn other_rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
     verbs(rule, path, errors);
     let missing = "nonResourceURLs must contain at least one value";
     some_or_all(rule, "nonResourceURLs", missing, "non-resource URLs", path, errors);
-    let (urls, path) = (list(rule, "nonResourceURLs"), path.field("nonResourceURLs"));
+    let urls = list(rule, "nonResourceURLs");
+    let path = path.field("nonResourceURLs");
     if has_wildcard(urls) {
         return;
     }

@@ -73,7 +73,8 @@ fn http_path(entry: &Value, path: &Path<'_>, errors: &mut Errors) {
     let Some(kind) = entry["pathType"].as_str() else {
         return errors.required(&path.field("pathType"), "pathType must be specified");
     };
-    let (value, value_path) = (text(entry, "path"), path.field("path"));
+    let value = text(entry, "path");
+    let value_path = path.field("path");
     let is_literal = matches!(kind, "Exact" | "Prefix");
     if !is_literal && kind != "ImplementationSpecific" {
         errors.not_supported(&path.field("pathType"), kind, &["Exact", "ImplementationSpecific", "Prefix"]);
@@ -98,7 +99,8 @@ fn backend(backend: &Value, path: &Path<'_>, errors: &mut Errors) {
         (None, Some(resource)) => typed_reference(resource, &path.field("resource"), errors),
         (Some(service), None) => {
             named(service, "name", format::dns_label, &path.field("service"), errors);
-            let (port, port_path) = (child(service, "port"), path.field("service.port"));
+            let port = child(service, "port");
+            let port_path = path.field("service.port");
             match (port.get("name"), port.get("number").and_then(Value::as_i64)) {
                 (Some(_), Some(_)) => errors.invalid(path, "", "cannot set both port name & port number"),
                 (None, None) => errors.required(path, "port name or number is required"),
@@ -117,8 +119,8 @@ pub(super) fn typed_reference(reference: &Value, path: &Path<'_>, errors: &mut E
 }
 
 fn validate_create(ingress: &Value, errors: &mut Errors) {
-    let (annotation, class) =
-        (&ingress["metadata"]["annotations"][CLASS_ANNOTATION], &ingress["spec"]["ingressClassName"]);
+    let annotation = &ingress["metadata"]["annotations"][CLASS_ANNOTATION];
+    let class = &ingress["spec"]["ingressClassName"];
     if !annotation.is_null() && !class.is_null() && annotation != class {
         let detail = "must match `ingressClassName` when both are specified";
         errors.invalid(&Path::ROOT.field("annotations").field(CLASS_ANNOTATION), annotation.clone(), detail);

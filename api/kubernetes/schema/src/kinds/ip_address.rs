@@ -61,7 +61,8 @@ fn cells(row: &Row<'_>) -> Cells {
     let parent = parent.map_or_else(
         || "<none>".into(),
         |parent| {
-            let (group, namespace) = (text_at(parent, "/group"), text_at(parent, "/namespace"));
+            let group = text_at(parent, "/group");
+            let namespace = text_at(parent, "/namespace");
             let group = if group.is_empty() { String::new() } else { format!(".{group}") };
             let namespace = if namespace.is_empty() { String::new() } else { format!("/{namespace}") };
             let resource = format!("{}{group}", text_at(parent, "/resource")).to_lowercase();

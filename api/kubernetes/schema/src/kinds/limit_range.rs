@@ -39,7 +39,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("spec.limits");
     let mut kinds = HashSet::new();
     for (at, item) in list(child(object, "spec"), "limits").iter().enumerate() {
-        let (path, kind) = (path.index(at), text(item, "type"));
+        let path = path.index(at);
+        let kind = text(item, "type");
         let mut found = format::qualified_name(kind);
         if found.is_empty() && !kind.contains('/') && !["Container", "PersistentVolumeClaim", "Pod"].contains(&kind) {
             found.push("must be a standard limit type or fully qualified".into());

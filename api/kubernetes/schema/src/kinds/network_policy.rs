@@ -119,7 +119,8 @@ fn warn(policy: &Value, warnings: &mut Warnings) {
         for (rule_at, rule) in list(child(policy, "spec"), rules).iter().enumerate() {
             for (at, peer) in list(rule, peers).iter().enumerate() {
                 let name = format!("spec.{rules}[{rule_at}].{peers}[{at}].ipBlock");
-                let (block, path) = (child(peer, "ipBlock"), Path::ROOT.field(&name));
+                let block = child(peer, "ipBlock");
+                let path = Path::ROOT.field(&name);
                 network::warn_cidr(text(block, "cidr"), &path.field("cidr"), warnings);
                 for (at, except) in list(block, "except").iter().filter_map(Value::as_str).enumerate() {
                     network::warn_cidr(except, &path.field("except").index(at), warnings);

@@ -210,7 +210,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     const EXPANSION: &str = "controllerExpandSecretRef";
     let (spec, old_spec, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
     for kind in TYPES {
-        let (mut source, before) = (child(spec, kind).clone(), child(old_spec, kind));
+        let mut source = child(spec, kind).clone();
+        let before = child(old_spec, kind);
         if let Some(source) = source.as_object_mut().filter(|_| before.get(EXPANSION).is_none()) {
             source.remove(EXPANSION);
         }
@@ -234,7 +235,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 /// Whether two node affinities are equal but for labels that have got their present names.
 fn same_nodes(affinity: &Value, old: &Value) -> bool {
     fn pairwise(new: &Value, old: &Value, name: &str, is_same: impl Fn(&Value, &Value) -> bool) -> bool {
-        let (new, old) = (list(new, name), list(old, name));
+        let new = list(new, name);
+        let old = list(old, name);
         new.len() == old.len() && new.iter().zip(old).all(|(new, old)| is_same(new, old))
     }
     let same_requirement = |new: &Value, old: &Value| {

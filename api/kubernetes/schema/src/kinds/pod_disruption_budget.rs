@@ -23,7 +23,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 /// The rules of a PodDisruptionBudget.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    let (available, unavailable) = (spec.get("minAvailable"), spec.get("maxUnavailable"));
+    let available = spec.get("minAvailable");
+    let unavailable = spec.get("maxUnavailable");
     if available.is_some() && unavailable.is_some() {
         let detail = "minAvailable and maxUnavailable cannot be both set";
         errors.invalid_internal(&path, spec, "policy/PodDisruptionBudgetSpec", detail);
@@ -56,6 +57,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn cells(row: &Row<'_>) -> Cells {
-    let (minimum, maximum) = (row.or("/spec/minAvailable", "N/A"), row.or("/spec/maxUnavailable", "N/A"));
+    let minimum = row.or("/spec/minAvailable", "N/A");
+    let maximum = row.or("/spec/maxUnavailable", "N/A");
     vec![row.name(), minimum, maximum, row.number("/status/disruptionsAllowed"), row.age()]
 }

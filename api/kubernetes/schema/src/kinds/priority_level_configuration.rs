@@ -46,7 +46,8 @@ fn default_queuing(queuing: &mut Map<String, Value>) {
 /// The rules of a PriorityLevelConfiguration.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    let (name, kind) = (text(child(object, "metadata"), "name"), text(spec, "type"));
+    let name = text(child(object, "metadata"), "name");
+    let kind = text(spec, "type");
     if (name == "exempt") != (kind == "Exempt") {
         errors.invalid(&path.field("type"), kind, "must be 'Exempt' if and only if `name` is 'exempt'");
     }
@@ -106,7 +107,8 @@ fn limited(limited: &Value, path: &Path<'_>, errors: &mut Errors) {
     if let Some(share) = int(limited, "borrowingLimitPercent").filter(|share| *share < 0) {
         errors.invalid(&path.field("borrowingLimitPercent"), share, "if specified, must be a non-negative integer");
     }
-    let (response, path) = (child(limited, "limitResponse"), path.field("limitResponse"));
+    let response = child(limited, "limitResponse");
+    let path = path.field("limitResponse");
     match (text(response, "type"), response.get("queuing")) {
         ("Reject", None) => {}
         ("Reject", Some(_)) => {
@@ -123,7 +125,9 @@ fn limited(limited: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 fn queuing(queuing: &Value, path: &Path<'_>, errors: &mut Errors) {
     let number = |name: &str| int(queuing, name).unwrap_or_default();
-    let (queues, hand, length) = (number("queues"), number("handSize"), number("queueLengthLimit"));
+    let queues = number("queues");
+    let hand = number("handSize");
+    let length = number("queueLengthLimit");
     if length <= 0 {
         errors.invalid(&path.field("queueLengthLimit"), length, "must be positive");
     }

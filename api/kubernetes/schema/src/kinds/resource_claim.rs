@@ -105,7 +105,8 @@ fn validate_status_update(claim: &Value, old: &Value, errors: &mut Errors) {
 }
 
 fn consumers(status: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (consumers, path) = (list(status, "reservedFor"), path.field("reservedFor"));
+    let consumers = list(status, "reservedFor");
+    let path = path.field("reservedFor");
     keyed_list(consumers, MAX_CONSUMERS, "uid", &path, errors, |consumer, path, errors| {
         ["resource", "name", "uid"].into_iter().for_each(|name| present(consumer, name, path, errors));
     });
@@ -118,7 +119,8 @@ fn reports(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
     let known: HashSet<[&str; 4]> = allocated(claim).iter().map(device_key).collect();
     let mut seen = HashSet::new();
     for (at, report) in list(child(claim, "status"), "devices").iter().enumerate() {
-        let (key, path) = (device_key(report), path.index(at));
+        let key = device_key(report);
+        let path = path.index(at);
         let shown = || {
             let [driver, pool, device, share] = key.map(Value::from);
             format!(r#"{{"Driver":{driver},"Pool":{pool},"Device":{device},"ShareID":{share}}}"#)
@@ -162,7 +164,8 @@ fn network_data(data: &Value, path: &Path<'_>, errors: &mut Errors) {
             errors.too_long(&path.field(name), most);
         }
     }
-    let (addresses, path) = (list(data, "ips"), path.field("ips"));
+    let addresses = list(data, "ips");
+    let path = path.field("ips");
     if fits(addresses, MAX_ADDRESSES, &path, errors) {
         for (at, address) in addresses.iter().enumerate() {
             network::interface_address(address.as_str().unwrap_or_default(), &path.index(at), errors);
@@ -174,7 +177,8 @@ fn network_data(data: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (requests, results_path) = (request_names(&claim["spec"]["devices"]), path.field("devices.results"));
+    let requests = request_names(&claim["spec"]["devices"]);
+    let results_path = path.field("devices.results");
     if fits(allocated(claim), MAX_RESULTS, &results_path, errors) {
         for (at, result) in allocated(claim).iter().enumerate() {
             let path = results_path.index(at);
@@ -183,7 +187,8 @@ fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut E
             devices::binding_conditions(result, &path, errors);
         }
     }
-    let (configurations, list_path) = (list(child(allocation, "devices"), "config"), path.field("devices.config"));
+    let configurations = list(child(allocation, "devices"), "config");
+    let list_path = path.field("devices.config");
     if fits(configurations, MAX_CONFIGURATIONS, &list_path, errors) {
         for (at, one) in configurations.iter().enumerate() {
             one_of(one, "source", &["FromClaim", "FromClass"], &list_path.index(at), errors);

@@ -44,7 +44,8 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors.invalid(&path.field("scopes"), spec["scopes"].clone(), detail);
         }
     }
-    let (selector, path) = (child(spec, "scopeSelector"), path.field("scopeSelector.matchExpressions"));
+    let selector = child(spec, "scopeSelector");
+    let path = path.field("scopeSelector.matchExpressions");
     let requirements = list(selector, "matchExpressions");
     requirements.iter().for_each(|requirement| scope_requirement(requirement, &path, errors));
     let selected: BTreeSet<&str> = requirements.iter().map(|requirement| text(requirement, "scopeName")).collect();
@@ -99,7 +100,8 @@ fn conflict(scopes: &BTreeSet<&str>) -> bool {
 }
 
 fn scope_requirement(requirement: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (scope, operator) = (text(requirement, "scopeName"), text(requirement, "operator"));
+    let scope = text(requirement, "scopeName");
+    let operator = text(requirement, "operator");
     if !is_scope(scope) {
         errors.invalid(&path.field("scopeName"), scope, "unsupported scope");
     }
@@ -140,12 +142,14 @@ fn validate_status(object: &Value, errors: &mut Errors) {
 fn warn_create(quota: &Value, warnings: &mut Warnings) {
     let hard = &quota["spec"]["hard"];
     for resource in ["cpu", "memory", "storage", "ephemeral-storage"] {
-        let (mut requests, limits) = (format!("requests.{resource}"), format!("limits.{resource}"));
+        let mut requests = format!("requests.{resource}");
+        let limits = format!("limits.{resource}");
         if hard.get(&requests).is_none() && matches!(resource, "cpu" | "memory") {
             requests = resource.to_owned();
         }
         if hard.get(&requests).zip(hard.get(&limits)).is_some_and(|(request, limit)| amount(request) > amount(limit)) {
-            let (request, limit) = (text(hard, &requests), text(hard, &limits));
+            let request = text(hard, &requests);
+            let limit = text(hard, &limits);
             warnings.push(format!("ResourceQuota {requests} ({request}) should be less than {limits} ({limit})"));
         }
     }

@@ -31,7 +31,8 @@ fn default_subject(subject: &mut Map<String, Value>) {
 /// The rules of a RoleBinding or ClusterRoleBinding.
 pub(super) fn validate(object: &Value, errors: &mut Errors) {
     let namespaced = !text(child(object, "metadata"), "namespace").is_empty();
-    let (role, path) = (child(object, "roleRef"), Path::ROOT.field("roleRef"));
+    let role = child(object, "roleRef");
+    let path = Path::ROOT.field("roleRef");
     if text(role, "apiGroup") != GROUP {
         errors.not_supported(&path.field("apiGroup"), text(role, "apiGroup"), &[GROUP]);
     }

@@ -26,7 +26,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 fn validate(object: &Value, errors: &mut Errors) {
     check::named(object, "handler", format::dns_label, &Path::ROOT, errors);
     resources::overhead(&object["overhead"]["podFixed"], &Path::ROOT.field("overhead"), errors);
-    let (placement, path) = (child(object, "scheduling"), Path::ROOT.field("scheduling"));
+    let placement = child(object, "scheduling");
+    let path = Path::ROOT.field("scheduling");
     scheduling::node_selector(placement, &path, errors);
     let (tolerations, path) = (list(placement, "tolerations"), path.field("tolerations"));
     scheduling::tolerations(tolerations, &path, errors);

@@ -127,7 +127,8 @@ fn key_pair(data: &Value) -> Result<(), String> {
         let labels: Vec<&str> = blocks.iter().map(|block| block.label.as_str()).collect();
         format!("input after skipping PEM blocks of the following types: [{}]", labels.join(" "))
     };
-    let (chain, keys) = (blocks("tls.crt"), blocks("tls.key"));
+    let chain = blocks("tls.crt");
+    let keys = blocks("tls.key");
     let certificate = chain.iter().find(|block| block.label == "CERTIFICATE").ok_or_else(|| match &chain[..] {
         [] => "tls: failed to find any PEM data in certificate input".to_owned(),
         [only] if is_key(&only) => "tls: failed to find certificate PEM data in certificate input, but did find a \

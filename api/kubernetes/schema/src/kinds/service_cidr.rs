@@ -25,7 +25,8 @@ const V1: Strategy = Strategy {
 /// A ServiceCIDR: one range, or one of each family.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    let (ranges, path) = (list(spec, "cidrs"), path.field("cidrs"));
+    let ranges = list(spec, "cidrs");
+    let path = path.field("cidrs");
     match ranges.len() {
         0 => return errors.required(&path, "at least one CIDR required"),
         1 | 2 => {}
@@ -45,7 +46,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     const IMMUTABLE: &str = "field is immutable";
     let path = Path::ROOT.field("spec");
     let path = path.field("cidrs");
-    let (new, old) = (list(child(object, "spec"), "cidrs"), list(child(old, "spec"), "cidrs"));
+    let new = list(child(object, "spec"), "cidrs");
+    let old = list(child(old, "spec"), "cidrs");
     if new.len() != old.len() && (old.len(), new.len()) != (1, 2) {
         return errors.invalid(&path, object["spec"]["cidrs"].clone(), IMMUTABLE);
     }

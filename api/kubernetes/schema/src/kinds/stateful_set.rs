@@ -87,7 +87,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     if !["OrderedReady", "Parallel"].contains(&policy) {
         errors.invalid(&path.field("podManagementPolicy"), policy, "must be 'OrderedReady' or 'Parallel'");
     }
-    let (strategy, strategy_path) = (child(spec, "updateStrategy"), path.field("updateStrategy"));
+    let strategy = child(spec, "updateStrategy");
+    let strategy_path = path.field("updateStrategy");
     let rolling_path = strategy_path.field("rollingUpdate");
     match (text(strategy, "type"), strategy.get("rollingUpdate")) {
         ("", _) => errors.required(&strategy_path, ""),
@@ -108,7 +109,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         one_of(retention, name, &["Retain", "Delete"], &retention_path, errors);
     }
     non_negative(spec, &["replicas", "minReadySeconds"], &path, errors);
-    let (wanted, selector_path) = (child(spec, "selector"), path.field("selector"));
+    let wanted = child(spec, "selector");
+    let selector_path = path.field("selector");
     let (template, template_path) = (&with_claims(spec), path.field("template"));
     if wanted.is_null() {
         errors.required(&selector_path, "");

@@ -55,7 +55,8 @@ fn topology<'a>(
 ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
     let mut labels = BTreeMap::new();
     for (at, requirement) in requirements.iter().enumerate() {
-        let (key, path) = (text(requirement, "key"), path.index(at));
+        let key = text(requirement, "key");
+        let path = path.index(at);
         non_empty(requirement, "values", &path, errors);
         let mut values = BTreeSet::new();
         for (at, value) in list(requirement, "values").iter().filter_map(Value::as_str).enumerate() {
@@ -102,6 +103,7 @@ fn cells(row: &Row<'_>) -> Cells {
         "storageclass.kubernetes.io/is-default-class",
         "storageclass.beta.kubernetes.io/is-default-class",
     ]);
-    let (policy, mode) = (row.or("/reclaimPolicy", "Delete"), row.or("/volumeBindingMode", "Immediate"));
+    let policy = row.or("/reclaimPolicy", "Delete");
+    let mode = row.or("/volumeBindingMode", "Immediate");
     vec![name, row.text("/provisioner"), policy, mode, row.flag("/allowVolumeExpansion").into(), row.age()]
 }

@@ -21,12 +21,14 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 };
 
 fn validate(object: &Value, errors: &mut Errors) {
-    let (resource, path) = (child(child(object, "spec"), "resource"), Path::ROOT.field("spec.resource"));
+    let resource = child(child(object, "spec"), "resource");
+    let path = Path::ROOT.field("spec.resource");
     if text(resource, "resource").is_empty() {
         errors.required(&path.field("resource"), "resource is required to be set");
     }
     for (name, rule) in [("resource", format::dns_1035_label as fn(&str) -> _), ("group", format::dns_subdomain)] {
-        let (value, problems) = (text(resource, name), rule(text(resource, name)));
+        let value = text(resource, name);
+        let problems = rule(text(resource, name));
         if !value.is_empty() && !problems.is_empty() {
             errors.invalid(&path.field(name), value, problems.join(","));
         }

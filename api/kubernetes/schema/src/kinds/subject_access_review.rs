@@ -14,10 +14,13 @@ pub(crate) const STRATEGY: Strategy =
 /// Checks the `requirements` of the label or field selector of a review, at the path `field`. An unknown operator is
 /// allowed: it may be that of a later version, and the authorizer leaves it out.
 pub fn selector_requirements(selector: &Value, is_of_labels: bool, field: &str) -> Vec<FieldError> {
-    let (mut errors, path) = (Errors::default(), Path::ROOT.field(field));
+    let mut errors = Errors::default();
+    let path = Path::ROOT.field(field);
     let path = path.field("requirements");
     for (at, requirement) in list(selector, "requirements").iter().enumerate() {
-        let (key, values, path) = (text(requirement, "key"), list(requirement, "values"), path.index(at));
+        let key = text(requirement, "key");
+        let values = list(requirement, "values");
+        let path = path.index(at);
         if !is_of_labels && key.is_empty() {
             errors.required(&path.field("key"), "must be specified");
         }

@@ -41,7 +41,8 @@ fn validate(object: &Value, errors: &mut Errors) {
 
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
     let mut variables = policy(spec, &path, errors);
-    let (validations, annotations) = (list(spec, "validations"), list(spec, "auditAnnotations"));
+    let validations = list(spec, "validations");
+    let annotations = list(spec, "auditAnnotations");
     if validations.is_empty() && annotations.is_empty() {
         for name in ["validations", "auditAnnotations"] {
             errors.required(&path.field(name), "validations or auditAnnotations must contain at least one item");

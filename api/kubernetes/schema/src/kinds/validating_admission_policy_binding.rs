@@ -68,11 +68,13 @@ fn selector_cell(selector: &Value) -> Value {
     let labels: Vec<String> = map(selector, "matchLabels").into_iter().flatten().map(label).collect();
     let requirement = |one: &Value| {
         let values = elements(one, "values").collect::<Vec<_>>().join(" ");
-        let (key, operator) = (text(one, "key"), text(one, "operator"));
+        let key = text(one, "key");
+        let operator = text(one, "operator");
         format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{values}],}},")
     };
     let requirements: Vec<String> = list(selector, "matchExpressions").iter().map(requirement).collect();
-    let (labels, requirements) = (labels.concat(), requirements.concat());
+    let labels = labels.concat();
+    let requirements = requirements.concat();
     format!(
         "&LabelSelector{{MatchLabels:map[string]string{{{labels}}},\
          MatchExpressions:[]LabelSelectorRequirement{{{requirements}}},}}"

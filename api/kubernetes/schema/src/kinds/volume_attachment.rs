@@ -31,7 +31,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let node = text(spec, "nodeName");
     problems(format::dns_subdomain(node), node, &path.field("nodeName"), errors);
     let (source, path) = (child(spec, "source"), path.field("source"));
-    let (name, name_path) = (source["persistentVolumeName"].as_str(), path.field("persistentVolumeName"));
+    let name = source["persistentVolumeName"].as_str();
+    let name_path = path.field("persistentVolumeName");
     match (name, source.get("inlineVolumeSpec")) {
         (None, None) => errors.required(&path, EXACTLY_ONE),
         (Some(_), Some(_)) => errors.forbidden(&path, EXACTLY_ONE),
@@ -58,7 +59,8 @@ fn validate_status(object: &Value, errors: &mut Errors) {
         errors.too_long(&path.field("attachmentMetadata"), MAX_METADATA);
     }
     for name in ["attachError", "detachError"] {
-        let (error, path) = (child(status, name), path.field(name));
+        let error = child(status, name);
+        let path = path.field(name);
         if text(error, "message").len() > MAX_MESSAGE {
             errors.too_long(&path.field("message"), MAX_METADATA);
         }

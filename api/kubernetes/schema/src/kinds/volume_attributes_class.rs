@@ -24,7 +24,8 @@ const V1: Strategy = Strategy {
 
 /// The rules of a VolumeAttributesClass.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (driver, path) = (text(object, "driverName"), Path::ROOT.field("driverName"));
+    let driver = text(object, "driverName");
+    let path = Path::ROOT.field("driverName");
     if driver.is_empty() {
         errors.required(&path, "");
     } else {

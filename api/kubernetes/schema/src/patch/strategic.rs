@@ -137,7 +137,8 @@ fn merge_members(mut object: Object, patch: Object, place: Place<'_>) -> Result<
                 *old = if how.replace { new } else { merge_map(std::mem::take(old), new, below)? };
             }
             (Some(Value::Array(old)), Value::Array(new)) => {
-                let ((below, how), own) = (place.below(&key), std::mem::take(old));
+                let (below, how) = place.below(&key);
+                let own = std::mem::take(old);
                 *old = match how.key.filter(|_| how.merge).and_then(|key| counterparts(&own, &new, key)) {
                     Some(counterparts) => merge_short_list(own, new, &counterparts, below)?,
                     None if how.merge => merge_list(own, new, below, how)?.0,
@@ -167,7 +168,8 @@ fn counterparts(old: &[Value], new: &[Value], key: &str) -> Option<Vec<Option<us
     if old.len().max(new.len()) > SHORT_LIST || new.iter().any(|item| item.get(DIRECTIVE).is_some()) {
         return None;
     }
-    let (old, new) = (keys(old, key)?, keys(new, key)?);
+    let old = keys(old, key)?;
+    let new = keys(new, key)?;
     Some(new.iter().map(|key| old.iter().position(|own| own == key)).collect())
 }
 
@@ -402,7 +404,8 @@ fn arrange(
         }
         Ok(ranks)
     };
-    let (patch_ranks, server_ranks) = (ranks(patch_order)?, ranks(server_order)?);
+    let patch_ranks = ranks(patch_order)?;
+    let server_ranks = ranks(server_order)?;
     let mut from_patch = Vec::new();
     let mut from_server = Vec::new();
     for item in merged {

@@ -99,7 +99,8 @@ fn diff_field(patch: &mut Map<String, Value>, key: &str, before: &Value, after: 
                     None => changes.push(item.clone()),
                     Some(old) if old == item => {}
                     Some(old) => {
-                        let (old, new) = (old.as_object().unwrap(), item.as_object().unwrap());
+                        let old = old.as_object().unwrap();
+                        let new = item.as_object().unwrap();
                         let mut change = diff(old, new, below);
                         change.insert(merge_key.into(), item[merge_key].clone());
                         if how.retain_keys {

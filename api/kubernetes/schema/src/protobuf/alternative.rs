@@ -41,7 +41,9 @@ impl Alternative {
 
     pub fn decode(self, buffer: &[u8], name: &'static str, depth: usize) -> Result<Value, DecodeError> {
         let mut reader = Reader(buffer);
-        let (mut schema, mut is_allowed, mut schemas) = (None, false, Vec::new());
+        let mut schema = None;
+        let mut is_allowed = false;
+        let mut schemas = Vec::new();
         while let Some((number, wire)) = reader.key()? {
             match (self, number) {
                 (Alternative::Bool, 1) => is_allowed = reader.varint_of(wire, name)? != 0,

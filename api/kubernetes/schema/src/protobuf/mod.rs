@@ -129,7 +129,8 @@ pub fn stored_json(value: &Bytes) -> Result<Bytes, DecodeError> {
 /// The structure of an object by its `apiVersion` and `kind`.
 fn type_of(object: &Value) -> Option<&'static Type> {
     let text = |name: &str| object.get(name).and_then(Value::as_str);
-    let (version, kind) = (text("apiVersion")?, text("kind")?);
+    let version = text("apiVersion")?;
+    let kind = text("kind")?;
     let GroupVersion { group, version } = GroupVersion::parse(version);
     schema::kind(group, version, kind)
 }
@@ -150,7 +151,9 @@ pub fn decode(body: &[u8]) -> Result<Value, DecodeError> {
 /// `other_type` has the types of further kinds, by `apiVersion` and `kind`.
 fn decode_with(body: &[u8], other_type: fn(&str, &str) -> Option<&'static Type>) -> Result<Value, DecodeError> {
     let body = body.strip_prefix(MAGIC).ok_or(DecodeError::NoMagic)?;
-    let (mut version, mut kind, mut raw) = (String::new(), String::new(), &body[..0]);
+    let mut version = String::new();
+    let mut kind = String::new();
+    let mut raw = &body[..0];
     let mut reader = Reader(body);
     while let Some((number, wire)) = reader.key()? {
         match number {
@@ -220,7 +223,8 @@ fn member(
             let map = to.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
             let Value::Object(map) = map else { return Ok(()) };
             let mut entry = Reader(reader.bytes(wire, field.name)?);
-            let (mut key, mut content) = (String::new(), None);
+            let mut key = String::new();
+            let mut content = None;
             while let Some((number, wire)) = entry.key()? {
                 match number {
                     1 => key = entry.string(wire, field.name)?,
@@ -269,7 +273,9 @@ fn value(
         }
         Shape::IntOrString => {
             let mut inner = Reader(reader.bytes(wire, name)?);
-            let (mut kind, mut number_value, mut text) = (0, 0, String::new());
+            let mut kind = 0;
+            let mut number_value = 0;
+            let mut text = String::new();
             while let Some((number, wire)) = inner.key()? {
                 match number {
                     1 => kind = inner.varint_of(wire, name)?,
@@ -336,7 +342,8 @@ fn float(number: f64) -> Value {
 /// A `Time`: seconds and nanoseconds. An empty message is the zero time, which JSON shows as null.
 fn time(buffer: &[u8], name: &'static str, micro: bool) -> Result<Value, DecodeError> {
     let mut reader = Reader(buffer);
-    let (mut seconds, mut nanos) = (None, 0);
+    let mut seconds = None;
+    let mut nanos = 0;
     while let Some((number, wire)) = reader.key()? {
         match number {
             1 => seconds = Some(reader.varint_of(wire, name)? as i64),

@@ -8,14 +8,16 @@ use crate::validate::read::{list, text};
 
 /// Encodes one of these two kinds; `None` for others.
 pub(super) fn encode(object: &Value) -> Option<Vec<u8>> {
-    let (api_version, kind) = (text(object, "apiVersion"), text(object, "kind"));
+    let api_version = text(object, "apiVersion");
+    let kind = text(object, "kind");
     // The two versions of the list have their fields in opposite order.
     let (metadata_number, items_number) = match api_version {
         "meta.k8s.io/v1" => (1, 2),
         "meta.k8s.io/v1beta1" => (2, 1),
         _ => return None,
     };
-    let (object_meta, list_meta) = (schema::structure("meta", "ObjectMeta")?, schema::structure("meta", "ListMeta")?);
+    let object_meta = schema::structure("meta", "ObjectMeta")?;
+    let list_meta = schema::structure("meta", "ListMeta")?;
     let partial = |object: &Value| {
         let mut encoded = Vec::new();
         bytes(1, &message(&object["metadata"], object_meta), &mut encoded);

@@ -73,7 +73,9 @@ fn is_filled(field: &Field) -> bool {
 
 fn package(rest: &'static str) -> Option<Package> {
     let mut words = rest.split(' ');
-    let (alias, prefix, group_version) = (words.next()?, words.next()?, words.next()?);
+    let alias = words.next()?;
+    let prefix = words.next()?;
+    let group_version = words.next()?;
     let GroupVersion { group, version } = GroupVersion::parse(group_version);
     Some(Package { alias, prefix, group, version })
 }

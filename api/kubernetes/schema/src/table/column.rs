@@ -44,7 +44,8 @@ impl Column {
 
     /// Its element of `columnDefinitions`.
     pub(super) fn definition(&self) -> Value {
-        let (format, priority) = (if self.is_name { "name" } else { "" }, i32::from(self.is_wide));
+        let format = if self.is_name { "name" } else { "" };
+        let priority = i32::from(self.is_wide);
         json!({"name": self.heading, "type": self.cell_type, "format": format, "description": "", "priority": priority})
     }
 }

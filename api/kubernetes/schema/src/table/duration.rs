@@ -6,7 +6,8 @@ use kelson_wire::kube::timestamp;
 
 /// A number of seconds as a short text: `2m5s`, `3h`, `8d`.
 pub fn human(seconds: i64) -> String {
-    let (minutes, hours) = (seconds / 60, seconds / 3600);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
     let days = hours / 24;
     let two = |large: i64, unit: &str, small: i64, small_unit: &str| match small {
         0 => format!("{large}{unit}"),

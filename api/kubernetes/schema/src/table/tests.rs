@@ -59,7 +59,8 @@ fn others() {
 fn every_table_is_in_a_golden() {
     let goldens = include_str!("testdata/others.yaml");
     for resource in resources::builtin().iter().filter(|resource| resource.stored_as.is_none()) {
-        let (table, group) = (resource.strategy.table, resource.ty.group());
+        let table = resource.strategy.table;
+        let group = resource.ty.group();
         let name = if group.is_empty() { resource.plural.to_owned() } else { format!("{}.{group}", resource.plural) };
         let other = name == "pods" || !table.has_view() || table.definitions() == Table::PLAIN.definitions();
         assert!(other || goldens.contains(&format!("resource: {name}\n")), "{name}");
@@ -84,7 +85,8 @@ fn an_odd_object_still_has_a_row() {
 #[test]
 fn each_row_has_a_cell_for_each_column() {
     for resource in resources::builtin() {
-        let (group, plural) = (resource.ty.group(), resource.plural);
+        let group = resource.ty.group();
+        let plural = resource.plural;
         let cells = resource.strategy.table.cells(&json!({"metadata": {"name": "x"}}), now());
         assert_eq!(cells.len(), columns(group, plural).as_array().unwrap().len(), "{plural}.{group}");
     }

@@ -132,7 +132,8 @@ fn resources(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 pub(super) fn conditions(parent: &Value, variables: &Variables, path: &Path<'_>, errors: &mut Errors) {
-    let (conditions, list_path) = (list(parent, "matchConditions"), path.field("matchConditions"));
+    let conditions = list(parent, "matchConditions");
+    let list_path = path.field("matchConditions");
     if conditions.len() > MAX_CONDITIONS {
         errors.too_many(&list_path, conditions.len(), MAX_CONDITIONS);
     }

@@ -14,7 +14,8 @@ use crate::cel::types;
 
 /// `matchConstraints` and `matchResources`.
 fn match_resources(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
-    let (constraints, path) = (child(parent, name), path.field(name));
+    let constraints = child(parent, name);
+    let path = path.field(name);
     if constraints.is_null() {
         return;
     }
@@ -80,7 +81,8 @@ pub(crate) fn policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) -> Vari
 }
 
 fn param_kind(kind: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (api_version, name) = (text(kind, "apiVersion"), text(kind, "kind"));
+    let api_version = text(kind, "apiVersion");
+    let name = text(kind, "kind");
     let version_path = path.field("apiVersion");
     let joined = |found: format::Problems, value: &str, errors: &mut Errors| {
         if !found.is_empty() {
@@ -128,7 +130,8 @@ pub(crate) fn binding(object: &Value, errors: &mut Errors) {
     named(spec, "policyName", format::dns_subdomain, &path, errors);
     match_resources(spec, "matchResources", &path, errors);
     let (Some(reference), path) = (spec.get("paramRef"), path.field("paramRef")) else { return };
-    let (name, selector) = (text(reference, "name"), reference.get("selector"));
+    let name = text(reference, "name");
+    let selector = reference.get("selector");
     problems(if name.is_empty() { Vec::new() } else { format::path_segment(name) }, name, &path.field("name"), errors);
     if let Some(selector) = selector {
         label_selector(selector, &path.field("selector"), errors);

@@ -51,7 +51,8 @@ pub(crate) fn distinct_types(object: &Value, errors: &mut Errors) {
 }
 
 fn each_once(parent: &Value, path: &Path<'_>, errors: &mut Errors, check: fn(&Value, &Path<'_>, &mut Errors)) {
-    let (path, mut seen) = (path.field("conditions"), HashSet::new());
+    let path = path.field("conditions");
+    let mut seen = HashSet::new();
     for (at, condition) in list(parent, "conditions").iter().enumerate() {
         if !seen.insert(text(condition, "type")) {
             errors.duplicate(&path.index(at).field("type"), text(condition, "type"));

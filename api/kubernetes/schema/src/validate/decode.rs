@@ -204,7 +204,9 @@ impl Decoder {
 
     fn object(&mut self, map: &mut Map<String, Value>, ty: &'static Type, path: &Path<'_>) -> Result<(), DecodeError> {
         // The fields that stay, and those that go, by their positions.
-        let (mut kept, mut dropped, mut has_unknown) = (0u64, 0u64, false);
+        let mut kept = 0u64;
+        let mut dropped = 0u64;
+        let mut has_unknown = false;
         for (key, value) in map.iter_mut() {
             let path = path.field(key);
             let Some(position) = ty.position(key) else {

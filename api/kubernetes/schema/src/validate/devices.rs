@@ -75,7 +75,8 @@ pub(crate) fn request_names(devices: &Value) -> Requests<'_> {
 
 pub(crate) fn claim_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let (devices, path) = (child(spec, "devices"), path.field("devices"));
-    let (all, known) = (list(devices, "requests"), request_names(devices));
+    let all = list(devices, "requests");
+    let known = request_names(devices);
     keyed_list(all, MAX_REQUESTS, "name", &path.field("requests"), errors, request);
     let constraints = path.field("constraints");
     if fits(list(devices, "constraints"), MAX_CONSTRAINTS, &constraints, errors) {
@@ -201,7 +202,8 @@ pub(crate) fn reference(name: &str, known: &Requests<'_>, path: &Path<'_>, error
 
 /// Requests by name, `REQUEST` or `REQUEST/ALTERNATIVE`.
 fn references(parent: &Value, known: &Requests<'_>, path: &Path<'_>, errors: &mut Errors) {
-    let (names, path) = (list(parent, "requests"), path.field("requests"));
+    let names = list(parent, "requests");
+    let path = path.field("requests");
     if !fits(names, MAX_REQUESTS, &path, errors) {
         return;
     }
@@ -216,7 +218,8 @@ fn references(parent: &Value, known: &Requests<'_>, path: &Path<'_>, errors: &mu
 }
 
 pub(crate) fn configurations(parent: &Value, path: &Path<'_>, known: Option<&Requests<'_>>, errors: &mut Errors) {
-    let (all, path) = (list(parent, "config"), path.field("config"));
+    let all = list(parent, "config");
+    let path = path.field("config");
     if !fits(all, MAX_CONFIGURATIONS, &path, errors) {
         return;
     }
@@ -252,8 +255,10 @@ pub(crate) fn binding_conditions(device: &Value, path: &Path<'_>, errors: &mut E
     const NAMES: [&str; 2] = ["bindingConditions", "bindingFailureConditions"];
     let [success, _] = NAMES.map(|name| list(device, name).iter().filter_map(Value::as_str).collect::<HashSet<_>>());
     for [name, other] in [NAMES, [NAMES[1], NAMES[0]]] {
-        let (all, path) = (list(device, name), path.field(name));
-        let (is_short, mut seen) = (fits(all, MAX_BINDING_CONDITIONS, &path, errors), HashSet::new());
+        let all = list(device, name);
+        let path = path.field(name);
+        let is_short = fits(all, MAX_BINDING_CONDITIONS, &path, errors);
+        let mut seen = HashSet::new();
         for (at, condition) in all.iter().filter_map(Value::as_str).enumerate() {
             if is_short {
                 label_name(condition, &path.index(at), errors);

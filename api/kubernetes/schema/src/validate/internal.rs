@@ -69,7 +69,8 @@ fn members(own: TypedValue<'_>, parent: Option<TypedValue<'_>>) -> Option<Vec<St
             None => (entry, own),
         };
         let Some(field) = field_of(owner.ty, entry) else { continue };
-        let (shown, member) = (entry.split('=').next().unwrap_or(entry), child(owner.value, field.name));
+        let shown = entry.split('=').next().unwrap_or(entry);
+        let member = child(owner.value, field.name);
         if entry.starts_with("..") {
             members.extend(self::members(TypedValue { value: member, ty: field.shape.structure()? }, None)?);
         } else if !member.is_null() || !entry.starts_with(char::is_lowercase) {

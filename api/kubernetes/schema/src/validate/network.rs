@@ -98,7 +98,8 @@ pub(crate) fn warn_ip(value: &str, path: &Path<'_>, warnings: &mut Warnings) {
 /// Warns of a range that is not in its canonical form.
 pub(crate) fn warn_cidr(value: &str, path: &Path<'_>, warnings: &mut Warnings) {
     let Some(range) = sloppy_cidr(value) else { return };
-    let (wanted, has_host_bits) = (range.trunc().to_string(), range != range.trunc());
+    let wanted = range.trunc().to_string();
+    let has_host_bits = range != range.trunc();
     if has_host_bits {
         let single = format!("{}/{}", range.addr(), range.max_prefix_len());
         let detail = format!("CIDR value {value:?} is ambiguous in this context (should be {wanted:?} or {single:?}?)");

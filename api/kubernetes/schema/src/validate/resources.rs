@@ -127,7 +127,8 @@ pub(crate) fn requirements(resources: &Value, claims: &BTreeSet<&str>, path: &Pa
 }
 
 fn requests_and_limits(requests: &Value, limits: &Value, check_name: NameCheck, path: &Path<'_>, errors: &mut Errors) {
-    let (limits_path, requests_path) = (path.field("limits"), path.field("requests"));
+    let limits_path = path.field("limits");
+    let requests_path = path.field("requests");
     for (name, value) in limits.as_object().into_iter().flatten() {
         entry(name, value, check_name, &limits_path, errors);
     }
@@ -160,9 +161,12 @@ fn requests_and_limits(requests: &Value, limits: &Value, check_name: NameCheck, 
 fn used_claims(used: &[Value], claims: &BTreeSet<&str>, path: &Path<'_>, errors: &mut Errors) {
     /// Most names that a message lists.
     const SHOWN: usize = 32;
-    let (mut names, mut pairs) = (HashSet::new(), HashSet::new());
+    let mut names = HashSet::new();
+    let mut pairs = HashSet::new();
     for (at, claim) in used.iter().enumerate() {
-        let (name, request, path) = (text(claim, "name"), text(claim, "request"), path.index(at));
+        let name = text(claim, "name");
+        let request = text(claim, "request");
+        let path = path.index(at);
         if name.is_empty() {
             errors.required(&path, "");
             continue;
@@ -230,7 +234,8 @@ pub(crate) fn container_totals<'a>(
     };
     let plus =
         |sums: &BTreeMap<&str, Amount>, name: &str, value: Amount| sums.get(name).map_or(value, |sum| *sum + value);
-    let (mut totals, mut peaks) = (BTreeMap::new(), Vec::new());
+    let mut totals = BTreeMap::new();
+    let mut peaks = Vec::new();
     for container in elements(inits) {
         for (name, value) in amounts(container) {
             let running = plus(&totals, name, value);

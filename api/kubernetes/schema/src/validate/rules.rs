@@ -25,7 +25,8 @@ pub fn decode_written(object: &mut Value, old: &Value, ty: &'static Type) -> Res
 
 /// Checks an object that is to be created. It is decoded and defaulted, and has its name, namespace and uid.
 pub fn create(object: &Value, ty: &'static Type) -> Vec<FieldError> {
-    let (strategy, mut errors) = (strategy_of(ty), Errors::default());
+    let strategy = strategy_of(ty);
+    let mut errors = Errors::default();
     if strategy.checks_metadata {
         let (metadata, path) = (child(object, "metadata"), Path::ROOT.field("metadata"));
         meta::create(metadata, is_namespaced(ty), strategy.name_rule, &path, &mut errors);
@@ -43,7 +44,8 @@ pub fn create(object: &Value, ty: &'static Type) -> Vec<FieldError> {
 /// For an update of `/status` the caller has restored `spec` from the old object. Unchanged parts are not validated
 /// again, and an error that `old` has may stay.
 pub fn update(object: &Value, old: &Value, ty: &'static Type) -> Vec<FieldError> {
-    let (strategy, mut errors) = (strategy_of(ty), Errors::default());
+    let strategy = strategy_of(ty);
+    let mut errors = Errors::default();
     meta::of_update(object, old, &mut errors);
     if !strategy.allows_any_finalizer {
         ratchet::check(object, old, &mut errors, meta::reserved_finalizers);
@@ -80,7 +82,8 @@ pub fn subresource(object: &Value, old: &Value, ty: &'static Type, written: Subr
 
 /// Checks an object whose status was written.
 pub fn status(object: &Value, old: &Value, ty: &Type) -> Vec<FieldError> {
-    let (strategy, mut errors) = (strategy_of(ty), Errors::default());
+    let strategy = strategy_of(ty);
+    let mut errors = Errors::default();
     ratchet::check(object, old, &mut errors, strategy.validate_status);
     (strategy.validate_status_update)(object, old, &mut errors);
     errors.0
@@ -88,7 +91,8 @@ pub fn status(object: &Value, old: &Value, ty: &Type) -> Vec<FieldError> {
 
 /// Warnings about an accepted object; `old` is the object that it replaces.
 pub fn warnings(object: &Value, old: Option<&Value>, ty: &Type) -> Vec<String> {
-    let (strategy, mut warnings) = (strategy_of(ty), Warnings::default());
+    let strategy = strategy_of(ty);
+    let mut warnings = Warnings::default();
     match old {
         None => (strategy.warn_create)(object, &mut warnings),
         Some(old) => (strategy.warn_update)(object, old, &mut warnings),

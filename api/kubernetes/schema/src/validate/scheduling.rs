@@ -18,8 +18,10 @@ const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 pub(crate) fn tolerations(tolerations: &[Value], path: &Path<'_>, errors: &mut Errors) {
     for (at, toleration) in tolerations.iter().enumerate() {
         let path = path.index(at);
-        let (key, operator) = (text(toleration, "key"), text(toleration, "operator"));
-        let (value, effect) = (text(toleration, "value"), text(toleration, "effect"));
+        let key = text(toleration, "key");
+        let operator = text(toleration, "operator");
+        let value = text(toleration, "value");
+        let effect = text(toleration, "effect");
         if !key.is_empty() {
             label_name(key, &path.field("key"), errors);
         } else if operator != "Exists" {
@@ -69,7 +71,9 @@ pub(crate) fn taints(taints: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (at, taint) in taints.iter().enumerate() {
         let path = path.index(at);
-        let (key, value, effect) = (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
+        let key = text(taint, "key");
+        let value = text(taint, "value");
+        let effect = text(taint, "effect");
         label_name(key, &path.field("key"), errors);
         let found = format::label_value(value);
         if !found.is_empty() {
@@ -87,7 +91,8 @@ pub(crate) fn taints(taints: &[Value], path: &Path<'_>, errors: &mut Errors) {
 pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
-    let (node, node_path) = (child(affinity, "nodeAffinity"), path.field("nodeAffinity"));
+    let node = child(affinity, "nodeAffinity");
+    let node_path = path.field("nodeAffinity");
     if let Some(required) = node.get(REQUIRED) {
         required_nodes(required, &node_path.field(REQUIRED), errors);
     }
@@ -98,7 +103,8 @@ pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
         node_term(child(term, "preference"), false, &path.field("preference"), errors);
     }
     for kind in ["podAffinity", "podAntiAffinity"] {
-        let (pod, pod_path) = (child(affinity, kind), path.field(kind));
+        let pod = child(affinity, kind);
+        let pod_path = path.field(kind);
         let required_path = pod_path.field(REQUIRED);
         for (at, term) in list(pod, REQUIRED).iter().enumerate() {
             pod_term(term, &required_path.index(at), errors);
@@ -114,7 +120,8 @@ pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// A `NodeSelector`: terms of which a node has to match one.
 pub(crate) fn required_nodes(selector: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (terms, path) = (list(selector, "nodeSelectorTerms"), path.field("nodeSelectorTerms"));
+    let terms = list(selector, "nodeSelectorTerms");
+    let path = path.field("nodeSelectorTerms");
     if terms.is_empty() {
         errors.required(&path, "must have at least one node selector term");
     }
@@ -192,7 +199,8 @@ pub(crate) fn topology_spread(constraints: &[Value], path: &Path<'_>, errors: &m
     let last: HashMap<(&str, &str), usize> = pairs.zip(0..).collect();
     for (at, constraint) in constraints.iter().enumerate() {
         let path = path.index(at);
-        let (key, action) = (text(constraint, "topologyKey"), text(constraint, "whenUnsatisfiable"));
+        let key = text(constraint, "topologyKey");
+        let action = text(constraint, "whenUnsatisfiable");
         let skew = int(constraint, "maxSkew").unwrap_or_default();
         if skew <= 0 {
             errors.invalid(&path.field("maxSkew"), skew, "must be greater than zero");

@@ -41,7 +41,8 @@ fn label_requirement(requirement: &Value, path: &Path<'_>, errors: &mut Errors) 
 /// A requirement on a node's labels, or on its fields.
 pub(crate) fn node_requirement(requirement: &Value, fields: bool, path: &Path<'_>, errors: &mut Errors) {
     let values = list(requirement, "values");
-    let (key, operator) = (text(requirement, "key"), text(requirement, "operator"));
+    let key = text(requirement, "key");
+    let operator = text(requirement, "operator");
     if fields {
         match operator {
             "In" | "NotIn" if values.len() == 1 => {}

@@ -63,7 +63,8 @@ pub(crate) fn bundle_name(name: &str, signer: &str, rest: fn(&str) -> Problems) 
 
 /// Annotations for a signer. Each key has a domain.
 pub(crate) fn user_annotations(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
-    let (path, mut size) = (path.field(name), 0);
+    let path = path.field(name);
+    let mut size = 0;
     for (key, value) in map(parent, name).into_iter().flatten() {
         size += key.len() + value.as_str().map_or(0, str::len);
         let key = key.to_lowercase();
@@ -121,7 +122,8 @@ pub(super) fn certificate_projection(source: &Value, path: &Path<'_>, errors: &m
         errors.not_supported(&path.field("keyType"), key_type, &KEY_TYPES);
     }
     if let Some(seconds) = int(source, "maxExpirationSeconds") {
-        let (path, most) = (path.field("maxExpirationSeconds"), max_life(signer));
+        let path = path.field("maxExpirationSeconds");
+        let most = max_life(signer);
         if seconds < MIN_LIFE {
             errors.invalid(&path, seconds, format!("if provided, maxExpirationSeconds must be >= {MIN_LIFE}"));
         } else if seconds > most {

@@ -56,7 +56,8 @@ pub async fn pod_mtu(programs: &NodePrograms, address: IpAddr) -> u64 {
 /// # Errors
 /// The first failure. The ways to other nodes are set nevertheless.
 pub async fn apply(programs: &NodePrograms, plan: &NetworkPlan) -> Result<()> {
-    let (mut routes, mut entries) = (String::new(), String::new());
+    let mut routes = String::new();
+    let mut entries = String::new();
     for route in listed(programs, &["route", "show", "protocol", PROTOCOL]).await? {
         let Some(range) = route["dst"].as_str().and_then(cidr::parse_ipv4) else { continue };
         if !plan.routes.contains_key(&range) && !plan.tunnels.contains_key(&range) {
@@ -71,8 +72,10 @@ pub async fn apply(programs: &NodePrograms, plan: &NetworkPlan) -> Result<()> {
         routes += &format!("route replace {range} via {address} protocol {PROTOCOL}\n");
     }
     for (range, endpoint) in &plan.tunnels {
-        let (gateway, hardware, address, port) =
-            (range.network(), hardware_address(range), endpoint.ip(), endpoint.port());
+        let gateway = range.network();
+        let hardware = hardware_address(range);
+        let address = endpoint.ip();
+        let port = endpoint.port();
         entries += &format!("fdb replace {hardware} dev {LINK} self permanent dst {address} port {port}\n");
         routes += &format!("neighbour replace {gateway} lladdr {hardware} dev {LINK} nud permanent\n");
         routes += &format!("route replace {range} via {gateway} dev {LINK} onlink protocol {PROTOCOL}\n");
@@ -86,7 +89,8 @@ pub async fn apply(programs: &NodePrograms, plan: &NetworkPlan) -> Result<()> {
 
 /// Creates the link, unless it exists with these settings, and restricts its port.
 async fn add_vxlan(programs: &NodePrograms, plan: &NetworkPlan, endpoint: SocketAddrV4) -> Result<()> {
-    let (address, port) = (endpoint.ip(), endpoint.port());
+    let address = endpoint.ip();
+    let port = endpoint.port();
     let senders: BTreeSet<String> = plan.tunnels.values().map(|endpoint| endpoint.ip().to_string()).collect();
     let others = match senders.is_empty() {
         true => String::new(),
@@ -101,7 +105,8 @@ async fn add_vxlan(programs: &NodePrograms, plan: &NetworkPlan, endpoint: Socket
          udp sport {end} {VNI_FIELD} {VNI} udp sport set {port}\n}}\n"
     );
     programs.replace_table(TABLE, &chains).await?;
-    let (mtu, gateway) = (pod_mtu(programs, (*address).into()).await, plan.range.network());
+    let mtu = pod_mtu(programs, (*address).into()).await;
+    let gateway = plan.range.network();
     let alias = format!("{gateway},{endpoint},{mtu}");
     let present = listed(programs, &["link", "show", LINK]).await.unwrap_or_default();
     let mut commands = String::new();

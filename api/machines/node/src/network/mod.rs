@@ -69,7 +69,9 @@ pub async fn keep(
     let changes = Changes::default();
     changes.follow(&nodes);
     nodes.wait_synced().await;
-    let (mut applied, mut next_at, mut failures) = (None, Instant::now(), 0);
+    let mut applied = None;
+    let mut next_at = Instant::now();
+    let mut failures = 0;
     loop {
         let plan = NetworkPlan::new(&nodes.all(), &name, port);
         if let Some(plan) = plan.as_ref().filter(|_| plan != applied || Instant::now() >= next_at) {

@@ -34,7 +34,8 @@ impl NetworkPlan {
     /// `None` until the own Node has an address and a range. `port` is that of VXLAN, if this node uses it.
     pub fn new(nodes: &[Arc<NodeView>], name: &str, port: Option<u16>) -> Option<NetworkPlan> {
         let own = nodes.iter().find(|node| &*node.metadata.name == name)?;
-        let (own_address, own_nat) = (address(own)?, own.annotation::<Ipv4Addr>(NAT_ADDRESS));
+        let own_address = address(own)?;
+        let own_nat = own.annotation::<Ipv4Addr>(NAT_ADDRESS);
         let mut plan = NetworkPlan {
             range: own.pod_range()?,
             endpoint: port.map(|port| SocketAddrV4::new(own_address, port)),

@@ -32,8 +32,10 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Keeps the rules for the pods of `node`. Cancels `enforced` when they are in place for the first time.
 pub async fn keep(client: Client, node: String, programs: NodePrograms, enforced: CancellationToken) {
     let policies = Informer::<Policy>::new(POLICIES);
-    let (pods, namespaces) = (Informer::<Pod>::new(Gvr::PODS), Informer::<Namespace>::new(Gvr::NAMESPACES));
-    let (changes, has_policies) = (Changes::default(), CancellationToken::new());
+    let pods = Informer::<Pod>::new(Gvr::PODS);
+    let namespaces = Informer::<Namespace>::new(Gvr::NAMESPACES);
+    let changes = Changes::default();
+    let has_policies = CancellationToken::new();
     changes.follow(&policies);
     changes.follow_if(&namespaces, |old, new| old.metadata.labels != new.metadata.labels);
     changes.follow_if(&pods, Pod::differs);
@@ -43,7 +45,8 @@ pub async fn keep(client: Client, node: String, programs: NodePrograms, enforced
     };
     let work = async {
         policies.wait_synced().await;
-        let (mut applied, mut applied_at) = (None, Instant::now());
+        let mut applied = None;
+        let mut applied_at = Instant::now();
         loop {
             let mut snapshot = Snapshot { policies: policies.all(), ..Snapshot::default() };
             if !snapshot.policies.is_empty() {

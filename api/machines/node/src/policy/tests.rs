@@ -53,7 +53,8 @@ fn a_selected_pod_and_unknown_addresses_are_isolated_in_the_direction_of_the_pol
 
 #[test]
 fn pods_elsewhere_finished_or_in_the_network_of_the_host_need_no_rules() {
-    let (mut finished, mut on_host) = (pod("shop/db", 1), pod("shop/db", 2));
+    let mut finished = pod("shop/db", 1);
+    let mut on_host = pod("shop/db", 2);
     finished["status"]["phase"] = json!("Succeeded");
     on_host["spec"]["hostNetwork"] = json!(true);
     assert_eq!(compiled(vec![finished, on_host, pod("shop/db", 4)], "Ingress", json!([])), "");
@@ -61,7 +62,8 @@ fn pods_elsewhere_finished_or_in_the_network_of_the_host_need_no_rules() {
 
 #[test]
 fn peers_are_those_of_the_api() {
-    let (web, other) = (json!({"matchLabels": {"app": "web"}}), json!({"matchLabels": {"team": "other"}}));
+    let web = json!({"matchLabels": {"app": "web"}});
+    let other = json!({"matchLabels": {"team": "other"}});
     let block = json!({"cidr": "10.0.0.1/8", "except": ["10.1.0.0/16", "10.1.2.0/24"]});
     for (peers, expected) in [
         (json!([]), &["accept"][..]),
@@ -90,8 +92,8 @@ fn ports_are_numbers_ranges_or_names_at_the_destination() {
     let fixed = ["udp dport 53 accept", "tcp dport 80-90 accept", "meta l4proto sctp accept"];
     let pods = || vec![pod("shop/db", 1), pod("other/web", 5)];
     for (kind, named) in [("Ingress", "10.0.0.1 . 8001"), ("Egress", "10.0.0.1 . 8001, 10.0.0.5 . 8005")] {
-        let (text, named) =
-            (compiled(pods(), kind, ports.clone()), format!("ip daddr . tcp dport {{ {named} }} accept"));
+        let text = compiled(pods(), kind, ports.clone());
+        let named = format!("ip daddr . tcp dport {{ {named} }} accept");
         assert_eq!(chain(&text, &format!("{kind}_policy_0")), [format!("jump {kind}_policy_0_ports_0")]);
         assert_eq!(chain(&text, &format!("{kind}_policy_0_ports_0")), [&fixed[..], &[named.as_str()]].concat());
     }

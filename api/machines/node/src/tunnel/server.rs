@@ -93,7 +93,9 @@ impl TunnelServer {
             headers.insert(SOURCE_HEADER, source);
         }
         if is_upgrade {
-            let (server, node, upgrade) = (self.clone(), node.to_string(), hyper::upgrade::on(request));
+            let server = self.clone();
+            let node = node.to_string();
+            let upgrade = hyper::upgrade::on(request);
             tokio::spawn(async move {
                 if let Err(error) = server.hold(&node, upgrade, revoked).await {
                     tracing::info!(node, %error, "a tunnel ended");
@@ -165,7 +167,8 @@ impl TunnelServer {
 
     async fn proxy(self, stream: UnixStream, place: Arc<OwnedSemaphorePermit>) {
         let service = service_fn(move |request| {
-            let (server, place) = (self.clone(), place.clone());
+            let server = self.clone();
+            let place = place.clone();
             async move {
                 let dialled = server.dial(protocol::target(&request)).await;
                 Ok::<_, Infallible>(protocol::relay(request, dialled, place))

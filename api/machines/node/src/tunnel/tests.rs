@@ -86,7 +86,8 @@ async fn connections_to_a_node_take_its_tunnel_while_it_is_open() {
     let (head, mut stream) = connect(&socket, &kubelet.local_addr().unwrap().to_string()).await.unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{head}");
     tokio::spawn(async move {
-        let (mut client, mut request) = (kubelet.accept().await.unwrap().0, Vec::new());
+        let mut client = kubelet.accept().await.unwrap().0;
+        let mut request = Vec::new();
         client.read_to_end(&mut request).await.unwrap();
         client.write_all(&request.repeat(200_000)).await.unwrap();
     });

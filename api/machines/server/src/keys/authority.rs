@@ -59,7 +59,8 @@ pub struct SignedLeaf {
 impl Authority {
     /// A new authority for a purpose.
     pub fn generate(purpose: &str, now: SystemTime) -> Result<Authority> {
-        let (name, key) = (format!("kelson-{purpose}-ca-{}", random_hex::<4>()?), KeyPair::generate()?);
+        let name = format!("kelson-{purpose}-ca-{}", random_hex::<4>()?);
+        let key = KeyPair::generate()?;
         let certificate = authority_params(&name, now).self_signed(&key)?.pem();
         Ok(Authority { name, certificate, key: key.serialize_pem() })
     }

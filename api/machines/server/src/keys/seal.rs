@@ -20,7 +20,8 @@ fn sealing_key(secret: &str) -> Result<LessSafeKey> {
 impl ClusterKeys {
     /// The value for the store.
     pub fn seal(&self) -> Result<Vec<u8>> {
-        let (nonce, mut text) = (random::<NONCE_LEN>()?, serde_json::to_vec(self)?);
+        let nonce = random::<NONCE_LEN>()?;
+        let mut text = serde_json::to_vec(self)?;
         sealing_key(self.token_secret())?
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(PREFIX), &mut text)
             .map_err(|_| anyhow!("the cluster's keys are too large"))?;

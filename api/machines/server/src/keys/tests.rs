@@ -38,7 +38,8 @@ fn verifies(bundle: &str, signer: &Authority, intermediates: &[String]) -> bool 
     let spec = LeafSpec { name: "server", hosts: vec!["localhost".into()], ..LeafSpec::default() };
     let leaf = signer.sign(spec, SystemTime::now(), Duration::from_secs(3600)).unwrap();
     let der = |pem: &String| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let (name, chain) = (ServerName::try_from("localhost").unwrap(), Vec::from_iter(intermediates.iter().map(der)));
+    let name = ServerName::try_from("localhost").unwrap();
+    let chain = Vec::from_iter(intermediates.iter().map(der));
     let verifier = Verifier::new("bundle", bundle.as_bytes()).unwrap();
     verifier.verify_server_cert(&der(&leaf.certificate), &chain, &name, &[], UnixTime::now()).is_ok()
 }

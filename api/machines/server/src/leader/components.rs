@@ -49,7 +49,8 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
     };
     let config = controllers_config(&context.options, keys);
     tasks.start("controllers", kelson_controllers::run(client(CONTROLLERS), config, tasks.token()));
-    let (config, metrics) = (context.options.scheduler.clone(), context.scheduler_metrics.clone());
+    let config = context.options.scheduler.clone();
+    let metrics = context.scheduler_metrics.clone();
     let scheduling = kelson_scheduler::run(client(SCHEDULER), config, metrics, tasks.token());
     tasks.start("scheduler", async move {
         scheduling.await;
@@ -57,7 +58,8 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
     });
     let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone() });
     tasks.start("add-ons", kelson_addons::run(transport, context.info(), tasks.token()));
-    let (leases, stop) = (keep_leases(context.admin(), context.options.name.clone()), tasks.token());
+    let leases = keep_leases(context.admin(), context.options.name.clone());
+    let stop = tasks.token();
     tasks.start("leases", async move {
         stop.run_until_cancelled(leases).await;
         anyhow::Ok(())

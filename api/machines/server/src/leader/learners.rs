@@ -19,7 +19,8 @@ pub async fn run(node: &Node) -> Infallible {
         let learners: Vec<Member> = node.members().into_iter().filter(|member| member.is_learner).collect();
         first_seen.retain(|id, _| learners.iter().any(|learner| learner.id == *id));
         for learner in &learners {
-            let (id, name) = (learner.id, member_name(learner));
+            let id = learner.id;
+            let name = member_name(learner);
             // A member publishes its name when it has the data.
             if !learner.name.is_empty() && node.change_members(Change::Promote { id }).await.is_ok() {
                 tracing::info!("the server {name} has joined");

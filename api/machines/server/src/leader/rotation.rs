@@ -104,17 +104,21 @@ async fn step(context: &ServerContext, clock: &Arc<ClockFile>) -> Result<bool> {
 
 /// Takes the old CAs from aggregated API servers. The API server only adds to their ConfigMap.
 async fn retire_published_cas(context: &ServerContext, keys: &ClusterKeys) -> Result<()> {
-    let (clients, proxies) = (keys.bundle(|set| &set.cluster), keys.bundle(|set| &set.proxy));
+    let clients = keys.bundle(|set| &set.cluster);
+    let proxies = keys.bundle(|set| &set.proxy);
     let patch = json!({"data": {"client-ca-file": clients, "requestheader-client-ca-file": proxies}});
-    let (admin, name) = (context.admin(), "extension-apiserver-authentication");
+    let admin = context.admin();
+    let name = "extension-apiserver-authentication";
     admin.patch::<IgnoredAny>(&Gvr::CONFIG_MAPS, "kube-system", name, "", PatchKind::Merge, &patch).await?;
     Ok(())
 }
 
 /// Writes each Secret again that another key than the first has encrypted, and returns their number.
 async fn rewrite_secrets(context: &ServerContext, keys: &ClusterKeys) -> Result<usize> {
-    let (prefix, client) = (keys.encrypted_prefix(), context.admin());
-    let (mut start_key, mut rewritten) = (None, 0);
+    let prefix = keys.encrypted_prefix();
+    let client = context.admin();
+    let mut start_key = None;
+    let mut rewritten = 0;
     loop {
         let options = ListOptions { limit: PAGE, revision: 0, start_key };
         let page = context.records.store.list(Bytes::from_static(SECRETS.as_bytes()), options).await?;

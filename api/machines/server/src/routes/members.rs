@@ -110,7 +110,8 @@ pub async fn remove(context: &ServerContext, name: &str) -> Result<(), Refusal> 
 
 async fn clean_up(context: &ServerContext, member: &Member) -> anyhow::Result<()> {
     context.records.set_report(member.id, None).await?;
-    let (client, name) = (context.admin(), member_name(member));
+    let client = context.admin();
+    let name = member_name(member);
     match client.get::<Value>(&Gvr::NODES, "", &name).await {
         Ok(node) if node["metadata"]["labels"][CONTROL_PLANE].is_string() => {
             Ok(client.delete(&Gvr::NODES, "", &name, &json!({})).await?)

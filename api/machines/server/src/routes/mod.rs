@@ -50,7 +50,9 @@ impl Extension for Routes {
 
 impl Routes {
     async fn route(&self, user: Option<&User>, request: Request<Body>) -> Result<Response<Body>, Refusal> {
-        let (context, method, uri) = (&*self.context, request.method().clone(), request.uri().clone());
+        let context = &*self.context;
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         if request.headers().keys().any(|name| name.as_str().starts_with("impersonate-")) {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "these paths do not support impersonation"));
         }

@@ -188,8 +188,8 @@ async fn metadata(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Re
 
 /// Admission refuses such a Node, too, but only after the machine has been changed.
 async fn check_address(client: &Client, name: &str, claim: &NameClaim) -> Result<(), Refusal> {
-    let (nodes, address) =
-        (client.list::<NodeView>(&Gvr::NODES, "", &ListParams::default()).await?.items, claim.address);
+    let nodes = client.list::<NodeView>(&Gvr::NODES, "", &ListParams::default()).await?.items;
+    let address = claim.address;
     let has_pod =
         |node: &NodeView| matches!((node.pod_range(), address), (Some(range), IpAddr::V4(ip)) if range.contains(&ip));
     let holders = nodes.iter().filter(|node| node.address() == Some(address) || has_pod(node));
@@ -222,7 +222,9 @@ mod tests {
 
     #[test]
     fn a_name_belongs_to_its_first_machine_until_the_node_is_deleted() {
-        let (node, new, owned) = (meta(json!({"uid": "1"})), secret(&[]), secret(&["1"]));
+        let node = meta(json!({"uid": "1"}));
+        let new = secret(&[]);
+        let owned = secret(&["1"]);
         assert_eq!(decide(JoinToken, "first", None, None), Write);
         assert_eq!(decide(JoinToken, "first", None, Some(&new)), Keep);
         assert_eq!(decide(JoinToken, "other", None, Some(&new)), Refuse);
@@ -245,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_restored_server_takes_over_the_node_of_a_server() {
-        let (node, owned) = (meta(json!({"uid": "1", "labels": {CONTROL_PLANE: "true"}})), secret(&["1"]));
+        let node = meta(json!({"uid": "1", "labels": {CONTROL_PLANE: "true"}}));
+        let owned = secret(&["1"]);
         assert_eq!(decide(ServerToken, "other", Some(&node), Some(&owned)), Write);
         assert_eq!(decide(JoinToken, "other", Some(&node), Some(&owned)), Refuse);
     }

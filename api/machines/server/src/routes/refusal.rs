@@ -22,7 +22,8 @@ impl Refusal {
     }
 
     pub fn response(self) -> Response<Body> {
-        let (code, message) = (self.code.as_u16(), self.message);
+        let code = self.code.as_u16();
+        let message = self.message;
         let status =
             json!({"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": code, "message": message});
         let mut response = response("application/json", status.to_string());

@@ -24,7 +24,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn cluster(context: &ServerContext) -> ClusterStatus {
     let stored = async { anyhow::Ok((context.records.reports().await?, rotation(context).await?)) };
     let (reports, rotation) = timeout(PROBE_TIMEOUT, stored).await.ok().and_then(Result::ok).unwrap_or_default();
-    let (members, leader) = (context.node.members(), context.node.status().leader);
+    let members = context.node.members();
+    let leader = context.node.status().leader;
     let servers = members.iter().map(|member| async {
         let report = reports.get(&member.id).cloned().unwrap_or_default();
         let url = member.client_urls.first().cloned().unwrap_or_default();
@@ -82,7 +83,8 @@ pub async fn begin_rotation(context: &ServerContext, kind: &str) -> Result<(), R
         }
         None => {}
     }
-    let (reports, members) = (context.records.reports().await?, context.node.members());
+    let reports = context.records.reports().await?;
+    let members = context.node.members();
     let versions: BTreeSet<_> = members.iter().filter_map(|member| Some(&reports.get(&member.id)?.version)).collect();
     if versions.len() > 1 {
         return Err(Refusal::conflict("the servers have different versions: finish the upgrade first"));

@@ -86,7 +86,9 @@ impl OpenLog {
     /// The line that a record `TIME STREAM FLAG TEXT` completes. The flag is `P` for a part, and `F` for the last one.
     fn line<'a>(&mut self, record: &'a str, name: &'a str, node: &'a str) -> Option<ContainerLine<'a>> {
         let mut fields = record.splitn(4, ' ');
-        let (time, stream, flag) = (timestamp::parse(fields.next()?)?, fields.next()?, fields.next()?);
+        let time = timestamp::parse(fields.next()?)?;
+        let stream = fields.next()?;
+        let flag = fields.next()?;
         let stream = ["stdout", "stderr"].into_iter().find(|known| *known == stream)?;
         let text = self.parts.entry(stream.into()).or_default();
         text.push_str(fields.next().unwrap_or_default());

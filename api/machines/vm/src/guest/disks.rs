@@ -105,7 +105,8 @@ pub fn serve(vm: &RealVm, kubelet: &Path) -> Result<impl Future<Output = ()> + u
         std::fs::create_dir_all(socket.parent().unwrap_or(kubelet))?;
         listen(&socket)
     };
-    let (registration, endpoint) = (open(REGISTRATION)?, open(ENDPOINT)?);
+    let registration = open(REGISTRATION)?;
+    let endpoint = open(ENDPOINT)?;
     let service = Arc::new(NodeService {
         plugin: PluginInfo {
             kind: "CSIPlugin".into(),
@@ -144,7 +145,8 @@ async fn respond(
 
 /// The body of a gRPC response.
 fn frames(result: Result<Option<Vec<u8>>>) -> Vec<Frame<Bytes>> {
-    let (mut frames, mut trailers) = (Vec::new(), HeaderMap::new());
+    let mut frames = Vec::new();
+    let mut trailers = HeaderMap::new();
     let status = match result {
         Ok(Some(message)) => {
             let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
@@ -182,7 +184,8 @@ impl NodeService {
 }
 
 fn publish(request: &PublishRequest) -> Result<()> {
-    let (disk, target) = (create_disk(Path::new(DISK_FOLDER), request)?, Path::new(&request.target_path));
+    let disk = create_disk(Path::new(DISK_FOLDER), request)?;
+    let target = Path::new(&request.target_path);
     // A repeated request must not add a second mount.
     unpublish(target)?;
     syscall::bind(&disk, target, request.is_read_only)

@@ -137,7 +137,8 @@ fn share_programs(root: &Root<'_>, folders: &[PathBuf]) -> Result<Vec<PathBuf>> 
 }
 
 fn write_settings(root: &Root<'_>, settings: &BootSettings) -> Result<()> {
-    let (name, address) = (&settings.vm.node.name, settings.bootstrap.address);
+    let name = &settings.vm.node.name;
+    let address = settings.bootstrap.address;
     // systemd-resolved lists its stub in /etc/resolv.conf, which the VM does not reach.
     let resolvers = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"];
     root.write(

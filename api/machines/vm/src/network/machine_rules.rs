@@ -38,7 +38,8 @@ pub fn of_router(uid: &str, router: Ipv4Addr) -> Vec<Rule> {
 
 /// Lets only `peer` send into a tunnel, which has the same port on both ends, and no VM send to the peer's end.
 pub fn of_tunnel(peer: SocketAddrV4) -> Vec<Rule> {
-    let (address, port) = (peer.ip(), peer.port());
+    let address = peer.ip();
+    let port = peer.port();
     [
         format!("INPUT ! -s {address}/32 -p udp --dport {port} -j DROP"),
         format!("FORWARD -d {address}/32 -p udp --dport {port} -j DROP"),

@@ -105,7 +105,8 @@ async fn to_node(client: UnixStream, router: Arc<Router>) -> Result<()> {
 
 /// Reads the head of a request, and returns its `HOST:PORT`.
 async fn read_target(client: &mut BufReader<UnixStream>) -> Result<String> {
-    let (mut head, mut limited) = (String::new(), client.take(MAX_HEAD));
+    let mut head = String::new();
+    let mut limited = client.take(MAX_HEAD);
     while !head.ends_with("\r\n\r\n") {
         ensure!(limited.read_line(&mut head).await? > 0, "the request is incomplete");
     }

@@ -66,9 +66,11 @@ impl Router {
             Some((slot, UnixDatagram::bind_addr(&name).ok()?))
         };
         let (slot, reservation) = (1..UPLINKS).find_map(reserve).context("no address for another router")?;
-        let (outer, address) = (offset(MACHINE_SIDE, slot), offset(ROUTER_SIDE, slot));
-        let (machine, namespace, link) =
-            (NetworkNamespace::MACHINE, NetworkNamespace::create()?, machine_rules::link(uid));
+        let outer = offset(MACHINE_SIDE, slot);
+        let address = offset(ROUTER_SIDE, slot);
+        let machine = NetworkNamespace::MACHINE;
+        let namespace = NetworkNamespace::create()?;
+        let link = machine_rules::link(uid);
         for (setting, value) in [
             ("ipv4/ip_forward", "1"),
             ("ipv4/conf/all/send_redirects", "0"),
@@ -99,7 +101,9 @@ impl Router {
 
     /// Connects the namespace of a VM to the bridge.
     pub async fn connect(&self, vm: &NetworkNamespace, slot: u16) -> Result<()> {
-        let (hardware, address, path) = (hardware_address(slot), node_address(slot), vm.path());
+        let hardware = hardware_address(slot);
+        let address = node_address(slot);
+        let path = vm.path();
         let outer = format!(
             "link add node{slot} type veth peer name eth0 address {hardware} netns {path}\n\
              link set node{slot} master nodes up"
@@ -138,7 +142,8 @@ impl Router {
             self.forget_flows(&applied.plan, &plan).await;
             applied.plan = plan;
         }
-        let (machine, wanted) = (NetworkNamespace::MACHINE, applied.plan.public_addresses());
+        let machine = NetworkNamespace::MACHINE;
+        let wanted = applied.plan.public_addresses();
         for address in &applied.public ^ &wanted {
             // `add` fails while another cluster has the address.
             let verb = if wanted.contains(&address) { "add" } else { "flush exact" };

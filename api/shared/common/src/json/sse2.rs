@@ -15,7 +15,9 @@ pub(super) fn container_end(text: &[u8], at: usize) -> Option<usize> {
 #[target_feature(enable = "sse2")]
 fn end_with_sse2(text: &[u8], at: usize) -> Option<usize> {
     // `in_string` has all bits or none, and `first_escaped` the lowest one or none.
-    let (mut depth, mut in_string, mut first_escaped) = (1usize, 0u64, 0u64);
+    let mut depth = 1usize;
+    let mut in_string = 0u64;
+    let mut first_escaped = 0u64;
     let mut start = at + 1;
     while let Some(rest) = text.get(start..).filter(|rest| !rest.is_empty()) {
         let [quotes, backslashes, opens, closes] = match rest.first_chunk() {
@@ -41,7 +43,8 @@ fn end_with_sse2(text: &[u8], at: usize) -> Option<usize> {
         }
         strings ^= in_string;
         in_string = (strings >> 63).wrapping_neg();
-        let (opens, closes) = (opens & !strings, closes & !strings);
+        let opens = opens & !strings;
+        let closes = closes & !strings;
         // Empty objects, which are most of `managedFields`, do not change the depth.
         let empty = opens & (closes >> 1);
         let mut brackets = (opens | closes) & !(empty | (empty << 1));

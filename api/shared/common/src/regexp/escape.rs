@@ -50,7 +50,8 @@ pub fn code_point(rest: &mut &str) -> Result<u32, RegexpError> {
 
 fn hexadecimal(rest: &mut &str) -> Option<u32> {
     if !skip(rest, "{") {
-        let (high, low) = (next_char(rest)?, next_char(rest)?);
+        let high = next_char(rest)?;
+        let low = next_char(rest)?;
         return Some(high.to_digit(16)? * 16 + low.to_digit(16)?);
     }
     let mut point = None;
@@ -97,7 +98,8 @@ fn posix_class(rest: &mut &str, ignores_case: bool) -> Result<Option<Class>, Reg
     const MAX_NAME: usize = 256;
     let Some(inner) = rest.strip_prefix("[:") else { return Ok(None) };
     let Some(end) = inner.as_bytes().windows(2).take(MAX_NAME).position(|pair| pair == b":]") else { return Ok(None) };
-    let (mut name, after) = (&inner[..end], &inner[end + 2..]);
+    let mut name = &inner[..end];
+    let after = &inner[end + 2..];
     let is_negated = skip(&mut name, "^");
     let class = Class::posix(name).ok_or_else(|| RegexpError::between(BAD_RANGE, rest, after))?;
     *rest = after;
@@ -113,7 +115,8 @@ pub fn bracketed_class(rest: &mut &str, ignores_case: bool) -> Result<Class, Reg
         true => code_point(rest),
         false => next_char(rest).map(u32::from).ok_or_else(|| RegexpError::new("missing closing ]", start)),
     };
-    let (mut ranges, mut merged) = (Vec::new(), 0);
+    let mut ranges = Vec::new();
+    let mut merged = 0;
     // The first member can be a closing bracket.
     loop {
         let item = *rest;

@@ -226,7 +226,9 @@ impl<'p> Parser<'p> {
             return Ok(());
         }
         self.rest = &start[2..];
-        let (mut flags, mut is_on, mut previous) = (self.flags, true, '?');
+        let mut flags = self.flags;
+        let mut is_on = true;
+        let mut previous = '?';
         while let Some(next) = next_char(&mut self.rest) {
             match next {
                 'i' => flags.ignores_case = is_on,

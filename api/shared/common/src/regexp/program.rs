@@ -72,7 +72,8 @@ impl Program {
     fn repeat(&mut self, node: &Node, repeat: Repeat, next: u32) -> u32 {
         let fork =
             |again| if repeat.is_greedy { Instruction::Fork(again, next) } else { Instruction::Fork(next, again) };
-        let (mut first, mut required) = (next, repeat.min);
+        let mut first = next;
+        let mut required = repeat.min;
         if let Some(max) = repeat.max {
             for _ in repeat.min..max {
                 let again = self.node(node, first);

@@ -34,7 +34,8 @@ pub struct Search<'a> {
 }
 
 fn holds(boundary: Boundary, text: &[u8], at: usize) -> bool {
-    let (before, after) = (text[..at].last(), text.get(at));
+    let before = text[..at].last();
+    let after = text.get(at);
     let is_word = |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
     match boundary {
         Boundary::TextStart => before.is_none(),
@@ -66,7 +67,9 @@ impl Iterator for Search<'_> {
 impl<'a> Search<'a> {
     pub(super) fn new(program: &'a Program, text: &'a str, max_steps: u64) -> Search<'a> {
         let reached = vec![0; program.instructions.len()];
-        let (steps, waiting, postponed) = (reached.len() as u64 / 4, Vec::new(), Vec::new());
+        let steps = reached.len() as u64 / 4;
+        let waiting = Vec::new();
+        let postponed = Vec::new();
         Search { program, text, from: 0, previous_end: None, steps, max_steps, reached, round: 0, waiting, postponed }
     }
 
@@ -82,8 +85,11 @@ impl<'a> Search<'a> {
     }
 
     fn run(&mut self, from: usize, takes_any: bool) -> Option<Range<usize>> {
-        let (program, is_anchored) = (self.program, self.program.is_anchored());
-        let (mut found, mut running, mut at) = (None, Vec::new(), from);
+        let program = self.program;
+        let is_anchored = self.program.is_anchored();
+        let mut found = None;
+        let mut running = Vec::new();
+        let mut at = from;
         let mut chars = self.text[from..].chars();
         self.waiting.clear();
         self.round += 1;
@@ -96,7 +102,8 @@ impl<'a> Search<'a> {
             mem::swap(&mut running, &mut self.waiting);
             self.round += 1;
             let current = chars.next();
-            let (point, after) = (current.map(u32::from), at + current.map_or(0, char::len_utf8));
+            let point = current.map(u32::from);
+            let after = at + current.map_or(0, char::len_utf8);
             for thread in running.drain(..) {
                 let next = match (program.instructions[thread.instruction as usize], point) {
                     (Instruction::Match, _) => {

@@ -39,7 +39,8 @@ fn depth_and_size_are_bounded() {
 
 #[test]
 fn repeated_searches_end_at_their_limit() {
-    let (regexp, text) = (Regexp::new("a*b|a").unwrap(), "a".repeat(1000));
+    let regexp = Regexp::new("a*b|a").unwrap();
+    let text = "a".repeat(1000);
     let mut search = regexp.search(&text, 20_000);
     assert!(search.by_ref().count() < 20);
     assert!((20_001..20_100).contains(&search.steps()));

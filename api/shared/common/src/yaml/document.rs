@@ -74,7 +74,8 @@ pub enum Content {
 
 /// Reads the first document, whose root is the first node. A text without a document has no nodes.
 pub fn read(yaml: &[u8]) -> Result<Vec<Node>, ConversionError> {
-    let (mut text, mut attempts) = (Cow::Borrowed(yaml), MAX_REREAD / yaml.len().max(1));
+    let mut text = Cow::Borrowed(yaml);
+    let mut attempts = MAX_REREAD / yaml.len().max(1);
     loop {
         let error = match read_once(&text) {
             Ok(nodes) => return Ok(nodes),
@@ -98,7 +99,9 @@ fn read_once(yaml: &[u8]) -> Result<Vec<Node>, Failure> {
     if memmem::find_iter(yaml, b"%TAG").nth(MAX_DIRECTIVES).is_some() {
         return Err(excessive_tags());
     }
-    let (mut nodes, mut open, mut anchors) = (Vec::<Node>::new(), Vec::<usize>::new(), HashMap::new());
+    let mut nodes = Vec::<Node>::new();
+    let mut open = Vec::<usize>::new();
+    let mut anchors = HashMap::new();
     let mut tag_bytes = 0;
     for event in events(yaml) {
         let event = event.map_err(Failure::Syntax)?;

@@ -62,7 +62,8 @@ fn commas_behind_tags(yaml: &[u8]) -> Vec<usize> {
     scanner.set_input(Cursor::new(insert_spaces(yaml, &candidates)));
     // Each space moves the later ones by one byte.
     let mut spaces = (0..).zip(candidates).map(|(before, comma)| (before + comma as u64, comma)).peekable();
-    let (mut commas, mut depth) = (Vec::new(), 0usize);
+    let mut commas = Vec::new();
+    let mut depth = 0usize;
     while depth <= MAX_SCANNED_DEPTH
         && spaces.peek().is_some()
         && let Ok(token) = Scanner::scan(&mut scanner)
@@ -87,7 +88,9 @@ fn commas_behind_tags(yaml: &[u8]) -> Vec<usize> {
 
 /// Returns the offsets of the commas that end a word with `!`. A comma between `!<` and `>` is part of the tag.
 fn commas_behind_exclamation_marks(yaml: &[u8]) -> Vec<usize> {
-    let (mut commas, mut in_tag, mut is_verbatim) = (Vec::new(), false, false);
+    let mut commas = Vec::new();
+    let mut in_tag = false;
+    let mut is_verbatim = false;
     for (offset, byte) in yaml.iter().enumerate() {
         match byte {
             b'!' => (in_tag, is_verbatim) = (true, yaml.get(offset + 1) == Some(&b'<')),

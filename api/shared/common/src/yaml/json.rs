@@ -105,7 +105,8 @@ impl<'n> Converter<'n> {
     }
 
     fn value(&mut self, index: usize) -> Result<Value, ConversionError> {
-        let (nodes, index) = (self.nodes, self.visit(index)?);
+        let nodes = self.nodes;
+        let index = self.visit(index)?;
         Ok(match (self.scalar(index)?, &nodes[index].content) {
             (Some(Scalar::Null), _) => Value::Null,
             (Some(Scalar::Bool(value)), _) => value.into(),
@@ -159,7 +160,8 @@ impl<'n> Converter<'n> {
             let Some(key) = self.scalar(key)? else {
                 return Err(ConversionError::yaml(format_args!("invalid map key: {}", self.value(key)?)));
             };
-            let (name, converted) = (self.name(&key), self.value(value)?);
+            let name = self.name(&key);
+            let converted = self.value(value)?;
             if map.insert(name, converted).is_some() && self.duplicates.len() < MAX_DUPLICATES {
                 let shown = match &key {
                     Scalar::String(text) => quote(text),

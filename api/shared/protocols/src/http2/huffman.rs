@@ -40,7 +40,8 @@ struct Code {
 static CODE: LazyLock<Code> = LazyLock::new(|| {
     let mut symbols: Vec<u16> = (0..=END).collect();
     symbols.sort_by_key(|symbol| (LENGTHS[usize::from(*symbol)], *symbol));
-    let (mut code, mut place) = (0, 0);
+    let mut code = 0;
+    let mut place = 0;
     let mut first = [(0, 0); LONGEST + 2];
     let mut look = vec![None; 1 << LOOK];
     for (length, begin) in first.iter_mut().enumerate().skip(1) {
@@ -66,7 +67,8 @@ static CODE: LazyLock<Code> = LazyLock::new(|| {
 /// Where it holds the end's code, or does not end with less than a byte of ones.
 pub(super) fn decode(coded: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     let code = &*CODE;
-    let (mut bits, mut have) = (0_u64, 0_usize);
+    let mut bits = 0_u64;
+    let mut have = 0_usize;
     let mut bytes = coded.iter();
     loop {
         while have <= 56

@@ -412,7 +412,8 @@ impl Client {
             request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
         }
         let response = self.transport.call(request).await.map_err(ApiError::Transport)?;
-        let (status, body) = (response.status(), response.into_body());
+        let status = response.status();
+        let body = response.into_body();
         if status.is_success() {
             return Ok(body);
         }

@@ -116,7 +116,9 @@ impl CredentialPlugin {
             return Err(format!("printed no ExecCredential of the version {}", self.api_version));
         }
         let text = |field: &str| response["status"][field].as_str().unwrap_or_default();
-        let (token, certificate, key) = (text("token"), text("clientCertificateData"), text("clientKeyData"));
+        let token = text("token");
+        let certificate = text("clientCertificateData");
+        let key = text("clientKeyData");
         if certificate.is_empty() != key.is_empty() {
             return Err("returned only certificate or key, not both".into());
         }

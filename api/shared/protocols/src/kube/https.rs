@@ -105,10 +105,15 @@ impl Pools {
             let connector = TlsConnector::new(tls, CONNECT_TIMEOUT).with_proxy(proxy.cloned());
             name.iter().cloned().fold(connector, TlsConnector::with_server_name)
         };
-        let (any_version, lacks_http2) = (connector(&["h2", "http/1.1"]), Arc::new(AtomicBool::new(false)));
-        let (dialler, refusal, server) = (any_version.clone(), lacks_http2.clone(), config.server.parse::<Uri>()?);
+        let any_version = connector(&["h2", "http/1.1"]);
+        let lacks_http2 = Arc::new(AtomicBool::new(false));
+        let dialler = any_version.clone();
+        let refusal = lacks_http2.clone();
+        let server = config.server.parse::<Uri>()?;
         let http2 = ClientPool::new(SETTINGS, MAX_CONNECTIONS, move || {
-            let (dialler, refusal, server) = (dialler.clone(), refusal.clone(), server.clone());
+            let dialler = dialler.clone();
+            let refusal = refusal.clone();
+            let server = server.clone();
             Box::pin(async move {
                 let stream =
                     dialler.clone().oneshot(server).await.map_err(|error| ConnectionError::connect(&*error))?;
@@ -325,7 +330,8 @@ fn relay(client: OnUpgrade, mut response: http::Response<Incoming>) -> http::Res
         let server = hyper::upgrade::on(&mut response);
         tokio::spawn(async move {
             let (Ok(client), Ok(server)) = tokio::join!(client, server) else { return };
-            let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
+            let mut client = TokioIo::new(client);
+            let mut server = TokioIo::new(server);
             // Either side may go away at any time.
             let _ =
                 tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, RELAY_BUFFER, RELAY_BUFFER).await;

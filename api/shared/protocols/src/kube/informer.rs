@@ -151,7 +151,8 @@ impl<T: Keyed> Informer<T> {
             for handler in handlers.iter() {
                 // The other controllers and objects are not affected by a panic.
                 if let Err(error) = panics::catch("informer", || handler(delta)) {
-                    let (resource, object) = (self.gvr.resource, delta.latest().meta().key());
+                    let resource = self.gvr.resource;
+                    let object = delta.latest().meta().key();
                     tracing::error!(resource, object, %error, "change skipped; please report this fault");
                 }
             }

@@ -38,7 +38,8 @@ impl<'a> PodText<'a> {
     /// Takes a pod apart. `read_status` must read the status, if there is one. Returns `None` for text that API servers
     /// do not usually send, which the caller then decodes as a whole.
     pub fn parse(text: &'a str, mut read_status: impl FnMut(&mut Cursor<'a>) -> Option<()>) -> Option<PodText<'a>> {
-        let (mut pod, mut cursor) = (PodText::default(), Cursor::new(text));
+        let mut pod = PodText::default();
+        let mut cursor = Cursor::new(text);
         cursor.members(|key, cursor| match key {
             "metadata" => cursor.members(|key, cursor| pod.read_metadata(key, cursor)).map(|()| Keep),
             "spec" => cursor.members(|key, cursor| pod.read_spec(key, cursor)).map(|()| Keep),
@@ -175,7 +176,8 @@ mod tests {
         pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "token-1"}]);
         pod["spec"]["volumes"].as_array_mut().unwrap().push(json!({"name": "token-1", "projected": {}}));
         pod["status"] = json!({"phase": "Running"});
-        let (text, mut status) = (pod.to_string(), "");
+        let text = pod.to_string();
+        let mut status = "";
         let parts = PodText::parse(&text, |cursor| cursor.value().map(|text| status = text)).unwrap();
         assert_eq!(parts.shared.parse::<Value>().unwrap(), shared);
         assert_eq!((parts.namespace, parts.node_name, status), ("n", "node", r#"{"phase":"Running"}"#));
@@ -187,7 +189,8 @@ mod tests {
 
     #[test]
     fn texts_are_decoded_again_only_after_a_long_time_without_use() {
-        let (texts, mut decoded) = (DecodedTexts::new(), Vec::new());
+        let texts = DecodedTexts::new();
+        let mut decoded = Vec::new();
         let mut get = |text: &str| {
             let decode = |text: &str| {
                 decoded.extend((text.len() < 10).then(|| text.to_string()));

@@ -95,7 +95,8 @@ impl<T: Keyed> Cache<T> {
     }
 
     fn apply(&self, object: T, deltas: &mut Vec<Delta<T>>) {
-        let (key, new) = (object.meta().key(), Arc::new(object));
+        let key = object.meta().key();
+        let new = Arc::new(object);
         let mut objects = self.objects.write();
         let old = match objects.get_mut(key.as_str()) {
             // After a resumed watch the same change may come again: never go back in time.
@@ -248,7 +249,8 @@ impl Reflector {
         let mut backoff = MIN_BACKOFF;
         loop {
             let listing = resource_version.is_empty();
-            let (began, before) = (tokio::time::Instant::now(), resource_version.clone());
+            let began = tokio::time::Instant::now();
+            let before = resource_version.clone();
             let outcome = if listing && !streams_lists {
                 self.page(&cache, &mut decoder, &mut changed).await.map(|listed| {
                     resource_version = listed;
@@ -495,7 +497,8 @@ mod tests {
     /// Runs a reflector until the object `last` arrives; returns what it saw, as `name old-size new-size`.
     async fn reflect(answers: Vec<(u16, String)>) -> (Vec<String>, Arc<Cache<Small>>) {
         let client = Client::new(Arc::new(Script(parking_lot::Mutex::new(answers.into_iter()))), "reflector \"test\"");
-        let (cache, mut seen) = (Cache::<Small>::new(), Vec::new());
+        let cache = Cache::<Small>::new();
+        let mut seen = Vec::new();
         let (done, mut ended) = tokio::sync::mpsc::unbounded_channel();
         let changed = |deltas: Vec<Delta<Small>>| {
             for delta in deltas {

@@ -36,7 +36,8 @@ pub fn format_micro(at: SystemTime) -> String {
 /// Each write formats several times, and the general formatter of `time` allocates and grows its text.
 fn format_part(at: SystemTime, length: usize) -> String {
     let at = calendar(at);
-    let ((year, month, day), (hour, minute, second, micro)) = (at.to_calendar_date(), at.to_hms_micro());
+    let (year, month, day) = at.to_calendar_date();
+    let (hour, minute, second, micro) = at.to_hms_micro();
     let numbers: [u32; 7] =
         [year.unsigned_abs(), u8::from(month).into(), day.into(), hour.into(), minute.into(), second.into(), micro];
     let mut digits = *LAYOUT;

@@ -54,7 +54,8 @@ impl Decoder {
     fn report(&mut self, key: String, error: &serde_json::Error) {
         *COUNTS.lock().entry((self.component.clone(), self.resource)).or_default() += 1;
         if self.logged.len() < MAX_LOGGED && !self.logged.contains(&key) {
-            let (component, resource) = (&self.component, self.resource);
+            let component = &self.component;
+            let resource = self.resource;
             tracing::warn!(component, resource, object = key, %error, "object skipped: it cannot be decoded");
             self.logged.insert(key);
         }

@@ -320,7 +320,8 @@ mod tests {
 
     #[test]
     fn a_key_is_queued_once_and_run_by_one_worker() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         for name in ["a", "a", "b"] {
             state.add(key(name), now, NO_INTERVAL);
         }
@@ -359,7 +360,8 @@ mod tests {
 
     #[test]
     fn the_interval_coalesces_a_burst() {
-        let (mut state, start) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let start = Instant::now();
         let interval = Duration::from_millis(100);
         let mut runs = Vec::new();
         for millis in 0..500 {
@@ -374,7 +376,8 @@ mod tests {
 
     #[test]
     fn a_burst_runs_at_once_and_returns_after_an_idle_time() {
-        let (interval, start) = (Duration::from_millis(100), Instant::now());
+        let interval = Duration::from_millis(100);
+        let start = Instant::now();
         let mut state = WorkQueue::with_burst(interval, 3).state.into_inner();
         let mut runs = Vec::new();
         for millis in (0..=300).chain(1000..=1100) {
@@ -404,7 +407,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_held_key_waits_longer_than_the_interval() {
-        let (queue, begun) = (WorkQueue::with_burst(Duration::from_secs(1), 4), Instant::now());
+        let queue = WorkQueue::with_burst(Duration::from_secs(1), 4);
+        let begun = Instant::now();
         queue.add(key("a"));
         let running = queue.next().await;
         queue.hold(&running, Duration::from_secs(60));
@@ -416,7 +420,8 @@ mod tests {
 
     #[test]
     fn an_earlier_timer_wins() {
-        let (mut state, start) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let start = Instant::now();
         assert!(state.arm(key("a"), after(start, 60)));
         assert!(state.arm(key("a"), after(start, 10)));
         assert!(!state.arm(key("a"), after(start, 30)));
@@ -428,7 +433,8 @@ mod tests {
 
     #[test]
     fn start_times_are_forgotten_when_they_do_not_matter() {
-        let (mut state, start) = (State { prune_at: PRUNE_FLOOR, ..State::default() }, Instant::now());
+        let mut state = State { prune_at: PRUNE_FLOOR, ..State::default() };
+        let start = Instant::now();
         let interval = Duration::from_millis(10);
         for at in 0..10 * PRUNE_FLOOR as u64 {
             state.add(key(&at.to_string()), after(start, at), interval);

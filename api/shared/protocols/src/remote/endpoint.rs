@@ -134,7 +134,8 @@ impl Address {
 }
 
 fn grpc_channel(url: &str, options: &RemoteOptions) -> Result<GrpcChannel, StoreError> {
-    let (address, timeout) = (Arc::new(address(url, options)?), options.connect_timeout);
+    let address = Arc::new(address(url, options)?);
+    let timeout = options.connect_timeout;
     let (scheme, authority) = match &*address {
         Address::Tcp(uri) => (Scheme::HTTP, uri.authority().cloned()),
         Address::Tls(uri, _) => (Scheme::HTTPS, uri.authority().cloned()),

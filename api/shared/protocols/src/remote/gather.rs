@@ -29,7 +29,8 @@ impl Gather {
 
     /// Counts a write. Returns the time until which it waits, if it does.
     pub fn add(&mut self, now: Instant) -> Option<Instant> {
-        let (is_busy, passed) = (self.pacer.is_busy(now), since_multiple(TICK, now));
+        let is_busy = self.pacer.is_busy(now);
+        let passed = since_multiple(TICK, now);
         self.pacer.count(1, now);
         if is_busy && passed < WINDOW && now.saturating_duration_since(self.last_direct) >= passed + SILENCE {
             return Some(now + (WINDOW - passed));
@@ -49,7 +50,8 @@ mod tests {
     #[test]
     fn only_the_writes_that_follow_a_tick_of_a_busy_server_wait_and_all_end_together() {
         let start = next_multiple(TICK, Instant::now() + 100 * TICK);
-        let (mut gather, tick) = (Gather::new(start), start + TICK);
+        let mut gather = Gather::new(start);
+        let tick = start + TICK;
         assert_eq!(gather.add(tick), None, "the server is quiet");
         assert!((0..2 * BURST).all(|_| gather.add(tick + 2 * WINDOW).is_none()));
         let tick = tick + TICK;

@@ -209,7 +209,8 @@ mod tests {
         let texts = ["first".to_owned(), String::new(), "x".repeat(300)];
         let bytes = texts.each_ref().map(encode).concat();
         for size in [1, 4, 7, bytes.len()] {
-            let (mut buffer, mut taken) = (BytesMut::new(), Vec::<String>::new());
+            let mut buffer = BytesMut::new();
+            let mut taken = Vec::<String>::new();
             for piece in bytes.chunks(size) {
                 buffer.extend_from_slice(piece);
                 while let Some(message) = take_message(&mut buffer).unwrap() {

@@ -37,7 +37,8 @@ mod tests {
     /// Adler-32 of the dictionary, by which compressed streams name it.
     #[test]
     fn the_dictionary_is_that_of_the_draft() {
-        let (mut a, mut b) = (1u32, 0u32);
+        let mut a = 1u32;
+        let mut b = 0u32;
         for byte in super::DICTIONARY.iter() {
             a = (a + u32::from(*byte)) % 65_521;
             b = (b + a) % 65_521;

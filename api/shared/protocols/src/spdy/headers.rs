@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn blocks_of_this_encoder_are_decoded() {
-        let (mut encoder, mut decoder) = (Encoder::default(), Decoder::new());
+        let mut encoder = Encoder::default();
+        let mut decoder = Decoder::new();
         for value in ["stdin", "", &"x".repeat(10_000)] {
             let headers = vec![("streamtype".to_string(), value.to_string())];
             let mut block = Vec::new();

@@ -23,7 +23,8 @@ async fn streams_carry_data_in_both_directions() {
     let (client, _server, mut incoming) = pair();
     let text = Bytes::from(vec![b'x'; 100_000]);
     let (opened, accepted) = tokio::join!(client.open(&[("streamtype", "stdin"), ("port", "80")]), incoming.recv());
-    let (mut opened, mut accepted) = (opened.unwrap(), accepted.unwrap());
+    let mut opened = opened.unwrap();
+    let mut accepted = accepted.unwrap();
     assert_eq!((accepted.header("streamtype"), accepted.header("port"), accepted.header("x")), ("stdin", "80", ""));
     let send = async {
         opened.writer.write(text.clone()).await.unwrap();
@@ -45,7 +46,8 @@ async fn streams_carry_data_in_both_directions() {
 async fn a_slow_reader_stops_the_writer() {
     let (client, _server, mut incoming) = pair();
     let (opened, accepted) = tokio::join!(client.open(&[]), incoming.recv());
-    let (opened, mut accepted) = (opened.unwrap(), accepted.unwrap());
+    let opened = opened.unwrap();
+    let mut accepted = accepted.unwrap();
     let mut sent = 0;
     // Far less than 100 MB fits into the queues.
     while tokio::time::timeout(Duration::from_millis(200), opened.writer.write(vec![0; 32 << 10].into())).await.is_ok()

@@ -86,7 +86,8 @@ impl Jwt {
     ) -> Result<Self, String> {
         let (name, method) = method(name).ok_or_else(|| format!("sign-method {name:?} is not one of {METHODS}"))?;
         let given = |pem: &Option<&[u8]>| pem.is_some_and(|pem| !pem.is_empty());
-        let (public, private) = (public.filter(|_| given(&public)), private.filter(|_| given(&private)));
+        let public = public.filter(|_| given(&public));
+        let private = private.filter(|_| given(&private));
         let key = match method {
             Method::Hmac(algorithm) => Key::Hmac(hmac::Key::new(algorithm, private.ok_or("missing key data")?)),
             Method::Pair { scheme, verify, half } => {

@@ -68,7 +68,8 @@ impl AuthService {
             if !auth.enabled() {
                 return Err(rpc_errors::from_auth(Refusal::NotEnabled));
             }
-            let (password, revision) = (request.password.clone(), auth.revision());
+            let password = request.password.clone();
+            let revision = auth.revision();
             let right = match auth.user(&request.name) {
                 None => passwords.verify_unknown_user(password).await.map(|()| false)?,
                 Some(user) if user.no_password => return Err(Status::unknown(NO_PASSWORD)),
@@ -247,7 +248,8 @@ impl Auth for AuthService {
     }
 
     async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> Result<Response<AuthEnableResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::Enable;
@@ -260,7 +262,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthDisableRequest>,
     ) -> Result<Response<AuthDisableResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::Disable;
@@ -273,7 +276,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserDeleteRequest>,
     ) -> Result<Response<AuthUserDeleteResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::UserDelete { name: request.name };
@@ -286,7 +290,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserGrantRoleRequest>,
     ) -> Result<Response<AuthUserGrantRoleResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::UserGrantRole { user: request.user, role: request.role };
@@ -299,7 +304,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserRevokeRoleRequest>,
     ) -> Result<Response<AuthUserRevokeRoleResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::UserRevokeRole { user: request.name, role: request.role };
@@ -309,7 +315,8 @@ impl Auth for AuthService {
     }
 
     async fn role_add(&self, request: Request<AuthRoleAddRequest>) -> Result<Response<AuthRoleAddResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::RoleAdd { name: request.name };
@@ -322,7 +329,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthRoleDeleteRequest>,
     ) -> Result<Response<AuthRoleDeleteResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let change = AuthCommand::RoleDelete { name: request.role };
@@ -335,7 +343,8 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<AuthRoleRevokePermissionResponse>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         let done = async {
             self.sized(&request)?;
             let range = KeyRange { start: request.key, end: request.range_end };

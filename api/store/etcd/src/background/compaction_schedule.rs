@@ -107,7 +107,8 @@ mod tests {
     /// Runs a schedule while one revision per minute is written. Returns the minute and revision of each compaction.
     fn run(kept: AutoCompaction, until: Duration) -> Vec<(u64, i64)> {
         let mut schedule = CompactionSchedule::new(kept, 1).unwrap();
-        let (mut now, mut done) = (Duration::ZERO, Vec::new());
+        let mut now = Duration::ZERO;
+        let mut done = Vec::new();
         while now < until {
             now += schedule.interval();
             let revision = 1 + (now.as_secs() / 60) as i64;

@@ -55,7 +55,8 @@ async fn campaign(client: &InternalClient, request: CampaignRequest) -> Result<C
     };
     let candidate = LeaderKey { name: request.name, key, rev: 0, lease };
     let withdraw = {
-        let (client, candidate) = (client.clone(), candidate.clone());
+        let client = client.clone();
+        let candidate = candidate.clone();
         async move |rev| {
             if let Err(status) = resign(&client, LeaderKey { rev, ..candidate }).await {
                 tracing::debug!("a candidacy stays until its lease ends: {status}");

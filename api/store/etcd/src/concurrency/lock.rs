@@ -41,7 +41,8 @@ async fn lock(client: &InternalClient, request: LockRequest) -> Result<LockRespo
         failure: vec![internal_client::get(&key), internal_client::get_oldest(&prefix)],
     };
     let leave = {
-        let (client, key) = (client.clone(), key.clone());
+        let client = client.clone();
+        let key = key.clone();
         async move {
             if let Err(status) = client.delete(key).await {
                 tracing::debug!("a place in a lock's queue stays until its lease ends: {status}");

@@ -131,7 +131,8 @@ async fn health(context: &Context, query: &str) -> Response<Body> {
 
 async fn probe(context: &Context, path: &str, query: &str, checks: &[Check]) -> Response<Body> {
     // A check that is requested by name runs even if it is excluded.
-    let (live, all) = (path.starts_with("/livez"), matches!(path, "/livez" | "/readyz"));
+    let live = path.starts_with("/livez");
+    let all = matches!(path, "/livez" | "/readyz");
     let mut report = String::new();
     let mut failed = context.shutdown.is_cancelled();
     if failed {

@@ -118,7 +118,8 @@ impl ObjectSplitter {
 /// Splits a text that arrives in pieces of `piece` bytes. Returns the objects, and whether something else follows.
 #[cfg(any(test, feature = "fuzz"))]
 pub(super) fn cut(text: &[u8], piece: usize) -> (Vec<Bytes>, bool) {
-    let (mut cut, mut objects) = (ObjectSplitter::default(), Vec::new());
+    let mut cut = ObjectSplitter::default();
+    let mut objects = Vec::new();
     for piece in text.chunks(piece) {
         cut.push(piece);
         loop {
@@ -141,7 +142,8 @@ mod tests {
         let text = br#" {"a":{"b":"}\"{\\"}}{} {"c":1}
 "#;
         for size in 1..text.len() {
-            let (mut cut, mut objects) = (ObjectSplitter::default(), Vec::new());
+            let mut cut = ObjectSplitter::default();
+            let mut objects = Vec::new();
             for piece in text.chunks(size) {
                 cut.push(piece);
                 while let Some(object) = cut.next().unwrap() {

@@ -170,7 +170,8 @@ struct MessageCounter {
 impl MessageCounter {
     /// Returns the number of messages that begin in `data`, and the number of message bytes in it.
     fn count(&mut self, mut data: &[u8]) -> (u64, u64) {
-        let (mut messages, mut bytes) = (0, 0);
+        let mut messages = 0;
+        let mut bytes = 0;
         while !data.is_empty() {
             if self.left > 0 {
                 let part = self.left.min(data.len());

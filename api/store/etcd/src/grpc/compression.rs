@@ -70,7 +70,8 @@ impl CompressedRequest {
     async fn next(&mut self, most: usize) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some([flag, length @ ..]) = self.held.first_chunk::<PREFIX_LEN>() {
-                let (compressed, length) = (*flag == 1, u32::from_be_bytes(*length) as usize);
+                let compressed = *flag == 1;
+                let length = u32::from_be_bytes(*length) as usize;
                 if length > most {
                     let text = format!("grpc: received message larger than max ({length} vs. {most})");
                     return Err(Status::resource_exhausted(text));

@@ -124,7 +124,8 @@ pub(super) async fn serve(connection: &Http1Connection, accepted: AcceptedWebSoc
     let body = stream::unfold(body, |mut body| async { Some((body.recv().await?, body)) });
     let is_stream = shared.router.gateway().takes_stream(head.uri.path());
     let receive = async {
-        let (mut lines, mut is_asked) = (Some(lines), false);
+        let mut lines = Some(lines);
+        let mut is_asked = false;
         let shutdown = &shared.router.context().shutdown;
         loop {
             let message = tokio::select! {

@@ -57,7 +57,11 @@ impl CallHeaders {
     /// Returns `None` for calls that tonic has to handle or refuse: not gRPC, compressed, or with a malformed timeout.
     pub(super) fn read(fields: &HeaderFields, peer: Option<&PeerCertificates>) -> Option<Self> {
         let mut head = CallHeaders::default();
-        let (mut is_grpc, mut token, mut authorization, mut gateway, mut leader) = (false, None, None, false, None);
+        let mut is_grpc = false;
+        let mut token = None;
+        let mut authorization = None;
+        let mut gateway = false;
+        let mut leader = None;
         for (name, value) in fields.headers() {
             match name {
                 b"content-type" => is_grpc = value.starts_with(b"application/grpc"),

@@ -67,7 +67,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if ends && target.length.is_some_and(|length| length > 0) {
             return ControlFlow::Break(Reason::Protocol);
         }
-        let (window, room) = (i64::from(STREAM_WINDOW), i64::from(self.peer_settings.initial_window));
+        let window = i64::from(STREAM_WINDOW);
+        let room = i64::from(self.peer_settings.initial_window);
         let peer = self.shared.peer.as_ref();
         if matches!(self.shared.serves, Serves::Everything | Serves::Grpc)
             && let Some(method) = KvMethod::of(&target)

@@ -64,7 +64,8 @@ fn outcome(read: &Result<Bytes, Status>) -> Result<&Bytes, (tonic::Code, &str)> 
 
 /// Returns the first message of a valid body.
 fn first(body: &[u8]) -> Option<Bytes> {
-    let (mut first, mut rest) = (None, body);
+    let mut first = None;
+    let mut rest = body;
     while !rest.is_empty() {
         let (prefix, behind) = rest.split_first_chunk::<PREFIX_LEN>()?;
         let [0, length @ ..] = prefix else { return None };

@@ -71,7 +71,8 @@ mod tests {
     #[tokio::test]
     async fn a_silent_client_is_pinged_and_then_closed() {
         let began = Instant::now();
-        let (interval, timeout) = (Duration::from_millis(30), Duration::from_millis(20));
+        let interval = Duration::from_millis(30);
+        let timeout = Duration::from_millis(20);
         let mut keep_alive = KeepAlive::new(interval, timeout);
         keep_alive.record_activity();
         assert_eq!(next(&mut keep_alive).await, Due::Ping);

@@ -180,7 +180,8 @@ mod tests {
         let task = &mut Context::from_waker(Waker::noop());
         for takes in [1000, ZERO_COPY_MIN, ZERO_COPY_MIN + 7, 1 << 20] {
             let mut socket = Slow { takes, calls: 3, taken: Vec::new() };
-            let (mut output, mut expected) = (Output::default(), Vec::new());
+            let mut output = Output::default();
+            let mut expected = Vec::new();
             for (byte, size) in [(1, 10), (2, ZERO_COPY_MIN * 3), (3, 5), (4, 7), (5, ZERO_COPY_MIN), (6, 100)] {
                 output.piece(vec![byte; size].into());
                 expected.extend(vec![byte; size]);

@@ -118,7 +118,9 @@ impl ResponseHeaders {
 
 /// Writes a field block in as many frames as necessary.
 fn write(block: &[u8], flags: u8, stream: u32, most: usize, out: &mut Vec<u8>) {
-    let (mut rest, mut kind, mut first) = (block, kind::HEADERS, flags & flag::END_STREAM);
+    let mut rest = block;
+    let mut kind = kind::HEADERS;
+    let mut first = flags & flag::END_STREAM;
     loop {
         let (part, behind) = rest.split_at(rest.len().min(most));
         let last = if behind.is_empty() { flag::END_HEADERS } else { 0 };
@@ -171,7 +173,8 @@ mod tests {
     #[test]
     fn repeated_response_headers_are_indexed() {
         for resize in [None, Some(0), Some(1)] {
-            let (mut response_headers, mut decoder) = (ResponseHeaders::default(), Decoder::default());
+            let mut response_headers = ResponseHeaders::default();
+            let mut decoder = Decoder::default();
             let mut sizes = Vec::new();
             for round in 0..4 {
                 if resize == Some(round) {

@@ -323,7 +323,8 @@ impl KvService {
         gate: Option<&'a ReadGate>,
     ) -> Result<(TxnResponse, Admission<'a>), Status> {
         self.barrier(read_txn::is_serializable(&request)).await?;
-        let (txn, context) = (convert::txn(request)?, &self.context);
+        let txn = convert::txn(request)?;
+        let context = &self.context;
         let check = |auth: &_, user: &_| context.node.reader().check_txn(auth, user, &txn);
         let permission = context.permit(caller, check).await?;
 
@@ -402,7 +403,8 @@ impl Kv for KvService {
 
     async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
         self.context.require_leader(request.metadata())?;
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         validate::range_stream(&request)?;
         self.barrier(request.serializable).await?;
         let read = convert::range(request)?;

@@ -198,7 +198,8 @@ impl ReadExecutor {
 
     /// Starts a large read in the background. `read` returns whether it succeeded.
     pub(crate) async fn spawn_large(&self, read: impl FnOnce() -> bool + Send + 'static) -> Result<(), Error> {
-        let (turn, took) = (self.acquire_large_read().await?, self.durations.clone());
+        let turn = self.acquire_large_read().await?;
+        let took = self.durations.clone();
         spawn_read(move || {
             let start = Instant::now();
             took[usize::from(read())].observe_duration(start.elapsed());

@@ -261,7 +261,9 @@ mod tests {
 
     /// Reads a body. Returns the size of its largest piece, and the message.
     async fn read_body(mut body: StreamedRange) -> Result<(usize, RangeResponse), Status> {
-        let (mut sent, mut largest, mut ended) = (BytesMut::new(), 0, false);
+        let mut sent = BytesMut::new();
+        let mut largest = 0;
+        let mut ended = false;
         while let Some(frame) = body.frame().await {
             assert!(!ended);
             match frame?.into_data() {
@@ -286,11 +288,13 @@ mod tests {
         let mut engine = Engine::open_with(backend.clone(), options).unwrap();
         let mut whole = RangeResponse { header: answer(0, 0).header, count: count as i64, ..Default::default() };
         for i in 0..count {
-            let (key, value) = (Bytes::from(format!("k{i:05}")), Bytes::from(vec![i as u8; size + i % 3]));
+            let key = Bytes::from(format!("k{i:05}"));
+            let value = Bytes::from(vec![i as u8; size + i % 3]);
             let put = Put { key: key.clone(), value: value.clone(), ..Default::default() };
             let applied = Applied { term: 1, node: 1, index: i as u64 + 1 };
             engine.apply(applied, &[Command::Put(put)], &[]).unwrap();
-            let (create_revision, mod_revision) = (i as i64 + 2, i as i64 + 2);
+            let create_revision = i as i64 + 2;
+            let mod_revision = i as i64 + 2;
             whole.kvs.push(KeyValue { key, value, create_revision, mod_revision, version: 1, lease: 0 });
         }
         let range = KeyRange { start: "k".into(), end: "l".into() };

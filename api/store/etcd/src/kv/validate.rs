@@ -193,7 +193,8 @@ mod tests {
     }
 
     fn delete_of(key: &str, end: &str) -> RequestOp {
-        let (key, range_end) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(end.as_bytes()));
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let range_end = Bytes::copy_from_slice(end.as_bytes());
         op(Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false }))
     }
 

@@ -69,7 +69,8 @@ impl KeepAliveStream {
             if leases.is_empty() {
                 return self.over.take().map_or(Poll::Pending, Poll::Ready);
             }
-            let (service, caller) = (self.service.clone(), self.caller.clone());
+            let service = self.service.clone();
+            let caller = self.caller.clone();
             self.answering = Some(Box::pin(async move { service.keep_alive(&caller, leases).await }));
         }
         let Some(answering) = &mut self.answering else { return Poll::Pending };

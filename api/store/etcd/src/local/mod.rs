@@ -98,7 +98,8 @@ impl LocalStore {
     async fn open_watch(&self, prefix: &Bytes, start_revision: i64, prev_kv: bool) -> Result<Changes, StoreError> {
         // A watch from now on starts after all acknowledged writes.
         self.shared.node.read_barrier().await.map_err(|error| self.refused(error))?;
-        let (start, end) = (prefix_range(prefix).0, prefix_end(prefix));
+        let start = prefix_range(prefix).0;
+        let end = prefix_end(prefix);
         let watcher = self.shared.node.reader().watch(WatchSpec {
             range: KeyRange { start, end },
             start_revision,

@@ -43,9 +43,11 @@ impl ConnectionThreads {
 impl ConnectionThread {
     fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
+        let handle = runtime.handle().clone();
+        let end = CancellationToken::new();
         let users = Arc::new(());
-        let (ended, connections) = (end.clone(), Arc::downgrade(&users));
+        let ended = end.clone();
+        let connections = Arc::downgrade(&users);
         let run = move || {
             share_thread_with(connections);
             shorten_time_slice();
@@ -71,7 +73,8 @@ mod tests {
     async fn connection_threads_have_short_time_slices() {
         let threads = ConnectionThreads::start().unwrap();
         let (thread, _slot) = threads.pick().unwrap();
-        let ((_, turn), (_, usual)) = (thread.spawn(async { thread_attributes() }).await.unwrap(), thread_attributes());
+        let (_, turn) = thread.spawn(async { thread_attributes() }).await.unwrap();
+        let (_, usual) = thread_attributes();
         assert!(turn < usual || usual == 0, "{turn} of {usual}");
     }
 }

@@ -163,7 +163,8 @@ async fn check_and_serve(
     }
     let router = Arc::new(router);
     let tasks = TaskTracker::new();
-    let (compacting, comparing) = (server.context.clone(), server.context.clone());
+    let compacting = server.context.clone();
+    let comparing = server.context.clone();
     tasks.spawn(panics::supervise(move || background::compact(compacting.clone())));
     tasks.spawn(panics::supervise(move || corruption::run(comparing.clone())));
     let monitoring = server.context.clone();
@@ -180,7 +181,10 @@ async fn check_and_serve(
             Serves::Metrics => metrics.clone(),
             Serves::Peers => peers.clone(),
         };
-        let (server, tasks, shutdown, threads) = (server.clone(), tasks.clone(), shutdown.clone(), threads.clone());
+        let server = server.clone();
+        let tasks = tasks.clone();
+        let shutdown = shutdown.clone();
+        let threads = threads.clone();
         accepting.spawn(async move {
             if is_clients && !server.wait_for_data().await {
                 return Ok(());
@@ -191,7 +195,8 @@ async fn check_and_serve(
                 let stays_here = serves == Serves::Metrics || server.context.node.log_write_time() >= HUNG_WRITE;
                 let picked = if stays_here { None } else { threads.pick() };
                 let (thread, slot) = picked.unzip();
-                let (server, listener_context) = (server.clone(), listener_context.clone());
+                let server = server.clone();
+                let listener_context = listener_context.clone();
                 let served = async move {
                     let open = &server.context.metrics.counters().connections;
                     open.fetch_add(1, Relaxed);

@@ -35,7 +35,8 @@ struct SocketEntry {
 /// The reason for the log, if the client is another user's or its user is unknown.
 pub(super) fn check_client(stream: &TcpStream) -> Result<(), String> {
     let unknown = |error: io::Error| format!("the user of the client is unknown: {error}");
-    let (server, client) = (stream.local_addr().map_err(unknown)?, stream.peer_addr().map_err(unknown)?);
+    let server = stream.local_addr().map_err(unknown)?;
+    let client = stream.peer_addr().map_err(unknown)?;
     if !server.ip().to_canonical().is_loopback() && is_remote(client) {
         return Ok(());
     }
@@ -133,7 +134,8 @@ fn parse_answer(message: &[u8]) -> Option<SocketEntry> {
         socket_address(&body[ip..ip + address_bytes], u16::from_be_bytes([body[port], body[port + 1]]))
     };
     let number = |at: usize| body[at..at + 4].try_into().ok().map(u32::from_ne_bytes);
-    let (local, remote) = (address(4, 8)?, address(6, 24)?);
+    let local = address(4, 8)?;
+    let remote = address(6, 24)?;
     Some(SocketEntry { local, remote, state: body[1], user: number(64)?, inode: number(68)?.into() })
 }
 
@@ -192,7 +194,8 @@ mod tests {
         for (listen, connect) in addresses {
             let (client, server) = connection(listen, connect);
             assert_eq!(check_client(&server), Ok(()), "{listen} {connect}");
-            let (local, remote) = (canonical(client.local_addr().unwrap()), canonical(client.peer_addr().unwrap()));
+            let local = canonical(client.local_addr().unwrap());
+            let remote = canonical(client.peer_addr().unwrap());
             // A listing skips entries if other sockets close meanwhile.
             let found = (0..100).find_map(|_| listed().find(|entry| (entry.local, entry.remote) == (local, remote)));
             assert_eq!(found.as_ref().unwrap().user, rustix::process::geteuid().as_raw());

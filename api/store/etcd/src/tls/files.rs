@@ -60,7 +60,8 @@ impl TlsOptions {
     }
 
     fn load(&self) -> Result<ServerConfig, Error> {
-        let (certificate, key) = (read(&self.certificate)?, read(&self.key)?);
+        let certificate = read(&self.certificate)?;
+        let key = read(&self.key)?;
         let name = |path: &Path| path.display().to_string();
         let own = load_certificate(&name(&self.certificate), &certificate, &name(&self.key), &key)?;
         let mut provider = rustls::crypto::ring::default_provider();

@@ -131,7 +131,8 @@ impl ResponseBuffer {
 /// The engine provides previous values to all watches if one watch requested them.
 pub(super) fn encode(events: &[Arc<Event>], previous_after: Option<i64>) -> Encoded {
     let room = events.iter().map(|event| USUAL_OVERHEAD + event.kv.key.len() + event.kv.value.len()).sum();
-    let (mut bytes, mut ends) = (Vec::with_capacity(room), Vec::with_capacity(events.len()));
+    let mut bytes = Vec::with_capacity(room);
+    let mut ends = Vec::with_capacity(events.len());
     for event in events {
         let has_previous = previous_after.is_some_and(|revision| event.revision() > revision);
         put_event(event, event.prev_kv().filter(|_| has_previous), &mut bytes);
@@ -162,7 +163,8 @@ fn put_event(event: &Event, previous: Option<&KeyValue>, out: &mut Vec<u8>) {
     } as i32;
     let field = |length: usize| key_len(KV) + encoded_len_varint(length as u64) + length;
     let kind_length = if kind == 0 { 0 } else { int32::encoded_len(KIND, &kind) };
-    let (own, before) = (kv_length(&event.kv), previous.map(kv_length));
+    let own = kv_length(&event.kv);
+    let before = previous.map(kv_length);
     let length = kind_length + field(own) + before.map_or(0, field);
     out.reserve(field(length));
     encode_key(EVENTS, WireType::LengthDelimited, out);

@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn a_source_is_queued_once_until_taken() {
         let ready = Arc::new(ReadyQueue::default());
-        let (one, two) = (SourceWaker::new(1, ready.clone()), SourceWaker::new(2, ready.clone()));
+        let one = SourceWaker::new(1, ready.clone());
+        let two = SourceWaker::new(2, ready.clone());
         let waker = Waker::from(one.clone());
         waker.wake_by_ref();
         two.enqueue();

@@ -86,7 +86,8 @@ impl WatchSession {
         counters.watch_streams.fetch_add(1, Relaxed);
         let stopping = Box::pin(context.shutdown.clone().cancelled_owned());
         let reader = context.node.reader();
-        let (listener, auth) = (reader.auth_listener(), reader.auth_stamp());
+        let listener = reader.auth_listener();
+        let auth = reader.auth_stamp();
         let ready = Arc::<ReadyQueue>::default();
         Self {
             context,
@@ -280,7 +281,8 @@ impl WatchSession {
         }
         if source.behind != behind {
             source.behind = behind;
-            let (slow, watches) = (&self.context.metrics.counters().slow_watchers, source.watches.len() as u64);
+            let slow = &self.context.metrics.counters().slow_watchers;
+            let watches = source.watches.len() as u64;
             if behind {
                 slow.fetch_add(watches, Relaxed)
             } else {

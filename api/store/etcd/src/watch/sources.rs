@@ -109,7 +109,8 @@ impl Sources {
         let waker = Waker::from(wake_handle.clone());
         self.watches.insert(watch.id, number);
         self.newest.insert(kind, number);
-        let (size, watches) = (BatchSize::default(), vec![watch]);
+        let size = BatchSize::default();
+        let watches = vec![watch];
         self.sources.insert(number, Source { watcher, wake_handle, waker, size, watches, sent: false, behind: false });
         delivered
     }

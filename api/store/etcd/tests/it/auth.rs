@@ -133,7 +133,8 @@ const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: perm
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_permission_ends_only_its_watches() {
     let server = Server::start(options(AuthOptions::default())).await;
-    let (mut alice, mut root) = (Client::of(&server), Client::of(&server));
+    let mut alice = Client::of(&server);
+    let mut root = Client::of(&server);
     root.found().await;
     root.login("root").await;
     alice.login("alice").await;
@@ -163,7 +164,8 @@ async fn a_revoked_permission_ends_only_its_watches() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn enabling_auth_ends_anonymous_watches() {
     let server = Server::start(options(AuthOptions::default())).await;
-    let (mut nobody, mut root) = (Client::of(&server), Client::of(&server));
+    let mut nobody = Client::of(&server);
+    let mut root = Client::of(&server);
     let mut watches = Watches::open(&mut nobody).await;
     watches.create("a", "").await;
     root.found().await;
@@ -244,7 +246,8 @@ async fn signed_tokens_expire_with_every_change() {
     let token = TokenKind::parse(&format!("jwt,sign-method=HS256,priv-key={},ttl=1h", key.display())).unwrap();
     std::fs::remove_file(&key).unwrap();
     let server = Server::start(options(AuthOptions { token, ..AuthOptions::default() })).await;
-    let (mut client, mut root) = (Client::of(&server), Client::of(&server));
+    let mut client = Client::of(&server);
+    let mut root = Client::of(&server);
     client.found().await;
     let signed = client.login("alice").await;
     client.put("a").await.unwrap();
@@ -301,7 +304,8 @@ async fn a_client_certificate_authenticates_a_user() {
             let endpoint = Endpoint::from_shared(format!("https://{}", server.address)).unwrap();
             Client::new(endpoint.tls_config(tls).unwrap().connect_lazy())
         };
-        let (mut alice, mut eve) = (connect("alice"), connect("eve"));
+        let mut alice = connect("alice");
+        let mut eve = connect("eve");
         alice.found().await;
         if client_cert_auth {
             alice.put("a").await.unwrap();

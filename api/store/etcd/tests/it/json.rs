@@ -58,11 +58,13 @@ async fn run_story(story: &str, address: &str) -> String {
 
 /// Prints the differences and returns the number of different lines.
 fn compare(file: &Path, expected: &str, actual: &str) -> usize {
-    let (expected, actual): (Vec<_>, Vec<_>) = (expected.lines().collect(), actual.lines().collect());
+    let expected: Vec<_> = expected.lines().collect();
+    let actual: Vec<_> = actual.lines().collect();
     let lines = 0..expected.len().max(actual.len());
     let differ: Vec<_> = lines.filter(|number| expected.get(*number) != actual.get(*number)).collect();
     for number in differ.iter().take(12) {
-        let (want, got) = (expected.get(*number), actual.get(*number));
+        let want = expected.get(*number);
+        let got = actual.get(*number);
         eprintln!("{}:{}:\n  expected {want:?}\n  got      {got:?}", file.display(), number + 1);
     }
     differ.len()

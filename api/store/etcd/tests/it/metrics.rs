@@ -29,7 +29,8 @@ pub async fn get(address: &str, path: &str) -> String {
 /// Each metric family as `name type {labels} bounds`.
 fn families(page: &str) -> BTreeMap<String, String> {
     let mut kinds = BTreeMap::new();
-    let (mut labels, mut bounds) = (BTreeMap::<String, BTreeSet<String>>::new(), BTreeMap::<String, usize>::new());
+    let mut labels = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut bounds = BTreeMap::<String, usize>::new();
     let mut family = String::new();
     for line in page.lines() {
         if let Some(described) = line.strip_prefix("# TYPE ") {

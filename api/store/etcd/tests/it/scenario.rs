@@ -108,7 +108,8 @@ async fn each_file(run: impl AsyncFn(String) -> String) -> Vec<(PathBuf, String,
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ours() {
-    let (exempt, mut used) = (exempt::all(), BTreeSet::new());
+    let exempt = exempt::all();
+    let mut used = BTreeSet::new();
     let actual = each_file(async |story| {
         let auth = AuthOptions { bcrypt_cost: 4, ..AuthOptions::default() };
         let server = Server::start(ServerOptions { auth, ..ServerOptions::default() }).await;

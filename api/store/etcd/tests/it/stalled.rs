@@ -125,7 +125,9 @@ async fn a_client_that_reads_slowly_is_served_to_the_end() {
     let waiting = tokio::spawn(async move { kv.range(all()).await });
     // The client reads slowly, so that the whole response takes longer than the stall timeout.
     let mut pace = tokio::time::interval(stall / 10);
-    let (begun, mut length, mut step) = (Instant::now(), 0, 0);
+    let begun = Instant::now();
+    let mut length = 0;
+    let mut step = 0;
     while let Some(data) = within("data", body.data()).await {
         let data = data.expect("it is not aborted");
         length += data.len();

@@ -166,7 +166,8 @@ async fn events_of_one_revision_are_split_only_where_the_watch_allows_it() {
     }
     let first = split.next().await;
     assert_eq!((first.events.len(), first.fragment), (20, false), "it fits");
-    let (mut keys, mut parts) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut parts = 0;
     loop {
         let part = split.next().await;
         parts += 1;
@@ -255,7 +256,8 @@ async fn equal_watches_receive_all_events_between_start_and_cancellation() {
         writes.await.unwrap();
     }
     kv.put(put("k", "last")).await.unwrap();
-    let (end, cancelled) = (3 + 50 * ROUNDS, (ROUNDS * TOGETHER / 2) as usize);
+    let end = 3 + 50 * ROUNDS;
+    let cancelled = (ROUNDS * TOGETHER / 2) as usize;
     let is_done = |next: &[(i64, bool)]| {
         next.iter().filter(|watch| watch.1).count() == cancelled && next.iter().all(|watch| watch.1 || watch.0 == end)
     };

@@ -234,7 +234,8 @@ fn read(question: &[u8], answer: &[u8]) -> Option<Answer> {
     let mut at = end;
     for _ in 0..number(6)? {
         at = name(answer, at)?.1;
-        let (kind, length) = (number(at)?, usize::from(number(at + 8)?));
+        let kind = number(at)?;
+        let length = usize::from(number(at + 8)?);
         at += 10;
         if kind == SRV {
             let (target, _) = name(answer, at + 6)?;

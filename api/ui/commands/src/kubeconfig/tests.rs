@@ -38,7 +38,8 @@ fn parsed(file: &Path) -> Value {
 #[test]
 fn a_context_comes_and_goes_and_nothing_else_changes() {
     let folder = tempfile::tempdir().unwrap();
-    let (real, link) = (folder.path().join("real"), folder.path().join("config"));
+    let real = folder.path().join("real");
+    let link = folder.path().join("config");
     std::fs::write(&real, THEIRS).unwrap();
     symlink("real", &link).unwrap();
     let before = parsed(&real);

@@ -32,7 +32,8 @@ pub async fn apply(transport: Arc<dyn Transport>, manifests: &[Manifest]) -> Res
     let client = Client::new(transport.clone(), "kelson");
     let mut applier = Applier { transport, client, resources: HashMap::new() };
     for (at, Manifest { file, object }) in manifests.iter().enumerate() {
-        let (kind, name) = (text(&object["kind"]), text(&object["metadata"]["name"]));
+        let kind = text(&object["kind"]);
+        let name = text(&object["metadata"]["name"]);
         let is_defined = manifests[..at].iter().any(|earlier| defines(&earlier.object, object));
         applier.apply(object, is_defined).await.with_context(|| format!("{}: {kind} {name}", file.display()))?;
     }

@@ -62,7 +62,8 @@ fn documents(text: &str) -> Result<Vec<Value>> {
         return Ok(documents);
     }
     let mut documents = Vec::new();
-    let (mut document, mut first_line) = (String::new(), 1);
+    let mut document = String::new();
+    let mut first_line = 1;
     for (number, line) in (1..).zip(text.lines().chain(["---"])) {
         let Some(rest) = line.strip_prefix("---").map(str::trim) else {
             document.extend([line, "\n"]);
@@ -87,7 +88,8 @@ fn flatten(mut object: Value, objects: &mut Vec<Value>) -> Result<()> {
         objects.push(object);
         return Ok(());
     };
-    let (version, item_kind) = (version.to_owned(), item_kind.to_owned());
+    let version = version.to_owned();
+    let item_kind = item_kind.to_owned();
     for item in object["items"].as_array_mut().into_iter().flatten() {
         // The items of a typed list may leave their type out.
         if item.is_object() && item["kind"].is_null() && item["apiVersion"].is_null() && !item_kind.is_empty() {

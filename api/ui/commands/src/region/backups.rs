@@ -16,7 +16,8 @@ impl Clusters<'_> {
     /// Sets the properties of the backup policy that are not null in `change`, and returns the policy.
     pub async fn backup_policy(&self, name: &str, change: Value) -> Result<Value> {
         let has_change = change.as_object().is_some_and(|fields| fields.values().any(|value| !value.is_null()));
-        let (method, body) = (if has_change { Method::PUT } else { Method::GET }, json!({"properties": change}));
+        let method = if has_change { Method::PUT } else { Method::GET };
+        let body = json!({"properties": change});
         self.call(method, name, "backupPolicies/default", has_change.then_some(&body)).await
     }
 

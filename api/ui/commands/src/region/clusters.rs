@@ -79,7 +79,8 @@ impl Clusters<'_> {
 
     /// Creates the resource group if there is none, and refuses the name of an existing cluster.
     pub(super) async fn prepare_creation(&self, name: &str, location: &Value) -> Result<()> {
-        let (client, group) = (&self.session.client, format!("/resourceGroups/{}", self.group));
+        let client = &self.session.client;
+        let group = format!("/resourceGroups/{}", self.group);
         if client.find(&group).await?.is_none() {
             let created = client.call(Method::PUT, &group, Some(&json!({"location": location}))).await;
             // Another command may have created it meanwhile, in another location.
@@ -153,7 +154,8 @@ impl Clusters<'_> {
                  address. `az aks command invoke` works without that"
             );
         }
-        let (folder, absolute) = (self.folder(&cluster)?, std::path::absolute(file)?);
+        let folder = self.folder(&cluster)?;
+        let absolute = std::path::absolute(file)?;
         if !context_files(&folder).contains(&absolute) {
             let mut list = std::fs::OpenOptions::new().create(true).append(true).open(folder.join(CONTEXT_FILES))?;
             list.write_all(&[absolute.as_os_str().as_bytes(), b"\0"].concat())?;

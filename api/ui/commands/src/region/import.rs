@@ -108,8 +108,8 @@ impl Import<'_> {
     ) -> Result<Imported> {
         let transport = Https::through(self.source, proxy).map_err(anyhow::Error::from_boxed)?;
         let source = Client::new(Arc::new(transport), "kelson-fork");
-        let (target, upload) =
-            (clusters.path(self.name), format!("{}-{}", std::process::id(), micros(SystemTime::now())));
+        let target = clusters.path(self.name);
+        let upload = format!("{}-{}", std::process::id(), micros(SystemTime::now()));
         let mut transfer = Transfer { clusters, source, target, upload, on_progress, imported: Imported::default() };
         let own_version = transfer.get("/version", &[]).await?;
         // A user that cannot list namespaces would get an empty copy.
@@ -168,7 +168,8 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
         let groups = self.get("/apis", &[]).await?;
         let versions = items(&groups, "groups").flat_map(|group| items(group, "versions"));
         let versions = versions.map(|version| text(&version["groupVersion"]));
-        let (mut resources, mut seen) = (Vec::new(), HashSet::new());
+        let mut resources = Vec::new();
+        let mut seen = HashSet::new();
         // The versions of a group come in the order of preference.
         for api_version in
             std::iter::once("v1").chain(versions).filter(|one| !aggregated.iter().any(|other| other == one))
@@ -224,7 +225,9 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
 
     /// Returns `false` if the region cannot store the objects.
     async fn copy_pages(&mut self, resource: &Resource, first_query: &[(&str, &str)]) -> Result<bool> {
-        let (mut next, mut objects, mut bytes) = (String::new(), Vec::new(), 0);
+        let mut next = String::new();
+        let mut objects = Vec::new();
+        let mut bytes = 0;
         loop {
             let continued = [("continue", next.as_str())];
             let query = [&[("limit", PAGE)][..], if next.is_empty() { first_query } else { &continued[..] }].concat();
@@ -254,10 +257,13 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
         if objects.is_empty() {
             return Ok(true);
         }
-        let (count, group, version) = (objects.len() as u64, resource.group.clone(), resource.version.clone());
+        let count = objects.len() as u64;
+        let group = resource.group.clone();
+        let version = resource.version.clone();
         let part =
             UploadPart { group, version, resource: resource.plural.clone(), is_custom: resource.is_custom, objects };
-        let (path, body) = (format!("{}/upload", self.target), json!({"upload": self.upload, "part": part}));
+        let path = format!("{}/upload", self.target);
+        let body = json!({"upload": self.upload, "part": part});
         let is_stored = self.clusters.session.client.call(Method::POST, &path, Some(&body)).await?["stored"] == true;
         self.imported.objects += if is_stored { count } else { 0 };
         (self.on_progress)(self.imported.objects);
@@ -287,7 +293,8 @@ mod tests {
 
     #[test]
     fn a_copy_has_the_nearest_version_on_offer() {
-        let (oldest, newest) = (format!("1.{}", VERSIONS[0].1), format!("1.{}", VERSIONS[VERSIONS.len() - 1].1));
+        let oldest = format!("1.{}", VERSIONS[0].1);
+        let newest = format!("1.{}", VERSIONS[VERSIONS.len() - 1].1);
         assert_eq!(["35+", "20", "99", ""].map(nearest_version), ["1.35", &oldest, &newest, &newest]);
     }
 }

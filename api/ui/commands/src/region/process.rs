@@ -72,7 +72,8 @@ impl<'a> StartLock<'a> {
     /// # Errors
     /// If a region runs already, or why this one has ended.
     pub async fn start(self, mut command: Command) -> Result<String> {
-        let (folder, path) = (self.folder.display(), self.folder.join(LOG));
+        let folder = self.folder.display();
+        let path = self.folder.join(LOG);
         ensure!(!is_running(self.folder)?, "a region runs on {folder}; `kelson cloud --stop` ends it");
         self.log.set_len(0)?;
         // A copy of `self.log` would keep its lock.

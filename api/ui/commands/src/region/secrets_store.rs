@@ -36,7 +36,8 @@ pub async fn mount_secrets(cluster: &Path, pod: &str, pod_uid: &str, volume: &st
     let (data, uid) = cluster.ancestors().nth(2).zip(cluster.file_name()).context("no folder of a cluster")?;
     let (namespace, pod) = pod.split_once('/').context("a pod without a namespace")?;
     let body = json!({"namespace": namespace, "pod": pod, "uid": pod_uid, "volume": volume});
-    let (client, path) = (RegionClient::connect(data).await?, format!("/nodes/{}/volumes", uid.display()));
+    let client = RegionClient::connect(data).await?;
+    let path = format!("/nodes/{}/volumes", uid.display());
     let response: Response = serde_json::from_value(client.call_root(Method::POST, &path, Some(&body)).await?)?;
     let files = response.files.into_iter().map(|(path, content)| Ok((path, STANDARD.decode(content)?)));
     Ok(MountedSecrets {

@@ -18,7 +18,8 @@ impl Problem {
         if letters.len() <= MAX_LETTERS {
             return Problem { line, message: message.into() };
         }
-        let (start, end) = (&letters[..MAX_LETTERS / 3], &letters[letters.len() - MAX_LETTERS * 2 / 3..]);
+        let start = &letters[..MAX_LETTERS / 3];
+        let end = &letters[letters.len() - MAX_LETTERS * 2 / 3..];
         Problem { line, message: format!("{} … {}", String::from_iter(start), String::from_iter(end)) }
     }
 }

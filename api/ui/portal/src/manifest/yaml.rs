@@ -68,7 +68,9 @@ pub fn parse_all(text: &str) -> Result<Vec<Manifest>, Problem> {
     if text.len() > MAX_TEXT || text.lines().filter(|line| is_separator(line)).count() > MAX_OBJECTS {
         return Err(too_much());
     }
-    let (mut found, mut document, mut before) = (Vec::new(), String::new(), 0);
+    let mut found = Vec::new();
+    let mut document = String::new();
+    let mut before = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n').chain(["---"])) {
         if is_separator(line) {
             read(&document, before, &mut found)?;

@@ -64,7 +64,8 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
         Ok(manifests) => manifests,
         Err(problem) => return Ok(frame(form(request, &yaml, &options, &[problem]))),
     };
-    let (mut changes, mut problems) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut problems = Vec::new();
     for (at, manifest) in manifests.iter().enumerate() {
         match change(request, manifest, &manifests[..at], &options).await {
             Ok(change) => changes.push(change),
@@ -97,8 +98,10 @@ async fn change(
     earlier: &[Manifest],
     options: &Options<'_>,
 ) -> Result<Change, Vec<Problem>> {
-    let (api, mut object) = (&request.account.api, manifest.object.clone());
-    let (kind, name) = (text(&manifest.object, "kind"), text(&manifest.object["metadata"], "name"));
+    let api = &request.account.api;
+    let mut object = manifest.object.clone();
+    let kind = text(&manifest.object, "kind");
+    let name = text(&manifest.object["metadata"], "name");
     let namespace = Some(text(&manifest.object["metadata"], "namespace"))
         .filter(|name| !name.is_empty())
         .unwrap_or(options.namespace);
@@ -158,7 +161,8 @@ async fn change(
 
 /// The resource of an object. If it is not known, the API server is asked up to `tries` times.
 async fn find(request: &Request, object: &Value, tries: usize) -> Result<Option<Resource>, Refusal> {
-    let (version, kind) = (text(object, "apiVersion"), text(object, "kind"));
+    let version = text(object, "apiVersion");
+    let kind = text(object, "kind");
     let mut found = request.account.resources().await?.of_kind(version, kind).cloned();
     for attempt in 0..tries {
         if found.is_some() {

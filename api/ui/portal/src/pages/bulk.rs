@@ -113,7 +113,8 @@ async fn review(
     // Read now and not from a table, which may lag: the uids decide which objects are deleted.
     let paths = keys.iter().map(|key| ObjectKey::parse(key)).map(|key| resource.object(key.namespace, key.name));
     let reads: Vec<_> = paths.map(|path| async move { request.account.api.get::<Value>(&path).await }).collect();
-    let (mut objects, mut uids) = (Vec::new(), Vec::new());
+    let mut objects = Vec::new();
+    let mut uids = Vec::new();
     for read in stream::iter(reads).buffered(PARALLEL).collect::<Vec<_>>().await {
         match read {
             Ok(object) => {

@@ -30,8 +30,9 @@ pub fn read(answer: &LogTable) -> Option<Vec<Series>> {
         let columns = answer.columns.iter().enumerate();
         columns.filter(|(_, column)| kinds.contains(&column.kind.as_str())).map(|(at, _)| at).collect()
     };
-    let (times, numbers, texts) =
-        (of_kind(&["datetime"]), of_kind(&["int", "long", "real", "decimal"]), of_kind(&["string"]));
+    let times = of_kind(&["datetime"]);
+    let numbers = of_kind(&["int", "long", "real", "decimal"]);
+    let texts = of_kind(&["string"]);
     let mut lines: BTreeMap<String, Vec<(i64, f64)>> = BTreeMap::new();
     let name = |row: &[Value], number: usize, numbers: usize| {
         let mut parts: Vec<String> = texts.iter().map(|at| plain(&row[*at])).collect();
@@ -94,7 +95,8 @@ fn read_arrays(
 /// The chart, with `unit` for the values of its axis. The page has the same values as text.
 pub fn draw(series: &[Series], unit: fn(f64) -> String) -> Markup {
     let times = || series.iter().flat_map(|series| series.points.iter().map(|(time, _)| *time));
-    let (from, to) = (times().min().unwrap_or(0), times().max().unwrap_or(1));
+    let from = times().min().unwrap_or(0);
+    let to = times().max().unwrap_or(1);
     let values = series.iter().flat_map(|series| series.points.iter().map(|(_, value)| *value));
     let most = Some(values.fold(0.0_f64, f64::max)).filter(|most| *most > 0.0).unwrap_or(1.0);
     let place = |(time, value): &(i64, f64)| {
@@ -102,7 +104,8 @@ pub fn draw(series: &[Series], unit: fn(f64) -> String) -> Markup {
         format!("{x:.1},{:.1}", HEIGHT - value.max(0.0) / most * HEIGHT)
     };
     let line = |series: &Series| series.points.iter().map(place).collect::<Vec<_>>().join(" ");
-    let (first, last) = (time::minute(from), time::minute(to));
+    let first = time::minute(from);
+    let last = time::minute(to);
     let label = format!("{} from {first} to {last}, at most {}", count(series.len(), "line"), unit(most));
     html! {
         figure.chart {
@@ -138,7 +141,8 @@ mod tests {
     #[test]
     fn counts_by_time_are_lines_named_by_their_text() {
         let columns = [("TimeGenerated", "datetime"), ("Category", "string"), ("Lines", "long")];
-        let (one, two) = ("2026-12-21T10:01:00Z", "2026-12-21T10:00:00Z");
+        let one = "2026-12-21T10:01:00Z";
+        let two = "2026-12-21T10:00:00Z";
         let rows = json!([[one, "a", 3], [two, "a", 1], [one, "b", 9], [two, "b", null]]);
         let series = read(&answer(&columns, rows)).unwrap();
         let names: Vec<_> = series.iter().map(|series| (series.name.as_str(), series.points.len())).collect();

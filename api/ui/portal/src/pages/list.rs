@@ -162,7 +162,8 @@ fn tools(request: &Request, path: &str, chooser: &Markup) -> Markup {
 }
 
 fn pager(request: &Request, path: &str, selection: &Selection) -> Markup {
-    let (first, total) = (selection.first, selection.total);
+    let first = selection.first;
+    let total = selection.total;
     let page = |number: usize| request.query.with("page", &(number + 1).to_string()).to_url(path);
     html! {
         @if total > PAGE {

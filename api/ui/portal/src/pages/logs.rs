@@ -75,7 +75,8 @@ const EXAMPLES: &[(&str, &str)] = &[
 /// Answers `/logs?cluster=shop&span=P1D&query=KubeEvents`. `clusters`: names to choose from; `None` for a single one.
 pub async fn page(call: &Call, api: &Api, clusters: Option<&[&str]>) -> Result<Reply, Failure> {
     let asked = &call.query;
-    let (cluster, text) = (asked.get("cluster"), asked.get("query").replace("\r\n", "\n"));
+    let cluster = asked.get("cluster");
+    let text = asked.get("query").replace("\r\n", "\n");
     let span = if asked.all("span").next().is_none() { "P1D" } else { asked.get("span") };
     let answer = match text.trim() {
         "" => None,

@@ -70,8 +70,10 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     let mut costs: Vec<NodeCost> = Vec::new();
     for node in nodes {
         let Some(month) = prices.node(kind(&node)) else { continue };
-        let (used, room) = (usage.of(&node.metadata.name), node.allocatable());
-        let (cpu, memory) = (percent(used.cpu, room.cpu), percent(used.memory, room.memory));
+        let used = usage.of(&node.metadata.name);
+        let room = node.allocatable();
+        let cpu = percent(used.cpu, room.cpu);
+        let memory = percent(used.memory, room.memory);
         costs.push(NodeCost { node, cpu, memory, month, idle: idle(month, cpu, memory) });
     }
     let (total, wasted) = costs.iter().fold((0, 0), |(total, wasted), cost| (total + cost.month, wasted + cost.idle));

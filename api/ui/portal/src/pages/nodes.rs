@@ -55,7 +55,8 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
         request.resources.find("", "nodes").ok_or_else(|| Failure::NotFound("There are no nodes.".into()))?;
     let usage = usage(request).await?;
     let query = &request.query;
-    let (by, of) = (query.get("by"), query.get("of"));
+    let by = query.get("by");
+    let of = query.get("of");
     let groups = groups(&usage, by, of);
     match query.get("part") {
         "map" => return Ok(map(&groups)),
@@ -118,7 +119,8 @@ pub fn percent(used: i64, all: i64) -> u8 {
 fn groups(usage: &NodeUsage, by: &str, of: &str) -> Vec<Group> {
     let mut groups: BTreeMap<String, Vec<Node>> = BTreeMap::new();
     for view in usage.nodes.all() {
-        let (used, all) = (usage.of(&view.metadata.name), view.allocatable());
+        let used = usage.of(&view.metadata.name);
+        let all = view.allocatable();
         let load = match of {
             "memory" => percent(used.memory, all.memory),
             "pods" => percent(used.pods, all.pods),
@@ -203,7 +205,8 @@ fn totals(request: &Request, by: &str, usage: &NodeUsage, groups: &[Group]) -> M
 }
 
 fn sum(usage: &NodeUsage, group: &Group) -> (ResourceLoad, ResourceLoad) {
-    let (mut used, mut all) = (ResourceLoad::default(), ResourceLoad::default());
+    let mut used = ResourceLoad::default();
+    let mut all = ResourceLoad::default();
     for node in &group.nodes {
         used.add(usage.of(&node.view.metadata.name), 1);
         all.add(node.view.allocatable(), 1);

@@ -299,7 +299,8 @@ mod tests {
             store.put(key.clone(), Bytes::from_static(text.as_bytes()), at, 0).await.unwrap();
             store.revision()
         };
-        let (first, second) = (write("1").await, write("2").await);
+        let first = write("1").await;
+        let second = write("2").await;
         let revisions = async || -> Vec<i64> {
             history(&store, key.clone()).await.unwrap().iter().map(|version| version.revision).collect()
         };

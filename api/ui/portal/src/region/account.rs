@@ -54,7 +54,8 @@ struct CachedCluster {
 impl RegionAccount {
     /// A user that is known to the region by `transport`.
     pub fn new(name: &str, transport: Arc<dyn Transport>, tables: Arc<Tables>) -> RegionAccount {
-        let (subscription, clusters) = (Mutex::default(), Mutex::default());
+        let subscription = Mutex::default();
+        let clusters = Mutex::default();
         RegionAccount { name: name.into(), api: Api(transport), subscription, clusters, tables }
     }
 
@@ -163,7 +164,8 @@ fn server(kubeconfig: &str) -> Kubeconfig {
 
 /// Path of a cluster below the subscription.
 pub fn managed_path(group: &str, name: &str) -> String {
-    let (group, name) = (escape(group), escape(name));
+    let group = escape(group);
+    let name = escape(name);
     format!("/resourceGroups/{group}/providers/Microsoft.ContainerService/managedClusters/{name}")
 }
 
@@ -234,7 +236,8 @@ pub async fn sign_in(
     secret: &str,
     tables: &Arc<Tables>,
 ) -> Result<Arc<RegionAccount>, String> {
-    let (user, secret) = (user.trim(), secret.trim());
+    let user = user.trim();
+    let secret = secret.trim();
     if user.is_empty() || secret.is_empty() {
         return Err("Enter a user and the secret.".into());
     }

@@ -34,8 +34,10 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let mut clusters = request.account.clusters().await?;
     clusters.sort_by(|a, b| (a.state().0, &a.name).cmp(&(b.state().0, &b.name)));
     let this_month = month(request.now, 0);
-    let (so_far, forecast) = (invoice(request, &this_month, false).await?, invoice(request, &this_month, true).await?);
-    let (costs, forecasts) = (by_cluster(&so_far), by_cluster(&forecast));
+    let so_far = invoice(request, &this_month, false).await?;
+    let forecast = invoice(request, &this_month, true).await?;
+    let costs = by_cluster(&so_far);
+    let forecasts = by_cluster(&forecast);
     let sum = |invoice: &Invoice| cents(invoice.lines.iter().map(|line| line.cents).sum());
     let busy = clusters.iter().filter(|cluster| cluster.state().0 == StatusLevel::Progress).count();
     let rows = html! { @for cluster in &clusters {

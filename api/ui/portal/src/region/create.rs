@@ -24,8 +24,10 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         "" => usual.to_string(),
         value => value.trim().to_string(),
     };
-    let (name, group) = (query.get("name").trim(), or("group", "default"));
-    let (location, tier) = (or("location", USUAL_LOCATION), or("tier", "Free"));
+    let name = query.get("name").trim();
+    let group = or("group", "default");
+    let location = or("location", USUAL_LOCATION);
+    let tier = or("tier", "Free");
     let (fields, size, count, nodes) = size_fields(request, &location, USUAL_SIZE);
     let prices = request.shared.config.prices.as_ref();
     let locations = prices.map(|prices| prices.locations()).unwrap_or_default();
@@ -80,7 +82,8 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
     if let Some(review) = confirmation::outdated(form, "/create") {
         return Ok(review);
     }
-    let (group, name) = (form.get("group"), form.get("name"));
+    let group = form.get("group");
+    let name = form.get("name");
     if name.is_empty() || group.is_empty() {
         return Err(Failure::Invalid("The cluster needs a name and a resource group.".into()));
     }

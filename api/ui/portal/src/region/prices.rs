@@ -20,7 +20,8 @@ pub fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let location = if query.get("location").is_empty() { "westus2" } else { query.get("location") };
     let wanted = query.get("q").to_lowercase();
     let least = |name: &str| query.get(name).parse::<u64>().unwrap_or(0);
-    let (cpus, memory) = (least("cpus"), least("memory"));
+    let cpus = least("cpus");
+    let memory = least("memory");
     let mut sizes: Vec<VmSize> = prices.sizes(location);
     let all = sizes.len();
     sizes.retain(|size| {

@@ -19,7 +19,8 @@ pub fn state((level, text): (StatusLevel, &str)) -> Markup {
 /// `2026-12` of the present, or of months before it.
 pub fn month(now: i64, before: i64) -> String {
     let today = time::date(now);
-    let (year, month): (i64, i64) = (today[..4].parse().unwrap_or(1970), today[5..7].parse().unwrap_or(1));
+    let year: i64 = today[..4].parse().unwrap_or(1970);
+    let month: i64 = today[5..7].parse().unwrap_or(1);
     let months = year * 12 + month - 1 - before;
     format!("{:04}-{:02}", months.div_euclid(12), months.rem_euclid(12) + 1)
 }

@@ -61,7 +61,8 @@ impl Drop for Watcher {
 
 impl Table {
     fn open(api: Api, path: String) -> Table {
-        let (mut table, api) = (Table::fixed(Snapshot::default()), Arc::new(Mutex::new(api)));
+        let mut table = Table::fixed(Snapshot::default());
+        let api = Arc::new(Mutex::new(api));
         let task = tokio::spawn(follow(path, table.state.clone(), api.clone()));
         table.watcher = Some(Watcher { task, api });
         table
@@ -176,14 +177,16 @@ async fn follow(path: String, state: Arc<State>, user: Arc<Mutex<Api>>) {
 /// Reads the whole collection and returns its resource version. The first page of the first list is shown at once.
 async fn list(api: &Api, path: &str, state: &State) -> Result<String, ApiError> {
     let is_first = !state.snapshot.read().is_listed;
-    let (mut rows, mut columns) = (BTreeMap::new(), Vec::new());
+    let mut rows = BTreeMap::new();
+    let mut columns = Vec::new();
     let mut page = format!("{path}?limit={FIRST_PAGE}");
     loop {
         let response: TableResponse = api.get_as(&page, TABLE).await?;
         if columns.is_empty() {
             columns = response.columns();
         }
-        let (next, version) = (response.metadata.continue_token.clone(), response.metadata.resource_version.clone());
+        let next = response.metadata.continue_token.clone();
+        let version = response.metadata.resource_version.clone();
         let missing = response.metadata.remaining_item_count.max(0) as usize;
         let read = response.into_rows(&columns, time::now()).into_iter();
         rows.extend(read.map(|row| (row.key().into_boxed_str(), Arc::new(row))));
@@ -321,7 +324,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_watch_goes_on_after_its_first_event() {
-        let (table, mut version) = (Table::fixed(Snapshot::default()), "1".to_string());
+        let table = Table::fixed(Snapshot::default());
+        let mut version = "1".to_string();
         watch(&Api(Arc::new(TwoEvents)), "/api/v1/pods", &table.state, &mut version).await.unwrap();
         assert_eq!((table.read().rows.len(), version.as_str()), (2, "3"));
     }

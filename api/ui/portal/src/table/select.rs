@@ -90,7 +90,8 @@ impl Term {
 
 /// Whether `text` contains `lower`, which is in lower case, whatever the case of ASCII letters. Allocates nothing.
 pub fn contains(text: &str, lower: &str) -> bool {
-    let (text, lower) = (text.as_bytes(), lower.as_bytes());
+    let text = text.as_bytes();
+    let lower = lower.as_bytes();
     let Some((first, _)) = lower.split_first() else { return true };
     (0..(text.len() + 1).saturating_sub(lower.len()))
         .any(|at| text[at].to_ascii_lowercase() == *first && text[at..at + lower.len()].eq_ignore_ascii_case(lower))
@@ -106,11 +107,13 @@ pub struct Order {
 
 /// Compares text so that `node-9` comes before `node-10`.
 fn natural(a: &str, b: &str) -> Ordering {
-    let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
+    let mut a = a.as_bytes();
+    let mut b = b.as_bytes();
     loop {
         match (a.first(), b.first()) {
             (Some(x), Some(y)) if x.is_ascii_digit() && y.is_ascii_digit() => {
-                let (left, right) = (digits(&mut a), digits(&mut b));
+                let left = digits(&mut a);
+                let right = digits(&mut b);
                 let order = left.len().cmp(&right.len()).then_with(|| left.cmp(right));
                 if order != Ordering::Equal {
                     return order;
@@ -160,11 +163,13 @@ pub struct Selection {
 pub fn select(table: &Snapshot, filter: &Filter, order: Order, page: usize, size: usize) -> Selection {
     let cut = |total: usize| page.min(total.saturating_sub(1) / size) * size;
     if filter.is_empty() && order == Order::default() {
-        let (total, first) = (table.rows.len(), cut(table.rows.len()));
+        let total = table.rows.len();
+        let first = cut(table.rows.len());
         return Selection { rows: table.rows.values().skip(first).take(size).cloned().collect(), first, total };
     }
     let mut rows: Vec<&Arc<Row>> = table.rows.values().filter(|row| filter.takes(row)).collect();
-    let (total, first) = (rows.len(), cut(rows.len()));
+    let total = rows.len();
+    let first = cut(rows.len());
     let end = (first + size).min(total);
     if order != Order::default() && total > 0 {
         // Only the rows of the page are sorted.

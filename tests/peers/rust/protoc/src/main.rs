@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
-    let (mut includes, mut protos, mut output) = (Vec::new(), Vec::new(), None);
+    let mut includes = Vec::new();
+    let mut protos = Vec::new();
+    let mut output = None;
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--version" => {

@@ -33,7 +33,8 @@ fn refusal<T>(answer: Result<T, Error>) -> String {
 }
 
 fn pair(kv: &KeyValue) -> String {
-    let (key, value) = (kv.key_str().expect("text"), kv.value_str().expect("text"));
+    let key = kv.key_str().expect("text");
+    let value = kv.value_str().expect("text");
     format!("{key}={value} c{} m{} v{}", kv.create_revision(), kv.mod_revision(), kv.version())
 }
 
@@ -60,7 +61,8 @@ async fn basics(client: &mut Client) -> Outcome {
     println!("last two {} {} of {}", last.kvs()[0].key_str()?, last.kvs()[1].key_str()?, last.count());
     let counted = client.get("p/2", Some(GetOptions::new().with_from_key().with_count_only())).await?;
     println!("from key {}", counted.count());
-    let (mut from, mut paged) = (b"p/".to_vec(), 0);
+    let mut from = b"p/".to_vec();
+    let mut paged = 0;
     loop {
         let page = client.get(from, Some(GetOptions::new().with_range("p0").with_limit(10))).await?;
         paged += page.kvs().len();

@@ -26,7 +26,8 @@ static PLACES: Semaphore = Semaphore::const_new(32);
 
 /// Responds if the path is one of a deployment.
 pub async fn route(region: &Arc<Region>, request: &Request) -> Option<ArmResult<Reply>> {
-    let (path, lower) = (request.path(), request.lower());
+    let path = request.path();
+    let lower = request.lower();
     // The operations of a group's deployment have a path without the namespace.
     if request.method == Method::GET && lower.len() > 6 && lower[2] == "resourcegroups" && lower[4] == "deployments" {
         let mut segments: Vec<&str> = path.split('/').collect();
@@ -107,8 +108,8 @@ fn read(request: &Request, id: ResourceId) -> ArmResult<(Deployment, Value)> {
     for (name, parameter) in field(properties, "parameters").as_object().into_iter().flatten() {
         arguments.insert(name.to_lowercase(), Some(argument(name, parameter).map_err(invalid_template)?));
     }
-    let (template, location) =
-        (field(properties, "template").clone(), field(&body, "location").as_str().map(String::from));
+    let template = field(properties, "template").clone();
+    let location = field(&body, "location").as_str().map(String::from);
     let deployment = Deployment { id, template, arguments, location, is_complete, tags: field(&body, "tags").clone() };
     Ok((deployment, properties.clone()))
 }
@@ -122,7 +123,8 @@ async fn create(region: &Arc<Region>, request: &Request, id: ResourceId) -> ArmR
     let (record, document) = Record::begin(region, deployment.document(previewed.parameters)).await?;
     let polled = format!("{}/operationStatuses/{}", deployment.id.text, record.correlation);
     let reply = Reply::json(status, document).polled_at(region, &polled);
-    let (region, caller) = (region.clone(), request.caller.clone());
+    let region = region.clone();
+    let caller = request.caller.clone();
     tokio::spawn(async move {
         let _place = place;
         // The record has the result.

@@ -165,7 +165,8 @@ impl<'a> Run<'a> {
     }
 
     async fn walk(&mut self, deployment: &Deployment) -> Result<Deployed, Obstacle> {
-        let (source, arguments) = (deployment.template.clone(), deployment.arguments.clone());
+        let source = deployment.template.clone();
+        let arguments = deployment.arguments.clone();
         let mut template = Template::new(source, arguments, self.context(deployment)?, self.budget.clone())?;
         let mut instances = template.instances()?;
         let mut pending: BTreeSet<usize> = (0..instances.len()).filter(|at| instances[*at].is_deployed).collect();
@@ -212,7 +213,8 @@ impl<'a> Run<'a> {
     }
 
     fn context(&self, deployment: &Deployment) -> ArmResult<Context> {
-        let (id, identity) = (&deployment.id, self.region.identity());
+        let id = &deployment.id;
+        let identity = self.region.identity();
         let predicted = self.preview.as_ref().and_then(|preview| preview.group(&id.scope));
         let group = match (&id.group, predicted) {
             (None, _) => None,
@@ -254,7 +256,9 @@ impl<'a> Run<'a> {
         if instance.is_nested() {
             let nested = self.resolve(template, pending, |template| template.nested(instance)).await?;
             self.resources += 1;
-            let (template, arguments, location) = (nested.template, nested.arguments, nested.location);
+            let template = nested.template;
+            let arguments = nested.arguments;
+            let location = nested.location;
             let nested =
                 Deployment { id: id.clone(), template, arguments, location, is_complete: false, tags: Value::Null };
             return Ok(self.deploy_nested(&nested).await?);

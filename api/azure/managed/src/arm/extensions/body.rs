@@ -33,7 +33,8 @@ pub fn properties<T: DeserializeOwned>(request: &Request, read_only: &[&str]) ->
 pub fn duration(name: &str, text: &str, allowed: RangeInclusive<Duration>) -> ArmResult<Duration> {
     let parsed = GoDuration::parse(text).ok().and_then(GoDuration::non_negative);
     parsed.filter(|duration| allowed.contains(duration)).ok_or_else(|| {
-        let (least, most) = (GoDuration::from(*allowed.start()), GoDuration::from(*allowed.end()));
+        let least = GoDuration::from(*allowed.start());
+        let most = GoDuration::from(*allowed.end());
         ArmError::parameter(name, format!("{name} must be a duration from {least} to {most}, not {text:?}."))
     })
 }

@@ -55,7 +55,8 @@ struct NewCluster<'a> {
 impl<'a> NewCluster<'a> {
     /// Makes the checks of a `PUT` of the cluster.
     fn check(region: &Region, request: &Request, group: &str, name: &'a str) -> ArmResult<NewCluster<'a>> {
-        let (group, lower_name) = (group.to_lowercase(), name.to_lowercase());
+        let group = group.to_lowercase();
+        let lower_name = name.to_lowercase();
         let subscription = &region.identity().subscription;
         let scope = format!("/subscriptions/{subscription}/resourcegroups/{group}/providers/{CLUSTERS}/{lower_name}");
         dispatch::guard(region, &Request::on_behalf(&request.caller, Method::PUT, &scope, &Value::Null))?;

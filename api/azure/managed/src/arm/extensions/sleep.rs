@@ -23,7 +23,8 @@ struct SleepPolicy {
 
 pub fn document(cluster: &Cluster) -> Value {
     let time = |milliseconds: u64| format_time(milliseconds.saturating_mul(1000));
-    let (asleep, timeout) = (cluster.extensions.asleep, cluster.extensions.idle_timeout.map(Duration::from_millis));
+    let asleep = cluster.extensions.asleep;
+    let timeout = cluster.extensions.idle_timeout.map(Duration::from_millis);
     json!({
         "id": format!("{}/sleepPolicies/default", cluster.id()), "name": "default",
         "type": "Microsoft.ContainerService/managedClusters/sleepPolicies",
@@ -58,7 +59,8 @@ pub async fn set_policy(region: &Region, request: &Request, cluster: &Cluster) -
 /// The transition is a task of its own, so that a client that gives up does not interrupt it.
 pub async fn change(region: &Arc<Region>, cluster: &Cluster, to_sleep: bool) -> ArmResult<Reply> {
     check_running(Some(cluster))?;
-    let (region, key) = (region.clone(), cluster.key());
+    let region = region.clone();
+    let key = cluster.key();
     let transition = tokio::spawn(async move {
         if to_sleep { region.sleep(&key).await } else { region.wake(&key).await }?;
         Ok(Reply::ok(document(&region.cluster(&key)?)))

@@ -110,7 +110,9 @@ pub fn arguments(words: &[String]) -> Result<Vec<String>, String> {
     if words.iter().any(|word| word.contains("--kuberc")) {
         return Err("the flag --kuberc is not supported".into());
     }
-    let (mut operands, mut options, mut remote) = (Vec::<String>::new(), Vec::new(), Vec::new());
+    let mut operands = Vec::<String>::new();
+    let mut options = Vec::new();
+    let mut remote = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         if word == "--" {

@@ -52,7 +52,8 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
         }
         ("objectkeys", [Object(fields)]) => fields.keys().cloned().collect(),
         ("range", [_, _]) => {
-            let (first, count) = (call.int(0)?, call.int(1)?);
+            let first = call.int(0)?;
+            let count = call.int(1)?;
             match first.checked_add(count).filter(|_| (0..=MAX_RANGE).contains(&count)) {
                 Some(end) => (first..end).collect(),
                 None => return call.wrong(&format!("a count from 0 to {MAX_RANGE}")),

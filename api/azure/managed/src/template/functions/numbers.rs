@@ -50,7 +50,8 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
         }
         ("parsecidr", [_]) => {
             let range = range()?;
-            let (first, last) = (range.hosts().next(), range.hosts().next_back());
+            let first = range.hosts().next();
+            let last = range.hosts().next_back();
             json!({
                 "network": range.network(), "netmask": range.netmask(), "broadcast": range.broadcast(),
                 "firstUsable": first, "lastUsable": last, "cidr": range.prefix_len(),
@@ -60,7 +61,8 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
             checked(subnet(range()?, call.int(1)?, call.int(2)?), "a subnet within the range")?
         }
         ("cidrhost", [_, _]) => {
-            let (range, at) = (range()?, u32::try_from(call.int(1)?).ok());
+            let range = range()?;
+            let at = u32::try_from(call.int(1)?).ok();
             let host = at.and_then(|at| range.hosts().next()?.to_bits().checked_add(at)).map(Ipv4Addr::from_bits);
             checked(
                 host.filter(|host| Some(*host) <= range.hosts().next_back()).map(|host| json!(host)),

@@ -28,7 +28,9 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
         ("lastindexof", [_, _]) => place(&lower(0)?, lower(0)?.rfind(&lower(1)?)),
         ("format", [_, values @ ..]) => format(call.text(0)?, values)?.into(),
         ("replace", [_, _, _]) => {
-            let (text, old, new) = (call.text(0)?, call.text(1)?, call.text(2)?);
+            let text = call.text(0)?;
+            let old = call.text(1)?;
+            let new = call.text(2)?;
             if old.is_empty() {
                 return call.wrong("a string to replace that is not empty");
             }
@@ -45,12 +47,14 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
         }
         ("split", [_, _]) => split(call)?,
         ("join", [_, _]) => {
-            let (items, delimiter) = (call.list(0)?, call.text(1)?);
+            let items = call.list(0)?;
+            let delimiter = call.text(1)?;
             check_size(items.len().saturating_mul(delimiter.len()))?;
             items.iter().map(to_text).collect::<Vec<_>>().join(delimiter).into()
         }
         ("padleft", [value, _] | [value, _, _]) => {
-            let (text, filling) = (to_text(value), call.optional_text(2)?.unwrap_or(" "));
+            let text = to_text(value);
+            let filling = call.optional_text(2)?.unwrap_or(" ");
             let missing = usize::try_from(call.int(1)?).unwrap_or(0).saturating_sub(text.chars().count());
             if filling.chars().count() != 1 {
                 return call.wrong("one character to pad with");
@@ -75,7 +79,8 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
             percent_decode_str(&call.text(0)?.replace('+', " ")).decode_utf8_lossy().into()
         }
         ("uri", [_, _]) => {
-            let (base, relative) = (call.text(0)?, call.text(1)?);
+            let base = call.text(0)?;
+            let relative = call.text(1)?;
             let Some((scheme, rest)) = base.split_once("://") else { return call.wrong("an absolute URI") };
             let kept = if relative.starts_with('/') { rest.split_once('/') } else { rest.rsplit_once('/') };
             format!("{scheme}://{}/{}", kept.map_or(rest, |(kept, _)| kept), relative.trim_start_matches('/')).into()
@@ -108,7 +113,8 @@ fn split(call: &Call<'_>) -> Outcome {
     }
     let text = call.text(0)?;
     check_size(text.len().saturating_mul(delimiters.len()))?;
-    let (mut parts, mut start) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for (at, _) in text.char_indices() {
         if let Some(found) = delimiters.iter().find(|delimiter| at >= start && text[at..].starts_with(**delimiter)) {
             parts.push(&text[start..at]);
@@ -123,7 +129,8 @@ fn split(call: &Call<'_>) -> Outcome {
 /// Composite formatting of .NET: `{0}`, `{{`, and for integers `{0:D3}`, `{0:X}` and `{0:N0}`.
 fn format(pattern: &str, values: &[Value]) -> Outcome<String> {
     let wrong = || invalid("the function 'format' has a placeholder that is malformed or has no argument");
-    let (mut text, mut rest) = (String::new(), pattern);
+    let mut text = String::new();
+    let mut rest = pattern;
     while let Some(at) = rest.find(['{', '}']) {
         text.push_str(&rest[..at]);
         rest = &rest[at..];
@@ -147,7 +154,8 @@ fn format(pattern: &str, values: &[Value]) -> Outcome<String> {
 
 fn styled(value: &Value, style: &str) -> Option<String> {
     let Some(number) = value.as_i64().filter(|_| !style.is_empty()) else { return Some(to_text(value)) };
-    let (sign, digits) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
+    let sign = if number < 0 { "-" } else { "" };
+    let digits = number.unsigned_abs();
     let (letter, width) = style.split_at_checked(1)?;
     let width = usize::from(if width.is_empty() { 0 } else { width.parse::<u8>().ok()? });
     match letter {

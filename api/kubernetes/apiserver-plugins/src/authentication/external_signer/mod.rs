@@ -80,7 +80,8 @@ impl ExternalSigner {
             tokio::time::sleep(START_PAUSE).await;
         }
         let keys = ArcSwap::from_pointee(SignerKeys { keys: Vec::new(), refresh_at: began });
-        let (socket, last_fetch) = (socket.to_owned(), Mutex::new(began));
+        let socket = socket.to_owned();
+        let last_fetch = Mutex::new(began);
         let signer = ExternalSigner { socket, registry, keys, last_fetch, max_life: Duration::ZERO };
         signer.fetch().await?;
         let Metadata { max_life } = signer.call("Metadata", (), None).await?;
@@ -172,7 +173,8 @@ impl ExternalSigner {
         request: impl Message,
         counter: Option<&'static Metric>,
     ) -> Result<M, String> {
-        let (started, method) = (Instant::now(), format!("/v1.ExternalJWTSigner/{method}"));
+        let started = Instant::now();
+        let method = format!("/v1.ExternalJWTSigner/{method}");
         let request = grpc::frame(&request);
         let result = grpc::unary(&self.socket, &method, request, CALL_TIMEOUT).await;
         let code = result.as_ref().map_or_else(|error| error.code, |_| "OK");

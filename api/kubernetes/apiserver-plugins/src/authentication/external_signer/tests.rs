@@ -14,13 +14,15 @@ struct Script {
 #[tokio::test]
 async fn a_signer_is_asked_for_unknown_keys_and_its_headers_are_checked() {
     let folder = tempfile::tempdir().unwrap();
-    let (socket, der) = (folder.path().join("s"), KeyPair::generate().unwrap().subject_public_key_info());
+    let socket = folder.path().join("s");
+    let der = KeyPair::generate().unwrap().subject_public_key_info();
     let script = Arc::new(Mutex::new(Script { ids: vec!["a"], header: Value::Null }));
     let shared = script.clone();
     let _server = grpc_server(&socket, move |method, _| {
         let script = shared.lock();
         let key = |id: &&str| SentKey { id: (*id).into(), der: der.clone(), is_excluded: *id == "retired" };
-        let (keys, read_at) = (script.ids.iter().map(key).collect(), Some(Timestamp::default()));
+        let keys = script.ids.iter().map(key).collect();
+        let read_at = Some(Timestamp::default());
         match method.rsplit('/').next() {
             Some("Metadata") => grpc::frame(&Metadata { max_life: 3600 }),
             Some("FetchKeys") => grpc::frame(&KeyList { keys, read_at, refresh_seconds: i64::MAX }),

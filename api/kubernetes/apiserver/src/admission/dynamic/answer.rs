@@ -27,14 +27,16 @@ pub fn parse(body: &[u8], (uid, version): (&str, &str), mutates: bool) -> Result
         return Err("webhook response was absent".into());
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    let (patch, patch_type) = (text(&response["patch"]), response["patchType"].as_str());
+    let patch = text(&response["patch"]);
+    let patch_type = response["patchType"].as_str();
     let allowed = response["allowed"] == true;
     if version == "v1" {
         let found = text(&response["uid"]);
         if found != uid {
             return Err(format!("expected response.uid={uid:?}, got {found:?}"));
         }
-        let (found, kind) = (text(&review["apiVersion"]), text(&review["kind"]));
+        let found = text(&review["apiVersion"]);
+        let kind = text(&review["kind"]);
         if found != "admission.k8s.io/v1" || kind != "AdmissionReview" {
             let found = if found.contains('/') { found } else { format!("/{found}") };
             return Err(format!(

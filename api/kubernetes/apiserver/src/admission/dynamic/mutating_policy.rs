@@ -41,7 +41,8 @@ pub fn run(
             }
             let mut fail = |reason: &'static str, error: String| {
                 if !policy.ignores_failure {
-                    let (policy, binding) = (&policy.name, &binding.name);
+                    let policy = &policy.name;
+                    let binding = &binding.name;
                     errors
                         .push((reason, format!("policy '{policy}' with binding '{binding}' denied request: {error}")));
                 }

@@ -75,7 +75,8 @@ fn kinds(catalog: &Catalog, spec: &Value) -> Vec<(String, Type)> {
     let mut found = BTreeSet::new();
     for rule in list(&spec["matchConstraints"]["resourceRules"]) {
         let names = |field: &str| list(&rule[field]).iter().filter_map(Value::as_str).collect::<Vec<_>>();
-        let (groups, versions) = (names("apiGroups"), names("apiVersions"));
+        let groups = names("apiGroups");
+        let versions = names("apiVersions");
         if groups.iter().chain(&versions).any(|name| name.contains('*')) {
             continue;
         }

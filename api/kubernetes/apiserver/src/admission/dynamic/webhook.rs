@@ -69,7 +69,8 @@ impl Webhook {
         let target = target.map_err(|error| Refusal::Failed(format!("could not get REST client: {error}")))?;
         let settings = &attributes.request.admission.settings;
         let users = if mutates { &settings.mutating_credentials } else { &settings.validating_credentials };
-        let (target, _wait) = (&target.with_credentials(users), crate::request::waits::Wait::begin());
+        let target = &target.with_credentials(users);
+        let _wait = crate::request::waits::Wait::begin();
         let uid = uuid::Uuid::new_v4().to_string();
         let mut request = review::request(attributes, served);
         request["uid"] = json!(uid);
@@ -144,7 +145,8 @@ pub async fn mutate(
         }
         let (shown, old) = show(&served, object)?;
         let annotate = |prefix: &str, members: String| {
-            let (configuration, name) = (json!(webhook.configuration), json!(webhook.name));
+            let configuration = json!(webhook.configuration);
+            let name = json!(webhook.name);
             let value = format!("{{\"configuration\":{configuration},\"webhook\":{name},{members}}}");
             attributes.request.notes.annotate(format!("{prefix}round_{round}_index_{at}"), value);
         };

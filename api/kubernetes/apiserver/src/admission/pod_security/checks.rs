@@ -243,7 +243,8 @@ fn probe_hosts(pod: &Pod<'_>) -> Option<Violation> {
     if pod.version < 34 {
         return None;
     }
-    let (mut containers, mut found) = (BTreeSet::new(), BTreeSet::new());
+    let mut containers = BTreeSet::new();
+    let mut found = BTreeSet::new();
     for container in pod.containers() {
         let lifecycle = &container["lifecycle"];
         let handlers = [
@@ -290,7 +291,9 @@ fn plain_proc_mount(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 fn selinux(pod: &Pod<'_>) -> Option<Violation> {
-    let (mut types, mut has_user, mut has_role) = (BTreeSet::new(), false, false);
+    let mut types = BTreeSet::new();
+    let mut has_user = false;
+    let mut has_role = false;
     let mut is_bad = |owner: &Value| {
         let options = &owner["securityContext"]["seLinuxOptions"];
         let kind = text(&options["type"]);
@@ -299,7 +302,8 @@ fn selinux(pod: &Pod<'_>) -> Option<Violation> {
         if !is_known {
             types.insert(kind.to_string());
         }
-        let (user, role) = (!text(&options["user"]).is_empty(), !text(&options["role"]).is_empty());
+        let user = !text(&options["user"]).is_empty();
+        let role = !text(&options["role"]).is_empty();
         has_user |= user;
         has_role |= role;
         !is_known || user || role
@@ -425,7 +429,8 @@ const VOLUME_TYPES: [&str; 9] = [
 ];
 
 fn volume_types(pod: &Pod<'_>) -> Option<Violation> {
-    let (mut names, mut types) = (Vec::new(), BTreeSet::new());
+    let mut names = Vec::new();
+    let mut types = BTreeSet::new();
     for volume in volumes(pod) {
         let set = volume.as_object().into_iter().flatten().filter(|(name, value)| *name != "name" && !value.is_null());
         // Of several sources a restricted one counts.

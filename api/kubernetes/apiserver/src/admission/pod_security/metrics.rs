@@ -41,7 +41,8 @@ pub(super) fn count_evaluation(attributes: &Attributes<'_>, mode: &str, standard
         version if version > FeatureGates::NEWEST_MINOR => "future".into(),
         version => format!("v1.{version}"),
     };
-    let (decision, level) = (if is_allowed { "allow" } else { "deny" }, standard.level.to_string());
+    let decision = if is_allowed { "allow" } else { "deny" };
+    let level = standard.level.to_string();
     let [operation, resource, subresource] = request_labels(attributes);
     let labels = [decision, mode, &level, &version, operation, resource, subresource];
     attributes.request.cluster.registry.increment(&EVALUATIONS, &labels);

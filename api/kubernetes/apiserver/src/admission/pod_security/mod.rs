@@ -227,7 +227,8 @@ pub fn check_namespace(attributes: &Attributes<'_>, namespace: &Value) -> ApiRes
     if !errors.is_empty() && old.as_ref().is_none_or(|(_, before)| *before != errors) {
         return Err(StatusError::invalid(attributes.resource(), &attributes.name, errors));
     }
-    let (new, old) = (policy.enforce, old.map(|(old, _)| old.enforce));
+    let new = policy.enforce;
+    let old = old.map(|(old, _)| old.enforce);
     if old.is_some_and(|old| new.level == Level::Privileged || new.version == old.version && new.level <= old.level) {
         return Ok(());
     }
@@ -240,7 +241,8 @@ pub fn check_namespace(attributes: &Attributes<'_>, namespace: &Value) -> ApiRes
 }
 
 fn existing_pods(attributes: &Attributes<'_>, standard: Standard) -> Vec<String> {
-    let (pods, namespace) = (&attributes.request.cluster.core.pods.storage, &*attributes.name);
+    let pods = &attributes.request.cluster.core.pods.storage;
+    let namespace = &*attributes.name;
     let entries = pods.cache.snapshot(pods.resource.prefix(namespace).as_bytes(), b"", 0).entries;
     let total = entries.len();
     // One pod of each controller first: the others are alike.

@@ -71,7 +71,8 @@ impl Policy {
         let mut errors = Vec::new();
         let mut read = |name: &str, standard: &mut Standard, on_error: Level| {
             let text = |suffix: &str| labels[format!("pod-security.kubernetes.io/{name}{suffix}")].as_str();
-            let (level, version) = (text(""), text("-version"));
+            let level = text("");
+            let version = text("-version");
             let mut refuse = |suffix: &str, value: &str, detail: &str| {
                 errors.push(Cause {
                     reason: "FieldValueInvalid".into(),

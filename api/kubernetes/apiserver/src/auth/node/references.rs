@@ -83,7 +83,8 @@ fn claims(pod: &Value) -> impl Iterator<Item = String> {
         if let Some(claim) = volume["persistentVolumeClaim"]["claimName"].as_str() {
             return Some(claim.to_string());
         }
-        let (pod, volume_name) = (pod["metadata"]["name"].as_str()?, volume["name"].as_str()?);
+        let pod = pod["metadata"]["name"].as_str()?;
+        let volume_name = volume["name"].as_str()?;
         volume.get("ephemeral").filter(|found| !found.is_null()).map(|_| format!("{pod}-{volume_name}"))
     })
 }

@@ -90,7 +90,8 @@ impl Relations {
     /// Whether a pod of the node uses the claim that a volume is bound to.
     fn uses_volume(&self, node: &str, volume: &Value) -> bool {
         let claim = |field: &str| volume["spec"]["claimRef"][field].as_str().unwrap_or("");
-        let (namespace, name) = (claim("namespace"), claim("name"));
+        let namespace = claim("namespace");
+        let name = claim("name");
         // An empty namespace would stand for the pods of all namespaces.
         !namespace.is_empty() && !name.is_empty() && self.pods_refer(node, Reference::Claim, namespace, name)
     }

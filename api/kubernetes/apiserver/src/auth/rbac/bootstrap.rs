@@ -42,7 +42,8 @@ pub async fn run(cluster: &ClusterState, rbac: &Rbac) -> Result<(), Error> {
     let newest = revisions.await.map_err(failed)?.into_iter().max().unwrap_or(0);
     for kind in ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"] {
         if let Some(served) = resource(kind) {
-            let (cache, store) = (&served.storage.cache, &*cluster.store);
+            let cache = &served.storage.cache;
+            let store = &*cluster.store;
             // Revisions of different stores cannot be compared.
             let has_one_store = cluster.stores.overrides.is_empty();
             let waited =

@@ -76,14 +76,17 @@ fn parse(text: &str, others: &[DefaultObject]) -> Vec<DefaultObject> {
 
 fn head(line: &str) -> Option<DefaultObject> {
     let mut words = line.split(' ');
-    let (kind, name) = (words.next()?, words.next()?);
+    let kind = words.next()?;
+    let name = words.next()?;
     let (namespace, name) = if kind.starts_with("Cluster") { ("", name) } else { name.split_once('/')? };
     let role_ref = words.next().zip(words.next()).map(|(kind, name)| RoleRef {
         api_group: GROUP.into(),
         kind: kind.into(),
         name: name.into(),
     });
-    let (kind, namespace, name) = (kind.into(), namespace.into(), name.into());
+    let kind = kind.into();
+    let namespace = namespace.into();
+    let name = name.into();
     Some(DefaultObject { kind, namespace, name, role_ref, ..DefaultObject::default() })
 }
 

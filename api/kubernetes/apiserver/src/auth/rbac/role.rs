@@ -154,9 +154,12 @@ mod tests {
     #[test]
     fn the_table_grows_with_the_text_of_the_rules_and_not_with_their_combinations() {
         let many: Vec<String> = (0..40).map(|number| format!("n{number}")).collect();
-        let (api_groups, resources, verbs) = (many.clone(), many.clone(), vec!["get".into()]);
+        let api_groups = many.clone();
+        let resources = many.clone();
+        let verbs = vec!["get".into()];
         let rule = PolicyRule { api_groups, resources, resource_names: many, verbs, ..PolicyRule::default() };
-        let (role, user) = (Role::new(vec![rule]), User::anonymous());
+        let role = Role::new(vec![rule]);
+        let user = User::anonymous();
         assert!(role.grants.len() < 1_000, "{}", role.grants.len());
         let resource = ResourceAttributes { group: "n1", resource: "n2", name: "n3", ..ResourceAttributes::default() };
         let attributes = Attributes { user: &user, verb: "get", path: "", resource: Some(resource) };
@@ -183,7 +186,8 @@ mod tests {
             rule("delete", "core,batch", "pods,jobs", "a,b"),
             PolicyRule { resource_names: vec![String::new()], ..rule("list", "batch", "jobs", "") },
         ];
-        let (role, user) = (Role::new(rules.clone()), User::anonymous());
+        let role = Role::new(rules.clone());
+        let user = User::anonymous();
         let mut allowed = 0;
         for verb in ["get", "list", "update", "patch", "impersonate", "delete", ""] {
             for group in ["", "apps", "batch"] {

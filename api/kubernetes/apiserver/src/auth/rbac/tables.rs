@@ -53,7 +53,8 @@ impl Tables {
                 Binding { name: entry.name().into(), namespace: entry.namespace().into(), role_ref, subjects }
             });
         }
-        let (cluster_roles, roles) = (&self.cluster_roles, &self.roles);
+        let cluster_roles = &self.cluster_roles;
+        let roles = &self.roles;
         let role = |binding: &Binding| {
             let (source, namespace) = match (binding.role_ref.kind.as_str(), binding.namespace.as_str()) {
                 ("ClusterRole", _) => (cluster_roles, ""),

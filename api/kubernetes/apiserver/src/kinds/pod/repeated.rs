@@ -136,7 +136,8 @@ fn is_for(model: &PodModel, request: &ApiRequest<'_>) -> bool {
 
 /// The text of a further pod.
 fn copy(model: &PodModel, name: &str) -> Option<Vec<u8>> {
-    let (now, uid) = (timestamp::now(), new_uid());
+    let now = timestamp::now();
+    let uid = new_uid();
     let volume = generate(TOKEN_VOLUME);
     let values = model.slots.iter().zip([&*now, name, &*uid]).chain([(&model.entry_time, &*now)]);
     let values = values.chain(model.volumes.iter().map(|at| (at, &*volume)));

@@ -31,7 +31,8 @@ impl Allocations {
     pub async fn keep(self, cluster: &ClusterState, old: &Value, new: Option<&Value>) {
         let Some(allocated) = self.0 else { return };
         let (owner, mut unused) = *allocated;
-        let (before, kept) = (Held::of(&old["spec"]), new.map(|new| Held::of(&new["spec"])).unwrap_or_default());
+        let before = Held::of(&old["spec"]);
+        let kept = new.map(|new| Held::of(&new["spec"])).unwrap_or_default();
         unused.addresses = &(&unused.addresses | &before.addresses) - &kept.addresses;
         unused.ports = &(&unused.ports | &before.ports) - &kept.ports;
         Box::pin(give_back(cluster, &owner, &unused)).await;
@@ -118,7 +119,8 @@ struct Claim<'a> {
 
 impl Claim<'_> {
     async fn run(&mut self, service: &mut Value, old: Option<&Value>) -> ApiResult<()> {
-        let (cluster, resource) = (self.cluster, &self.cluster.core.services.resource);
+        let cluster = self.cluster;
+        let resource = &self.cluster.core.services.resource;
         strategy::add_defaults(resource, service);
         let ranges = cluster.config.service_ranges();
         let families: Vec<_> = ranges.iter().map(|range| cluster_ips::family(range.addr())).collect();
@@ -182,7 +184,8 @@ impl Claim<'_> {
 
     /// The allocated address, or the reason why there is none. A dry run gets the address of the network.
     async fn try_address(&mut self, family: &str, wanted: Option<IpAddr>) -> ApiResult<Result<IpAddr, &'static str>> {
-        let (cluster, owner) = (self.cluster, &self.owner);
+        let cluster = self.cluster;
+        let owner = &self.owner;
         let mut ranges = cluster_ips::ranges(cluster);
         ranges.retain(|range| cluster_ips::family(range.addr()) == family);
         let outcome = match wanted {

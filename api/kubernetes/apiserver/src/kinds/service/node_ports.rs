@@ -96,7 +96,8 @@ pub(super) async fn take(
             .copied()
             .filter(|port| allocated.as_ref().is_none_or(|own| !own.contains(port)))
             .collect();
-        let (before, mut assigned) = (taken.clone(), spec.clone());
+        let before = taken.clone();
+        let mut assigned = spec.clone();
         PortChoice { range, taken: &mut taken, name: &owner.name }.assign(&mut assigned, old)?;
         let chosen = &taken - &before;
         let mut is_complete = true;

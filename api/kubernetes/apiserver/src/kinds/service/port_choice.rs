@@ -58,7 +58,8 @@ impl PortChoice<'_> {
         let first_named: HashMap<_, _> = named.filter(|(_, node_port)| *node_port != 0).collect();
         let mut shared = HashMap::new();
         for (at, port) in ports.iter_mut().enumerate().filter(|(_, port)| port.is_object()) {
-            let (own, asked) = (number(port, "port"), number(port, "nodePort"));
+            let own = number(port, "port");
+            let asked = number(port, "nodePort");
             if asked == 0 && !allocates {
                 continue;
             }
@@ -110,7 +111,8 @@ impl PortChoice<'_> {
 
     /// A free port. The lowest ones come last: users choose from them.
     fn any(&mut self) -> Option<i64> {
-        let (first, last) = (self.range.0.max(1), self.range.1);
+        let first = self.range.0.max(1);
+        let last = self.range.1;
         let size = last.checked_sub(first)? + 1;
         let upper = first + if size <= 16 { 0 } else { (size / 32).clamp(16, 128) };
         let start = rand::rng().random_range(upper..=last);

@@ -83,7 +83,8 @@ impl Repair {
 
     /// Returns whether nothing is left to do.
     async fn ports(&mut self, cluster: &ClusterState, mut bitmap: Bitmap, owners: &Owners) -> Result<bool, StoreError> {
-        let (now, (first, last)) = (Instant::now(), cluster.config.node_ports);
+        let now = Instant::now();
+        let (first, last) = cluster.config.node_ports;
         let unused = bitmap.ports.iter().filter(|port| owners.is_complete && !owners.ports.contains_key(port));
         self.unused_ports = unused.map(|port| (*port, self.unused_ports.get(port).copied().unwrap_or(now))).collect();
         let is_leaked =
@@ -124,11 +125,13 @@ impl Repair {
 
 /// Returns whether nothing is left to do. The store confirms what the caches suggest.
 async fn addresses(cluster: &ClusterState, owners: &Owners) -> Result<bool, StoreError> {
-    let (served, mut is_settled) = (&cluster.core.ip_addresses, true);
+    let served = &cluster.core.ip_addresses;
+    let mut is_settled = true;
     let mut missing = owners.addresses.clone();
     for entry in served.storage.cache.snapshot(served.resource.prefix("").as_bytes(), b"", 0).entries {
         let Ok(address) = entry.name().parse() else { continue };
-        let (stored, user) = (entry.object(), missing.remove(&address));
+        let stored = entry.object();
+        let user = missing.remove(&address);
         let record = Record::parse(&stored);
         let is_managed = record.0["metadata"]["labels"][cluster_ips::MANAGED_BY.0] == cluster_ips::MANAGED_BY.1;
         let named = record.owner();

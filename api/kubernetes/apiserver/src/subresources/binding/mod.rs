@@ -36,7 +36,8 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
         return Err(StatusError::bad_request("Name parameter required."));
     }
     let node = text("/target/name");
-    let (uid, version) = (text("/metadata/uid"), text("/metadata/resourceVersion"));
+    let uid = text("/metadata/uid");
+    let version = text("/metadata/resourceVersion");
     let mut target = request.target.clone();
     target.name = pod.to_string();
     let request = ApiRequest {

@@ -74,7 +74,9 @@ pub struct Placement<'a> {
 /// The stored text of a pod once it is bound to a node, from its text as it is served (with its resource version).
 /// `None` where the pod may not be bound, or is not as usual: then the generic handler decides.
 pub fn bound(pod: &[u8], uid: &str, place: &Placement<'_>, now: &str) -> Option<Vec<u8>> {
-    let (mut metadata, mut spec, mut status) = (None, None, None);
+    let mut metadata = None;
+    let mut spec = None;
+    let mut status = None;
     for (key, range) in json_scan::members(pod, 0) {
         match key {
             b"metadata" => metadata = Some(range.start),

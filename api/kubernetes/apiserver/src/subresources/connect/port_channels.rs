@@ -89,7 +89,8 @@ pub(super) async fn serve(
 async fn open(session: &Session, ports: &[u16], outgoing: &mpsc::Sender<Message>) -> Result<Vec<StreamWriter>, Closed> {
     let mut writers = Vec::new();
     for (number, port) in (0u8..).zip(ports) {
-        let (text, id) = (port.to_string(), number.to_string());
+        let text = port.to_string();
+        let id = number.to_string();
         let headers = |kind| [("streamtype", kind), ("port", text.as_str()), ("requestid", id.as_str())];
         let error = session.open(&headers("error")).await?;
         let data = session.open(&headers("data")).await?;

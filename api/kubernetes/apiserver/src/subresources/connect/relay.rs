@@ -103,7 +103,8 @@ pub(crate) async fn relay(
         let upstream = hyper::upgrade::on(&mut response);
         guard.spawn(async move {
             let (Ok(client), Ok(server)) = tokio::join!(upgrade, upstream) else { return };
-            let (mut client, mut server) = (TokioIo::new(client), TokioIo::new(server));
+            let mut client = TokioIo::new(client);
+            let mut server = TokioIo::new(server);
             // Either side may go away at any time.
             let _ = tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER, BUFFER).await;
         });

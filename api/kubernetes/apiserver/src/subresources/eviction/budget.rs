@@ -36,7 +36,8 @@ pub(super) async fn clear(request: &ApiRequest<'_>, pod: &Value, dry_run: bool) 
     let Some(mut budget) = find(request, pod).await? else { return Ok(Clearance::Granted) };
     let name = metadata_text(&budget.value, "name").to_string();
     if !is_ready(pod) {
-        let (current, desired) = (count(&budget.value, "currentHealthy"), count(&budget.value, "desiredHealthy"));
+        let current = count(&budget.value, "currentHealthy");
+        let desired = count(&budget.value, "desiredHealthy");
         if budget.value["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow" || current >= desired && desired > 0 {
             return Ok(Clearance::WhileUnready { budget: name });
         }
@@ -110,7 +111,8 @@ fn check(budget: &Value) -> ApiResult<()> {
 /// Why a budget allows no disruption, as the end of a sentence.
 fn shortage(budget: &Value) -> String {
     const REFUSES: &str = "does not allow evicting pods currently";
-    let (current, desired) = (count(budget, "currentHealthy"), count(budget, "desiredHealthy"));
+    let current = count(budget, "currentHealthy");
+    let desired = count(budget, "desiredHealthy");
     let explained = condition(budget, CONDITION).filter(|found| found["status"] == "False").and_then(|found| {
         let message = found["message"].as_str().filter(|message| !message.is_empty())?;
         Some((found["reason"].as_str().unwrap_or_default(), message))
@@ -125,7 +127,8 @@ fn shortage(budget: &Value) -> String {
 
 /// Records the eviction of a pod in the status of a budget.
 fn take_one(budget: &mut Value, pod: &str) {
-    let (left, generation) = (count(budget, "disruptionsAllowed") - 1, count(budget, "observedGeneration"));
+    let left = count(budget, "disruptionsAllowed") - 1;
+    let generation = count(budget, "observedGeneration");
     let status = &mut budget["status"];
     status["disruptionsAllowed"] = left.into();
     status["disruptedPods"][pod] = timestamp::now().into();

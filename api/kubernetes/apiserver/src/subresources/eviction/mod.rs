@@ -67,7 +67,8 @@ impl Eviction<'_> {
     /// Deletes the pod if its budget allows it. Where the decision rests on the state of the pod (pending, or not
     /// ready), only the revision that was examined is deleted.
     async fn run(&self) -> ApiResult<()> {
-        let (cluster, target) = (self.request.cluster, &self.request.target);
+        let cluster = self.request.cluster;
+        let target = &self.request.target;
         for _ in 0..MAX_ATTEMPTS {
             let pod = cluster.load(target.resource(), &target.namespace, &target.name).await?;
             self.check_options(&pod)?;

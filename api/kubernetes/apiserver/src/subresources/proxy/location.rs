@@ -42,7 +42,8 @@ impl Wanted<'_> {
 /// The object does not exist, has no such port, or its address must not be called.
 pub(super) async fn server(request: &ApiRequest<'_>) -> ApiResult<Server> {
     let target = &request.target;
-    let (plural, id) = (target.resource().plural.as_str(), target.name.as_str());
+    let plural = target.resource().plural.as_str();
+    let id = target.name.as_str();
     let singular = plural.trim_end_matches('s');
     let wanted =
         Wanted::parse(id).ok_or_else(|| StatusError::bad_request(format!("invalid {singular} request {id:?}")))?;
@@ -61,7 +62,8 @@ fn parse_port(port: &str) -> ApiResult<u16> {
 }
 
 async fn pod(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server> {
-    let (cluster, target) = (request.cluster, &request.target);
+    let cluster = request.cluster;
+    let target = &request.target;
     let pod = cluster.load(target.resource(), &target.namespace, wanted.name).await?.value;
     let containers = pod.pointer("/spec/containers").and_then(Value::as_array);
     let declared = containers.into_iter().flatten().find_map(|container| container.pointer("/ports/0/containerPort"));
@@ -82,7 +84,8 @@ async fn pod(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server>
 }
 
 async fn service(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server> {
-    let (cluster, target) = (request.cluster, &request.target);
+    let cluster = request.cluster;
+    let target = &request.target;
     let service = cluster.load(target.resource(), &target.namespace, wanted.name).await?.value;
     let unavailable =
         |message: String| StatusError::new(http::StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message);

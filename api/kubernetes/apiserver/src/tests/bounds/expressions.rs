@@ -112,7 +112,8 @@ async fn the_source_of_an_expression_is_bounded() {
     assert_refused(&create(format!("'{}' == ''", "x".repeat(100_000))).await, 422, "code point size exceeds limit");
     let unknown = create(format!("[{}] == []", "x,".repeat(1000))).await;
     assert!(unknown.code == 422 && unknown.text.len() < 2 << 20, "{} bytes", unknown.text.len());
-    let (open, close) = ("[".repeat(60), "]".repeat(60));
+    let open = "[".repeat(60);
+    let close = "]".repeat(60);
     create(format!("0{} == 200 && {open}1{close}.size() == 1{}", " + 1".repeat(200), " && 1 < 2".repeat(300)))
         .await
         .ok();

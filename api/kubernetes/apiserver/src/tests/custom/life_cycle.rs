@@ -17,7 +17,8 @@ async fn a_definition_gets_a_name_when_another_one_gives_it_up() {
     other["metadata"]["name"] = json!("charts.example.com");
     other["spec"]["names"] = json!({"plural": "charts", "kind": "Chart", "shortNames": ["ct"]});
     cluster.post(DEFINITIONS, other).await.ok();
-    let (path, charts) = (format!("{DEFINITIONS}/charts.example.com"), "/apis/example.com/v1/charts");
+    let path = format!("{DEFINITIONS}/charts.example.com");
+    let charts = "/apis/example.com/v1/charts";
     assert_eq!(condition(&cluster, &path, "NamesAccepted").await, "False ShortNamesConflict");
     assert_eq!(condition(&cluster, &path, "Established").await, "False NotAccepted");
     assert_eq!(cluster.get(charts).await.code, 404);
@@ -51,7 +52,8 @@ async fn the_approval_of_a_protected_group_is_a_condition() {
     definition["metadata"] = json!({"name": "crontabs.k8s.io", "annotations": annotations("unapproved, a test")});
     definition["spec"]["group"] = json!("k8s.io");
     cluster.post(DEFINITIONS, definition).await.ok();
-    let (path, kind) = (format!("{DEFINITIONS}/crontabs.k8s.io"), "KubernetesAPIApprovalPolicyConformant");
+    let path = format!("{DEFINITIONS}/crontabs.k8s.io");
+    let kind = "KubernetesAPIApprovalPolicyConformant";
     assert_eq!(condition(&cluster, &path, kind).await, "False UnapprovedAnnotation");
     cluster.merge(&path, json!({"metadata": {"annotations": annotations("https://example.com/1")}})).await.ok();
     assert_eq!(condition(&cluster, &path, kind).await, "True ApprovedAnnotation");
@@ -76,7 +78,8 @@ async fn a_definition_of_the_removed_beta_version_keeps_unknown_fields() {
 async fn a_terminating_definition_takes_updates_but_no_new_objects() {
     let cluster = Cluster::new().await;
     cluster.post(DEFINITIONS, definition()).await.ok();
-    let (one, mut kept) = (format!("{TABS}/a"), tab("a", json!({"cronSpec": "* * * * *"})));
+    let one = format!("{TABS}/a");
+    let mut kept = tab("a", json!({"cronSpec": "* * * * *"}));
     kept["metadata"]["finalizers"] = json!(["example.com/keep"]);
     cluster.post(TABS, kept).await.ok();
     cluster.delete(DEFINITION, json!({})).await.ok();
@@ -92,7 +95,8 @@ async fn a_terminating_definition_takes_updates_but_no_new_objects() {
 #[tokio::test]
 async fn finalizers_keep_a_definition_in_a_built_in_group_only_while_a_client_can_reach_them() {
     let cluster = Cluster::new().await;
-    let (path, key) = (format!("{DEFINITIONS}/crontabs.node.k8s.io"), "/registry/node.k8s.io/crontabs/default/a");
+    let path = format!("{DEFINITIONS}/crontabs.node.k8s.io");
+    let key = "/registry/node.k8s.io/crontabs/default/a";
     let mut definition = definition();
     definition["metadata"] =
         json!({"name": "crontabs.node.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved"}});
@@ -121,7 +125,8 @@ async fn a_watch_ends_when_the_spec_of_its_definition_changes() {
         let catalog = cluster.gateway.0.cluster.catalog.load();
         catalog.find("example.com", "v1", "crontabs").unwrap().resource.codec.clone().unwrap()
     };
-    let (first, mut events) = (codec(), cluster.watch(&format!("{TABS}?watch=1")).await);
+    let first = codec();
+    let mut events = cluster.watch(&format!("{TABS}?watch=1")).await;
     cluster.merge(DEFINITION, json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
     assert!(Arc::ptr_eq(&first, &codec()));
     cluster.merge(DEFINITION, json!({"spec": {"names": {"categories": ["all"]}}})).await.ok();

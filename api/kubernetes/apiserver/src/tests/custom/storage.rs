@@ -95,7 +95,8 @@ async fn the_requested_version_validates_and_the_stored_one_prunes() {
 async fn an_update_that_removes_an_object_is_answered_without_the_storage_version() {
     let cluster = Cluster::new().await;
     cluster.post(DEFINITIONS, definition()).await.ok();
-    let (one, mut kept) = (format!("{}/a", TABS.replace("v1", "v1beta1")), tab("a", json!({"cronSpec": "* * * * *"})));
+    let one = format!("{}/a", TABS.replace("v1", "v1beta1"));
+    let mut kept = tab("a", json!({"cronSpec": "* * * * *"}));
     kept["metadata"]["finalizers"] = json!(["example.com/keep"]);
     cluster.post(TABS, kept).await.ok();
     cluster.delete(&one, json!({})).await.ok();

@@ -17,7 +17,8 @@ impl Script<'_> {
     /// `path` begins with the resource. Returns the response.
     async fn send(&mut self, user: &User, method: Method, path: &str, media: &str, body: Value) -> Value {
         let mut segments = path.split(['/', '?']);
-        let (resource, name) = (segments.next().unwrap(), segments.next().filter(|_| path.contains('/')));
+        let resource = segments.next().unwrap();
+        let name = segments.next().filter(|_| path.contains('/'));
         let group = match resource {
             "replicasets" | "deployments" => "/apis/apps/v1",
             "leases" => "/apis/coordination.k8s.io/v1",
@@ -112,7 +113,8 @@ impl Script<'_> {
         let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": pod("")["spec"]});
         let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
         self.write(Method::POST, resource, json!({"metadata": {"name": "w"}, "spec": spec})).await;
-        let (path, status) = (format!("{resource}/w"), format!("{resource}/w/status"));
+        let path = format!("{resource}/w");
+        let status = format!("{resource}/w/status");
         for patch in [
             json!({"status": {"replicas": 2, "readyReplicas": 1, "conditions": [{"type": "A", "status": "True"}]}}),
             json!({"status": {"readyReplicas": 3}}),
@@ -252,7 +254,8 @@ async fn a_policy_sees_the_whole_object_of_each_write_that_it_names() {
         cluster.post(PODS, body).await.ok();
     }
     cluster.get(PODS).await.ok();
-    let (new, old) = ("!has(object.metadata.managedFields)", "!has(oldObject.metadata.managedFields)");
+    let new = "!has(object.metadata.managedFields)";
+    let old = "!has(oldObject.metadata.managedFields)";
     for (name, rule, expression, method, path, body) in [
         ("a", ["CREATE", "pods"], new, Method::POST, "", owned),
         (
@@ -291,7 +294,8 @@ async fn writes_in_text_end_like_writes_of_trees() {
 #[tokio::test]
 async fn a_deletion_reads_the_store_only_if_the_cache_is_behind() {
     let cluster = Cluster::new().await;
-    let (path, key) = (format!("{MAPS}/m"), "/registry/configmaps/default/m");
+    let path = format!("{MAPS}/m");
+    let key = "/registry/configmaps/default/m";
     let reads = async || {
         let metrics = String::from_utf8(cluster.get("/metrics").await.text.to_vec()).unwrap();
         let series = r#"etcd_requests_total{group="",operation="get",resource="pods"}"#;
@@ -317,7 +321,8 @@ async fn a_deletion_reads_the_store_only_if_the_cache_is_behind() {
 #[tokio::test]
 async fn lists_and_watches_of_one_name_are_current_when_the_cache_is_behind() {
     let cluster = Cluster::new().await;
-    let (key, selected) = ("/registry/configmaps/default/m", format!("{MAPS}?fieldSelector=metadata.name%3Dm"));
+    let key = "/registry/configmaps/default/m";
+    let selected = format!("{MAPS}?fieldSelector=metadata.name%3Dm");
     assert_eq!(cluster.get(&selected).await.ok()["items"], json!([]));
     // This runtime has one thread, so the cache does not know of a write before the next request.
     let write = async |value: &str, expected: i64| {

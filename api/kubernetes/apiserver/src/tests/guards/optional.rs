@@ -9,7 +9,8 @@ async fn annotate_namespace(cluster: &Cluster, name: &str, value: &str) {
 
 /// Lets the user `ada` do one more thing in the namespace `default`.
 async fn allow(cluster: &Cluster, verb: &str, resource: &str) {
-    let (group, name) = ("/apis/rbac.authorization.k8s.io/v1/namespaces/default", verb);
+    let group = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
+    let name = verb;
     let rule = json!({"apiGroups": [""], "verbs": [verb], "resources": [resource]});
     cluster.post(&format!("{group}/roles"), json!({"metadata": {"name": name}, "rules": [rule]})).await.ok();
     let binding = json!({"metadata": {"name": name}, "subjects": [{"kind": "User", "name": "ada"}],
@@ -67,7 +68,8 @@ async fn owner_references_need_the_rights_that_they_imply() {
     let cluster = Cluster::with(enabling(&["OwnerReferencesPermissionEnforcement"])).await;
     cluster.post(MAPS, config_map("kept")).await.ok();
     allow(&cluster, "patch", "configmaps").await;
-    let (ada, path) = (User::new("ada", &["system:authenticated"]), format!("{MAPS}/kept"));
+    let ada = User::new("ada", &["system:authenticated"]);
+    let path = format!("{MAPS}/kept");
     let own = async |kind: &str, blocks: bool| {
         let owner = json!({"apiVersion": "v1", "kind": kind, "name": "p", "uid": "1", "blockOwnerDeletion": blocks});
         let patch = json!({"metadata": {"ownerReferences": [owner]}}).to_string();

@@ -14,7 +14,8 @@ const APPLY: &str = "application/apply-patch+yaml";
 
 /// The parts of a response that `record.py` keeps. `versions` has the last resource version of each uid.
 fn outcome(reply: &Reply, versions: &mut HashMap<String, Value>) -> Value {
-    let (object, metadata) = (&reply.body, &reply.body["metadata"]);
+    let object = &reply.body;
+    let metadata = &reply.body["metadata"];
     let mut found = json!({"code": reply.code.as_u16()});
     if object["kind"] == "Status" {
         found["message"] = object["message"].as_str().unwrap_or_default().into();
@@ -43,11 +44,16 @@ fn outcome(reply: &Reply, versions: &mut HashMap<String, Value>) -> Value {
 #[tokio::test]
 async fn writes_have_the_results_of_kube_apiserver() {
     let cluster = Cluster::new().await;
-    let (mut collection, mut versions, mut differences, mut count) = ("", HashMap::new(), Vec::new(), 0);
+    let mut collection = "";
+    let mut versions = HashMap::new();
+    let mut differences = Vec::new();
+    let mut count = 0;
     let mut lines = include_str!("steps.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     while let Some(line) = lines.next() {
         let mut words = line.splitn(3, ' ');
-        let (verb, path, body) = (words.next().unwrap(), words.next().unwrap(), words.next().unwrap_or_default());
+        let verb = words.next().unwrap();
+        let path = words.next().unwrap();
+        let body = words.next().unwrap_or_default();
         let (method, media) = match verb {
             "@" => {
                 collection = path;

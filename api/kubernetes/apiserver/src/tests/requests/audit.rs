@@ -24,7 +24,8 @@ impl Audited {
         let log = tempfile::NamedTempFile::new().unwrap();
         let rules = json!([{"level": "None", "users": ["system:apiserver"]}, {"level": level}]);
         let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules}).to_string();
-        let (log_path, log_format) = (log.path().to_path_buf(), AuditFormat::Json);
+        let log_path = log.path().to_path_buf();
+        let log_format = AuditFormat::Json;
         let audit = AuditConfig { policy, log_path, log_format, max_age_days: 0, max_backups: 0, max_size_mb: 0 };
         let mut config = Config { audit: Some(audit), ..Config::without_controllers() };
         config.authentication.service_account_issuers = vec!["https://issuer.example".into()];

@@ -43,7 +43,8 @@ async fn a_secret_whose_key_was_dropped_is_served_from_the_cache_and_not_deleted
     std::fs::write(&file, encryption(&["a"])).unwrap();
     let config = Config { encryption: ConfigFile::read(&file, true).ok(), ..Config::without_controllers() };
     let cluster = Cluster::with(config).await;
-    let (path, selected) = (format!("{SECRETS}/s"), format!("{SECRETS}?fieldSelector=metadata.name%3Ds"));
+    let path = format!("{SECRETS}/s");
+    let selected = format!("{SECRETS}?fieldSelector=metadata.name%3Ds");
     cluster.post(SECRETS, json!({"metadata": {"name": "s"}})).await.ok();
     cluster.get(SECRETS).await.ok();
     std::fs::write(&file, encryption(&["b"])).unwrap();

@@ -16,8 +16,8 @@ use crate::{ConfigFile, Credentials, Endpoint, TokenWebhookConfig};
 /// A webhook that wants a token, and the documents that it has got. `answer` gives a status, or null for a failure.
 async fn webhook(answer: fn(&Value) -> Value) -> (Endpoint, Arc<Mutex<Vec<Value>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, documents) =
-        (format!("http://{}/hook", listener.local_addr().unwrap()), Arc::new(Mutex::new(Vec::new())));
+    let url = format!("http://{}/hook", listener.local_addr().unwrap());
+    let documents = Arc::new(Mutex::new(Vec::new()));
     let received = documents.clone();
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         let received = received.clone();
@@ -105,13 +105,15 @@ async fn a_webhook_names_the_user_of_a_token_and_a_file_limits_anonymous_request
         TokenWebhookConfig { endpoint: webhook(answer).await.0, version: "v1".into(), cache_ttl: DEADLINE };
     let file = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n\
                 anonymous: {enabled: true, conditions: [{path: /livez}]}";
-    let (token_webhook, file) = (Some(token_webhook), Some(ConfigFile::from_text(file)));
+    let token_webhook = Some(token_webhook);
+    let file = Some(ConfigFile::from_text(file));
     let authentication = AuthenticationConfig { token_webhook, file, ..AuthenticationConfig::default() };
     let cluster = Cluster::with(Config { authentication, ..Config::without_controllers() }).await;
     let user = async |path: &str, token: &str| {
         let mut parts =
             Request::get(path).header("authorization", format!("Bearer {token}")).body(()).unwrap().into_parts().0;
-        let (server, connection) = (&cluster.gateway.0, ConnectionIdentity::default());
+        let server = &cluster.gateway.0;
+        let connection = ConnectionIdentity::default();
         server.access.authenticator.authenticate(&server.cluster, &connection, &mut parts).await.ok()
     };
     assert_eq!(*user("/api", "t").await.unwrap(), User::new("ada", &["system:authenticated"]));

@@ -55,6 +55,7 @@ async fn a_schema_dangles_until_its_level_exists() {
     let levels = format!("{FLOW_CONTROL}/prioritylevelconfigurations");
     let level = cluster.post(&levels, json!({"metadata": {"name": "own"}, "spec": spec})).await.ok();
     poll::until(async || cluster.get(&path).await.ok()["status"]["conditions"][0]["reason"] == "Found").await;
-    let (ada, uid) = (User::new("ada", &["system:authenticated"]), level["metadata"]["uid"].as_str().unwrap());
+    let ada = User::new("ada", &["system:authenticated"]);
+    let uid = level["metadata"]["uid"].as_str().unwrap();
     poll::until(async || cluster.call_as(&ada, Method::GET, "/version", "").await.headers[LEVEL] == uid).await;
 }

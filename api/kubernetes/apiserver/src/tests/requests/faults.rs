@@ -95,7 +95,8 @@ async fn a_panic_in_a_request_gives_500_and_frees_its_seat() {
 
 #[tokio::test]
 async fn an_object_that_the_store_finds_too_large_is_written_again_without_its_entries() {
-    let (store, refuses) = (ModelStore::new(), Arc::new(AtomicBool::new(false)));
+    let store = ModelStore::new();
+    let refuses = Arc::new(AtomicBool::new(false));
     let next_is_refused = refuses.clone();
     let hook: Hook = Arc::new(move |called, key| {
         let is_refused = called == "put" && key.ends_with(b"-large") && next_is_refused.swap(false, Ordering::Relaxed);
@@ -118,7 +119,8 @@ async fn an_object_that_the_store_finds_too_large_is_written_again_without_its_e
 
 #[tokio::test]
 async fn only_a_write_that_has_not_reached_the_store_is_repeated() {
-    let (store, failing) = (ModelStore::new(), Arc::new(parking_lot::Mutex::new(None)));
+    let store = ModelStore::new();
+    let failing = Arc::new(parking_lot::Mutex::new(None));
     let next = failing.clone();
     let hook: Hook = Arc::new(move |called, key| {
         let lost = StoreError::Unavailable("connection lost".into());
@@ -150,7 +152,8 @@ async fn only_a_write_that_has_not_reached_the_store_is_repeated() {
 
 #[tokio::test]
 async fn a_pod_whose_generated_name_is_taken_gets_another_one() {
-    let (store, is_taken) = (ModelStore::new(), AtomicBool::new(false));
+    let store = ModelStore::new();
+    let is_taken = AtomicBool::new(false);
     let other = store.clone();
     let hook: Hook = Arc::new(move |called, key| {
         if called == "put" && key.starts_with(b"/registry/pods/") && !is_taken.swap(true, Ordering::Relaxed) {

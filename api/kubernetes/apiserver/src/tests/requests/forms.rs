@@ -20,7 +20,8 @@ async fn large_responses_are_compressed_and_people_get_indented_ones() {
         made["metadata"]["resourceVersion"].as_str().unwrap()
     );
     for path in [format!("{list}&pretty=true"), format!("{MAPS}/a"), list] {
-        let (reply, mut text) = (get_with(&cluster, &path, "accept-encoding", "br, gzip").await, Vec::new());
+        let reply = get_with(&cluster, &path, "accept-encoding", "br, gzip").await;
+        let mut text = Vec::new();
         assert_eq!(reply.headers["content-encoding"], "gzip");
         flate2::read::GzDecoder::new(&reply.text[..]).read_to_end(&mut text).unwrap();
         assert!(text == cluster.get(&path).await.text, "{path}");

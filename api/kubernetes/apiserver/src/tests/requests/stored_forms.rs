@@ -7,7 +7,8 @@ async fn secrets_and_config_maps_can_be_stored_as_protobuf() {
     let cluster = Cluster::with(Config { data_as_protobuf: true, ..Config::without_controllers() }).await;
     // Both have 3,000 bytes of data, which take 4,000 and 6,000 in JSON.
     for (path, plural, text) in [(SECRETS, "secrets", "QUJD".repeat(1_000)), (MAPS, "configmaps", "\"".repeat(3_000))] {
-        let (named, key) = (format!("{path}/a"), Bytes::from(format!("/registry/{plural}/default/a")));
+        let named = format!("{path}/a");
+        let key = Bytes::from(format!("/registry/{plural}/default/a"));
         let is_compact = async || {
             let stored = cluster.store.get(key.clone()).await.unwrap().object.unwrap().value;
             stored.starts_with(b"k8s\0") && stored.len() < 3_800

@@ -94,7 +94,8 @@ async fn missing_allocations_come_back_and_leaked_ones_go() {
     let cluster = Cluster::new().await;
     let spec = json!({"type": "NodePort", "clusterIP": "10.96.0.9", "ports": [{"port": 80, "nodePort": 30000}]});
     cluster.post(SERVICES, service("a", spec)).await.ok();
-    let (own, leaked) = ("/registry/ipaddresses/10.96.0.9", "/registry/ipaddresses/10.96.0.8");
+    let own = "/registry/ipaddresses/10.96.0.9";
+    let leaked = "/registry/ipaddresses/10.96.0.8";
     let mut record = cluster.stored(own).await.unwrap();
     (record["metadata"]["name"], record["metadata"]["creationTimestamp"]) =
         (json!("10.96.0.8"), json!("2020-01-01T00:00:00Z"));
@@ -104,7 +105,8 @@ async fn missing_allocations_come_back_and_leaked_ones_go() {
     cluster.store.put(BITMAP.into(), wrong.to_json().into(), revision, 0).await.unwrap();
     cluster.delete("/apis/networking.k8s.io/v1/ipaddresses/10.96.0.9", json!({})).await.ok();
     // A port counts as leaked after twice the time that a request may take.
-    let (keep_interval, request_timeout) = (Duration::from_millis(50), Duration::from_millis(100));
+    let keep_interval = Duration::from_millis(50);
+    let request_timeout = Duration::from_millis(100);
     let config = Config { keep_interval, request_timeout, ..Config::without_controllers() };
     let _repairing = Gateway::start(Arc::new(cluster.store.clone()), config).await.unwrap();
     poll::until(async || cluster.stored(own).await.is_some() && cluster.stored(leaked).await.is_none()).await;
@@ -149,7 +151,8 @@ async fn a_port_in_use_is_not_given_out_through_an_external_name_or_a_lost_bit()
 
 #[tokio::test]
 async fn a_first_family_is_added_only_to_the_range_of_an_earlier_release() {
-    let (v4, v6) = ("10.96.0.0/16", "fd00::/108");
+    let v4 = "10.96.0.0/16";
+    let v6 = "fd00::/108";
     let key = "/registry/servicecidrs/kubernetes";
     for (is_earlier, configured, expected) in
         [(false, [v4, v6], json!([v4, v6])), (false, [v6, v4], json!([v4])), (true, [v6, v4], json!([v4, v6]))]

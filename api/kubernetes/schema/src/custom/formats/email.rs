@@ -71,7 +71,8 @@ fn quoted(text: &str) -> Option<&str> {
 
 /// Any number of spaces and comments, which may be nested.
 fn comments(text: &str) -> Option<&str> {
-    let (mut letters, mut depth) = (text.chars(), 0_usize);
+    let mut letters = text.chars();
+    let mut depth = 0_usize;
     loop {
         let rest = letters.as_str();
         match letters.next() {

@@ -11,7 +11,8 @@ const LONG_UNITS: [&str; 8] = ["nano", "micro", "milli", "sec", "min", "hour", "
 
 /// The numbers of a text such as `12:30:00`, each with exactly its number of digits.
 fn numbers<const N: usize>(text: &str, separator: char, widths: [usize; N]) -> Option<[u32; N]> {
-    let (mut parts, mut numbers) = (text.split(separator), [0; N]);
+    let mut parts = text.split(separator);
+    let mut numbers = [0; N];
     for (number, width) in numbers.iter_mut().zip(widths) {
         *number = parts.next().filter(|part| part.len() == width && is_digits(part))?.parse().ok()?;
     }
@@ -56,7 +57,8 @@ pub fn is_duration(text: &str) -> bool {
     if GoDuration::parse(text).is_ok() {
         return true;
     }
-    let (mut rest, mut has_unit) = (text, false);
+    let mut rest = text;
+    let mut has_unit = false;
     while let Some(start) = rest.find(|letter: char| letter.is_ascii_digit()) {
         let after = rest[start..].trim_start_matches(|letter: char| letter.is_ascii_digit());
         let count = &rest[start..rest.len() - after.len()];

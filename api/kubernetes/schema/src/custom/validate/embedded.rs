@@ -55,7 +55,9 @@ pub(crate) fn check_resource(object: &Map<String, Value>, path: &Path<'_>, error
 /// No field manager replaces the `managedFields` of an embedded object.
 fn check_entries(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (at, entry) in list(metadata, "managedFields").iter().enumerate() {
-        let (operation, format, path) = (text(entry, "operation"), text(entry, "fieldsType"), path.index(at));
+        let operation = text(entry, "operation");
+        let format = text(entry, "fieldsType");
+        let path = path.index(at);
         if !matches!(operation, "Apply" | "Update") {
             errors.invalid(&path.field("operation"), operation, "must be `Apply` or `Update`");
         }

@@ -10,7 +10,8 @@ use crate::validate::Path;
 
 /// Checks the type of a value; returns whether it fits.
 pub(super) fn check_type(value: &Value, schema: &Schema, path: &Path<'_>, found: &mut Findings<'_>) -> bool {
-    let (is_either, format) = (found.subject.is_int_or_string(schema), found.subject.format(schema));
+    let is_either = found.subject.is_int_or_string(schema);
+    let format = found.subject.format(schema);
     let allows = |kind| match is_either {
         true => matches!(kind, Kind::Integer | Kind::String),
         false => schema.kind == kind,
@@ -116,7 +117,8 @@ pub(super) fn check_number(number: &Number, schema: &Schema, path: &Path<'_>, fo
         let integer = as_integer(bound, what, found);
         let order = integer.map_or_else(|| float.partial_cmp(&bound), |integer| Some(integer.cmp(&(bound as i64))));
         if order.is_some_and(|order| order == beyond || (is_exclusive && order.is_eq())) {
-            let ((value, text), or_equal) = (shown(integer, bound), if is_exclusive { "" } else { " or equal to" });
+            let (value, text) = shown(integer, bound);
+            let or_equal = if is_exclusive { "" } else { " or equal to" };
             found.invalid(path, value, format_args!("should be {relation} than{or_equal} {text}"));
         }
     }

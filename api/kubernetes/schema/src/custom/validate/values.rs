@@ -23,7 +23,8 @@ const ERROR_STEPS: usize = 10;
 /// Checks a value and everything below it. Values that are the same in `old` may keep their errors.
 pub(crate) fn validate(value: &Value, old: Option<&Value>, schema: &Schema, subject: Subject<'_>, errors: &mut Errors) {
     let attempt = |limit: usize| {
-        let (mut validator, mut found) = (Validator { steps: 0, limit }, Findings::new(subject));
+        let mut validator = Validator { steps: 0, limit };
+        let mut found = Findings::new(subject);
         validator.ratcheted(value, old, schema, &Path::ROOT, &mut found);
         (validator.steps <= limit).then_some(found)
     };
@@ -90,7 +91,8 @@ impl Validator {
             scalars::check_enum(value, allowed, path, found);
             return usize::from(fits);
         }
-        let (before, mut score) = (found.errors.0.len(), 0);
+        let before = found.errors.0.len();
+        let mut score = 0;
         if schema.kind != Kind::Any
             || found.subject.is_int_or_string(schema)
             || !found.subject.format(schema).is_empty()
@@ -255,7 +257,8 @@ struct Attempt<'b> {
 
 /// Counts valid alternatives up to `enough`. Also returns the first valid one, or else the first of the highest score.
 fn choose<'b>(alternatives: impl Iterator<Item = Attempt<'b>>, enough: usize) -> (usize, Option<Attempt<'b>>) {
-    let (mut valid, mut best) = (0, None::<Attempt<'b>>);
+    let mut valid = 0;
+    let mut best = None::<Attempt<'b>>;
     for one in alternatives {
         let is_valid = one.found.is_empty();
         if valid == 0 && (is_valid || best.as_ref().is_none_or(|best| one.score > best.score)) {

@@ -42,7 +42,8 @@ pub fn check(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Er
     }
     let webhook = child(conversion, "webhook");
     let client = webhook.get("clientConfig").filter(|client| !client.is_null());
-    let (client_path, versions_path) = (path.field("webhookClientConfig"), path.field("conversionReviewVersions"));
+    let client_path = path.field("webhookClientConfig");
+    let versions_path = path.field("conversionReviewVersions");
     if strategy == "Webhook" {
         match client {
             Some(client) => webhook::client_config(client, &client_path, errors),

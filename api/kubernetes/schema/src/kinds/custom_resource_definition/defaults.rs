@@ -58,7 +58,8 @@ impl Checker<'_> {
         step: Option<&MetadataStep<'_>>,
         path: &Path<'_>,
     ) {
-        let (mut value, mut found) = (default.clone(), Errors::default());
+        let mut value = default.clone();
+        let mut found = Errors::default();
         if let Some(step) = step {
             if let Some(problem) = metadata_problem(default.clone(), step) {
                 found.invalid(path, default.clone(), format!("must result in valid metadata: {problem}"));

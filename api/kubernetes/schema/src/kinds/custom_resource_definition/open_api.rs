@@ -202,12 +202,14 @@ fn extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
     const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
     let extension = |name: &str| schema.get(name).and_then(Value::as_str);
-    let (list_type, map_type) = (extension(LIST_TYPE), extension(MAP_TYPE));
+    let list_type = extension(LIST_TYPE);
+    let map_type = extension(MAP_TYPE);
     if schema.get(PRESERVE) == Some(&Value::Bool(false)) {
         errors.invalid(&path.field(PRESERVE), false, "must be true or undefined");
     }
     let has_type = |wanted: &str, name: &str, errors: &mut Errors| {
-        let (path, detail) = (path.field("type"), format!("must be {wanted} if {name} is specified"));
+        let path = path.field("type");
+        let detail = format!("must be {wanted} if {name} is specified");
         match text(schema, "type") {
             found if found == wanted => return true,
             "" => errors.required(&path, detail),
@@ -224,8 +226,8 @@ fn extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
     let items = child(schema, "items");
     if let Some(found) = list_type {
         if has_type("array", LIST_TYPE, errors) && found == "set" {
-            let (of_items, detail) =
-                (path.field("items"), "must be atomic as item of a list with x-kubernetes-list-type=set");
+            let of_items = path.field("items");
+            let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
             let shown = child(items, LIST_TYPE);
             match text(items, "type") {
                 "array" if !matches!(text(items, LIST_TYPE), "" | "atomic") => {
@@ -243,7 +245,8 @@ fn extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     let keys: Vec<&str> = list(schema, "x-kubernetes-list-map-keys").iter().filter_map(Value::as_str).collect();
     if !keys.is_empty() && list_type != Some("map") {
-        let (path, detail) = (path.field(LIST_TYPE), "must be map if x-kubernetes-list-map-keys is non-empty");
+        let path = path.field(LIST_TYPE);
+        let detail = "must be map if x-kubernetes-list-map-keys is non-empty";
         match list_type {
             None => errors.required(&path, detail),
             Some(found) => errors.invalid(&path, found, detail),
@@ -263,7 +266,8 @@ fn extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// The keys that identify the elements of a list.
 fn map_keys(keys: &[&str], schema: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (keys_path, items_path) = (path.field("x-kubernetes-list-map-keys"), path.field("items"));
+    let keys_path = path.field("x-kubernetes-list-map-keys");
+    let items_path = path.field("items");
     if keys.is_empty() {
         errors.required(&keys_path, "must not be empty if x-kubernetes-list-type is map");
     }

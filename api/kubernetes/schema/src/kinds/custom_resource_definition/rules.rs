@@ -27,7 +27,8 @@ pub fn check_texts(rules: &[Value], schema: &Value, path: &Path<'_>, errors: &mu
     let parsed = std::cell::LazyCell::new(|| Schema::parse(schema));
     for (at, rule) in rules.iter().enumerate() {
         let path = path.index(at);
-        let (source, message) = (text(rule, "rule").trim(), text(rule, "message"));
+        let source = text(rule, "rule").trim();
+        let message = text(rule, "message");
         let message_path = path.field("message");
         if source.is_empty() {
             errors.required(&path.field("rule"), "rule is not specified");
@@ -46,7 +47,8 @@ pub fn check_texts(rules: &[Value], schema: &Value, path: &Path<'_>, errors: &mu
         if !reason.is_empty() && !REASONS.contains(&reason) {
             errors.not_supported(&path.field("reason"), reason, &REASONS);
         }
-        let (field, path) = (text(rule, "fieldPath"), path.field("fieldPath"));
+        let field = text(rule, "fieldPath");
+        let path = path.field("fieldPath");
         if !field.is_empty() && field.trim().is_empty() {
             errors.invalid(&path, field, "must be non-empty if specified");
         }

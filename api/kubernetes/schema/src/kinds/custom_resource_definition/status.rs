@@ -131,7 +131,8 @@ pub fn report_approval(definition: &mut Value) {
 /// Sets or removes the condition about schemas that are not structural. New definitions are refused for that, unless
 /// they keep `preserveUnknownFields` from the removed version `v1beta1`.
 pub fn report_structure(definition: &mut Value) {
-    let (spec, mut errors) = (child(definition, "spec"), Errors::default());
+    let spec = child(definition, "spec");
+    let mut errors = Errors::default();
     let path = Path::ROOT.field("spec");
     if boolean(spec, "preserveUnknownFields") {
         errors.invalid(&path.field("preserveUnknownFields"), true, "must be false");

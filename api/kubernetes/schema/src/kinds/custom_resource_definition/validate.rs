@@ -64,7 +64,8 @@ pub fn update(definition: &Value, old: &Value, errors: &mut Errors) {
         ("/spec/names/plural", names.field("plural"), true),
     ];
     for (pointer, path, is_fixed) in fields {
-        let (new, old) = (definition.pointer(pointer), old.pointer(pointer));
+        let new = definition.pointer(pointer);
+        let old = old.pointer(pointer);
         if is_fixed && new != old {
             errors.invalid(&path, new.cloned().unwrap_or_default(), "field is immutable");
         }
@@ -114,7 +115,8 @@ fn contents(definition: &Value, old: Option<&Value>, errors: &mut Errors) {
         );
     }
     versions(spec, old_spec, &path, errors);
-    let (spec_names, names_path) = (child(spec, "names"), path.field("names"));
+    let spec_names = child(spec, "names");
+    let names_path = path.field("names");
     for name in NAME_FIELDS.into_iter().filter(|name| text(spec_names, name).is_empty()) {
         errors.required(&names_path.field(name), "");
     }
@@ -226,7 +228,8 @@ fn names(names: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
     };
     labels("shortNames", errors);
-    let (kind, list_kind) = (text(names, "kind"), text(names, "listKind"));
+    let kind = text(names, "kind");
+    let list_kind = text(names, "listKind");
     if !kind.is_empty() && kind == list_kind {
         errors.invalid(&path.field("listKind"), list_kind, "kind and listKind may not be the same");
     }

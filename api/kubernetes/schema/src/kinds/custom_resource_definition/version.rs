@@ -183,7 +183,8 @@ fn scale(scale: &Value, path: &Path<'_>, errors: &mut Errors) {
         ("statusReplicasPath", &[".status."], true, "under .status"),
         ("labelSelectorPath", &[".spec.", ".status."], false, "under either .spec or .status"),
     ] {
-        let (value, path) = (text(scale, name), path.field(name));
+        let value = text(scale, name);
+        let path = path.field(name);
         if value.is_empty() {
             if is_required {
                 errors.required(&path, "");
@@ -231,7 +232,8 @@ fn selectable_fields(owner: &Owner<'_>, is_known: bool, path: &Path<'_>, errors:
     let mut seen = std::collections::HashSet::new();
     for (at, field) in list(owner.version, "selectableFields").iter().enumerate() {
         let path = path.index(at);
-        let (value, path) = (text(field, "jsonPath"), path.field("jsonPath"));
+        let value = text(field, "jsonPath");
+        let path = path.field("jsonPath");
         if value.is_empty() {
             errors.required(&path, "");
             continue;

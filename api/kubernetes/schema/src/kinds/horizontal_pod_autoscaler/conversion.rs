@@ -61,7 +61,8 @@ fn sources(metric: &mut Value) -> impl Iterator<Item = (&str, &mut Map<String, V
 /// A metric of `v2` in the flat form of the annotations. `side` is `target` or `current`.
 fn flatten(mut metric: Value, side: &str) -> Value {
     for (kind, source) in sources(&mut metric) {
-        let (identifier, values) = (source.remove("metric"), source.remove(side));
+        let identifier = source.remove("metric");
+        let values = source.remove(side);
         for [flat, parent, name] in source_fields(kind) {
             let parent = if *parent == "*" { &values } else { &identifier };
             let value = parent.as_ref().and_then(|parent| parent.get(name));
@@ -173,7 +174,8 @@ pub(super) fn to_v1(object: &mut Map<String, Value>) {
     metrics.retain(|metric| cpu_utilization(metric, "target").is_none());
     let behavior = spec.remove("behavior").map(|behavior| internal_behavior(&behavior));
     let Some(status) = child_mut(object, "status") else { return };
-    let (current, mut conditions) = (take_list(status, "currentMetrics"), take_list(status, "conditions"));
+    let current = take_list(status, "currentMetrics");
+    let mut conditions = take_list(status, "conditions");
     let utilization = current.iter().rev().find_map(|metric| cpu_utilization(metric, "current"));
     status.extend(utilization.map(|share| ("currentCPUUtilizationPercentage".to_owned(), share)));
     status.entry("currentReplicas").or_insert_with(|| 0.into());

@@ -65,7 +65,8 @@ fn default_behavior(behavior: &mut Map<String, Value>) {
 /// The rules of a HorizontalPodAutoscaler.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    let (minimum, maximum) = (int(spec, "minReplicas").unwrap_or(1), int(spec, "maxReplicas").unwrap_or_default());
+    let minimum = int(spec, "minReplicas").unwrap_or(1);
+    let maximum = int(spec, "maxReplicas").unwrap_or_default();
     if minimum < 1 {
         errors.invalid(&path.field("minReplicas"), minimum, "must be greater than or equal to 1");
     }
@@ -237,7 +238,8 @@ const COLUMNS: &[Column] = &[
 fn cells(row: &Row<'_>) -> Cells {
     let target = row.join(&["/spec/scaleTargetRef/kind", "/spec/scaleTargetRef/name"], "/");
     let minimum = row.or("/spec/minReplicas", "<unset>");
-    let (maximum, current) = (row.number("/spec/maxReplicas"), row.number("/status/currentReplicas"));
+    let maximum = row.number("/spec/maxReplicas");
+    let current = row.number("/status/currentReplicas");
     vec![row.name(), target, metrics_cell(row).into(), minimum, maximum, current, row.age()]
 }
 

@@ -30,7 +30,8 @@ fn interval(part: &str, completions: i64) -> Result<Interval, String> {
             Err(format!("the fragment {} violates the requirement that {rule}", quote(part)))
         }
         Some((first, last)) => {
-            let (first, last) = (index(first)?, index(last)?);
+            let first = index(first)?;
+            let last = index(last)?;
             ascending(first, last).map(|()| first..=last)
         }
     }
@@ -38,7 +39,8 @@ fn interval(part: &str, completions: i64) -> Result<Interval, String> {
 
 /// The number of indexes in an ascending list, or what is wrong with it.
 pub(super) fn count(indexes: &str, completions: i64) -> Result<i64, String> {
-    let (mut last, mut count) = (-1, 0);
+    let mut last = -1;
+    let mut count = 0;
     for part in parts(indexes) {
         let (start, end) = interval(part, completions)?.into_inner();
         ascending(last, start)?;
@@ -52,7 +54,8 @@ pub(super) fn first_shared(one: &str, other: &str, completions: i64) -> Option<i
     let [mut one, mut other] =
         [one, other].map(|list| parts(list).filter_map(move |part| interval(part, completions).ok()).peekable());
     loop {
-        let (left, right) = (one.peek()?, other.peek()?);
+        let left = one.peek()?;
+        let right = other.peek()?;
         let start = *left.start().max(right.start());
         if start <= *left.end().min(right.end()) {
             return Some(start);

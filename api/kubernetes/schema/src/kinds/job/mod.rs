@@ -128,7 +128,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
     generated_selector(object, errors);
     job_spec(spec, &path, errors);
-    let (wanted, template) = (child(spec, "selector"), child(spec, "template"));
+    let wanted = child(spec, "selector");
+    let template = child(spec, "template");
     if wanted.is_null() {
         errors.required(&path.field("selector"), "");
     }
@@ -286,9 +287,11 @@ fn failure_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             exit_codes(codes, &containers, &path.field("onExitCodes"), errors);
         }
         at_most(rule, "onPodConditions", MAX_RULES, &path, errors);
-        let (patterns, patterns_path) = (list(rule, "onPodConditions"), path.field("onPodConditions"));
+        let patterns = list(rule, "onPodConditions");
+        let patterns_path = path.field("onPodConditions");
         for (at, pattern) in patterns.iter().enumerate() {
-            let (kind, path) = (text(pattern, "type"), patterns_path.index(at));
+            let kind = text(pattern, "type");
+            let path = patterns_path.index(at);
             problems(format::qualified_name(kind), kind, &path.field("type"), errors);
             listed(pattern, "status", &["False", "True", "Unknown"], &path, errors);
         }
@@ -363,14 +366,17 @@ fn success_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// The labels that tie a Job's pods to it are the server's to choose.
 fn generated_selector(object: &Value, errors: &mut Errors) {
-    let (metadata, spec) = (child(object, "metadata"), child(object, "spec"));
+    let metadata = child(object, "metadata");
+    let spec = child(object, "spec");
     let Some(wanted) = spec.get("selector").filter(|_| !boolean(spec, "manualSelector")) else { return };
-    let (uid, name) = (text(metadata, "uid"), text(metadata, "name"));
+    let uid = text(metadata, "uid");
+    let name = text(metadata, "name");
     let generated = json!({
         "controller-uid": uid, "batch.kubernetes.io/controller-uid": uid,
         "job-name": name, "batch.kubernetes.io/job-name": name,
     });
-    let (labels, path) = (labels_of(child(spec, "template")), Path::ROOT.field("spec.template.metadata.labels"));
+    let labels = labels_of(child(spec, "template"));
+    let path = Path::ROOT.field("spec.template.metadata.labels");
     for (key, value) in generated.as_object().into_iter().flatten() {
         let detail = || format!("must be '{}'", value.as_str().unwrap_or_default());
         match labels.get(key) {
@@ -406,14 +412,16 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 
 /// A queue may choose the nodes and the resources of a suspended Job that has no pods. `path` is that of the spec.
 fn template_update(template: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (before, old_status) = (&old["spec"]["template"], child(old, "status"));
+    let before = &old["spec"]["template"];
+    let old_status = child(old, "status");
     let is_suspended = boolean(child(old, "spec"), "suspend");
     let is_new = is_suspended && old_status.get("startTime").is_none();
     let is_stopped = is_new || is_suspended && status::has_condition(old_status, "Suspended", "True");
     let is_idle = is_stopped && int(old_status, "active").unwrap_or_default() == 0;
     let may_move = if enabled(Feature::MutableSchedulingDirectivesForSuspendedJobs) { is_idle } else { is_new };
     let may_resize = is_idle && enabled(Feature::MutablePodResourcesForSuspendedJobs);
-    let (pod, old_pod) = (child(template, "spec"), child(before, "spec"));
+    let pod = child(template, "spec");
+    let old_pod = child(before, "spec");
     let mut restored = pod.as_object().cloned().unwrap_or_default();
     if may_move && same_pod_affinity(pod, old_pod) {
         for name in ["affinity", "nodeSelector", "schedulingGates", "tolerations"] {

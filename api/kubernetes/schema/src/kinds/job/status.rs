@@ -42,7 +42,8 @@ struct Transition<'a> {
 pub(super) fn validate(job: &Value, errors: &mut Errors) {
     let (status, path) = (child(job, "status"), Path::ROOT.field("status"));
     non_negative(status, &["active", "succeeded", "failed", "ready", "terminating"], &path, errors);
-    let (uncounted_path, mut seen) = (path.field("uncountedTerminatedPods"), HashSet::new());
+    let uncounted_path = path.field("uncountedTerminatedPods");
+    let mut seen = HashSet::new();
     for name in ["succeeded", "failed"] {
         let path = uncounted_path.field(name);
         for (at, uid) in list(&status["uncountedTerminatedPods"], name).iter().filter_map(Value::as_str).enumerate() {
@@ -53,7 +54,8 @@ pub(super) fn validate(job: &Value, errors: &mut Errors) {
             }
         }
     }
-    let (is, path) = (|kind: &str| has_condition(status, kind, "True"), path.field("conditions"));
+    let is = |kind: &str| has_condition(status, kind, "True");
+    let path = path.field("conditions");
     for kind in [FAILED, FAILURE_TARGET].into_iter().filter(|kind| is(kind) && is(SUCCESS)) {
         errors.invalid_without_value(&path, format!("cannot set {SUCCESS}=True and {kind}=true conditions"));
     }
@@ -125,7 +127,8 @@ impl Transition<'_> {
     fn times(&self, errors: &mut Errors) {
         const START: &str = "startTime";
         const END: &str = "completionTime";
-        let (start, end) = (text(self.status, START), text(self.status, END));
+        let start = text(self.status, START);
+        let end = text(self.status, END);
         if self.changes(&[COMPLETE, END]) {
             if self.is(COMPLETE) && end.is_empty() {
                 errors.required(&self.path.field(END), "completionTime is required for Complete jobs");
@@ -178,7 +181,8 @@ impl Transition<'_> {
     fn indexes(&self, errors: &mut Errors) {
         const COMPLETED: &str = "completedIndexes";
         const FAILED_INDEXES: &str = "failedIndexes";
-        let (completed, failed) = (text(self.status, COMPLETED), text(self.status, FAILED_INDEXES));
+        let completed = text(self.status, COMPLETED);
+        let failed = text(self.status, FAILED_INDEXES);
         let limits_each_index = self.spec.get("backoffLimitPerIndex").is_some();
         if !is_indexed(self.spec) && !completed.is_empty() && self.changes(&[COMPLETED]) {
             self.refuse(COMPLETED, "cannot set non-empty completedIndexes when non-indexed completion mode", errors);

@@ -17,7 +17,8 @@ const MAX_FEATURE: usize = 253;
 
 /// The rules of a Node.
 pub(super) fn node(object: &Value, errors: &mut Errors) {
-    let (spec, status) = (child(object, "spec"), child(object, "status"));
+    let spec = child(object, "spec");
+    let status = child(object, "status");
     scheduling::taints(list(spec, "taints"), &Path::ROOT.field("metadata").field("taints"), errors);
     annotations(&object["metadata"]["annotations"], &Path::ROOT.field("metadata.annotations"), errors);
     let status_path = Path::ROOT.field("status");
@@ -28,7 +29,8 @@ pub(super) fn node(object: &Value, errors: &mut Errors) {
             resources::quantity(resource, value, &list_path.field(resource), errors);
         }
     }
-    let (ranges, path) = (list(spec, "podCIDRs"), Path::ROOT.field("spec.podCIDRs"));
+    let ranges = list(spec, "podCIDRs");
+    let path = Path::ROOT.field("spec.podCIDRs");
     let parsed = ranges.iter().filter_map(Value::as_str).enumerate();
     let parsed: Vec<_> = parsed.filter_map(|(at, range)| cidr(range, &path.index(at), errors)).collect();
     if ranges.len() > 1 && !matches!(parsed[..], [one, other] if one.addr().is_ipv4() != other.addr().is_ipv4()) {
@@ -86,7 +88,8 @@ fn annotations(annotations: &Value, path: &Path<'_>, errors: &mut Errors) {
     };
     let path = path.field(AVOID_PODS);
     for (at, entry) in list(&avoided, "preferAvoidPods").iter().enumerate() {
-        let (controller, path) = (&entry["podSignature"]["podController"], path.index(at));
+        let controller = &entry["podSignature"]["podController"];
+        let path = path.index(at);
         if controller.is_null() {
             errors.required(&path.field("PodSignature"), "");
         } else if !boolean(controller, "controller") {

@@ -73,7 +73,8 @@ fn keep_observed_generations(status: &mut Map<String, Value>, old: &[Value]) {
 
 /// Prepares the spec of a new pod.
 fn new_spec(pod: &mut Map<String, Value>) {
-    let (mut metadata, mut spec) = (&Value::Null, None);
+    let mut metadata = &Value::Null;
+    let mut spec = None;
     for (name, value) in pod.iter_mut() {
         match name.as_str() {
             "metadata" => metadata = &*value,

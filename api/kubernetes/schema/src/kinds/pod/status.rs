@@ -24,7 +24,8 @@ pub(super) fn validate(pod: &Value, old: &Value, errors: &mut Errors) {
     let (status, before, path) = (child(pod, "status"), child(old, "status"), Path::ROOT.field("status"));
     let conditions = path.field("conditions");
     for (at, condition) in list(status, "conditions").iter().enumerate() {
-        let (kind, path) = (text(condition, "type"), conditions.index(at));
+        let kind = text(condition, "type");
+        let path = conditions.index(at);
         observed_generation(condition, &path, errors);
         if !SYSTEM.contains(&kind) {
             problems(format::qualified_name(kind), kind, &path.field("Type"), errors);
@@ -85,7 +86,8 @@ fn containers(status: &Value, spec: &Value, errors: &mut Errors) {
     ];
     let path = Path::ROOT.field("status");
     for (statuses, field) in lists {
-        let (path, mut by_name) = (path.field(statuses), None::<HashMap<&str, &Value>>);
+        let path = path.field(statuses);
+        let mut by_name = None::<HashMap<&str, &Value>>;
         for (at, one) in list(status, statuses).iter().enumerate() {
             let path = path.index(at);
             match one["user"].get("linux") {
@@ -95,7 +97,8 @@ fn containers(status: &Value, spec: &Value, errors: &mut Errors) {
                 Some(user) => linux_user(user, &path.field("user.linux"), errors),
                 None => {}
             }
-            let (resources, path) = (list(one, "allocatedResourcesStatus"), path.field("allocatedResourcesStatus"));
+            let resources = list(one, "allocatedResourcesStatus");
+            let path = path.field("allocatedResourcesStatus");
             match field {
                 _ if resources.is_empty() => {}
                 None => errors.forbidden(&path, "must not be specified in container status"),
@@ -118,7 +121,8 @@ fn allocated_resources(resources: &[Value], container: Option<&Value>, path: &Pa
         })
         .collect();
     for (at, resource) in resources.iter().enumerate() {
-        let (name, path) = (text(resource, "name"), path.index(at));
+        let name = text(resource, "name");
+        let path = path.index(at);
         match (container, name.strip_prefix("claim:")) {
             (Some(_), Some(claim)) if !claims.contains(claim) => {
                 let detail = "must match one of the container's resource claims in a format \
@@ -191,7 +195,8 @@ fn claims(status: &Value, spec: &Value, errors: &mut Errors) {
     let known: HashSet<&str> = list(spec, "resourceClaims").iter().map(|claim| text(claim, "name")).collect();
     let mut seen = HashSet::new();
     for (at, claim) in list(status, "resourceClaimStatuses").iter().enumerate() {
-        let (name, path) = (text(claim, "name"), path.index(at));
+        let name = text(claim, "name");
+        let path = path.index(at);
         if !known.contains(name) {
             errors.invalid(&path.field("name"), name, "must match the name of an entry in `spec.resourceClaims`");
         }
@@ -208,7 +213,8 @@ fn claims(status: &Value, spec: &Value, errors: &mut Errors) {
 fn extended_claim(claim: &Value, spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let containers = ["containers", "initContainers"].into_iter().flat_map(|name| list(spec, name));
     let containers: HashMap<&str, &Value> = containers.map(|one| (text(one, "name"), one)).collect();
-    let (mappings, mappings_path) = (list(claim, "requestMappings"), path.field("requestMappings"));
+    let mappings = list(claim, "requestMappings");
+    let mappings_path = path.field("requestMappings");
     if mappings.is_empty() {
         errors.required(&mappings_path, "at least one request mapping is required");
     }
@@ -216,8 +222,9 @@ fn extended_claim(claim: &Value, spec: &Value, path: &Path<'_>, errors: &mut Err
     for (at, mapping) in mappings.iter().enumerate() {
         let request = text(mapping, "requestName");
         problems(format::dns_label(request), request, &path.field("requestName"), errors);
-        let (name, resource, path) =
-            (text(mapping, "containerName"), text(mapping, "resourceName"), mappings_path.index(at));
+        let name = text(mapping, "containerName");
+        let resource = text(mapping, "resourceName");
+        let path = mappings_path.index(at);
         match containers.get(name) {
             None => {
                 let detail = "must match the name of an entry in spec.initContainers.name or spec.containers.name";
@@ -246,7 +253,8 @@ fn addresses(status: &Value, old: &Value, field: &str, errors: &mut Errors) {
     if status.get(field) == old.get(field) {
         return;
     }
-    let (addresses, known) = (list(status, field), list(old, field).get(..2).unwrap_or(list(old, field)));
+    let addresses = list(status, field);
+    let known = list(old, field).get(..2).unwrap_or(list(old, field));
     let mut families = [0; 2];
     for (at, one) in addresses.iter().enumerate() {
         let address = text(one, "ip");

@@ -188,7 +188,9 @@ fn is_supported(pod: &Value) -> bool {
 fn same_containers(spec: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) -> bool {
     let known = errors.0.len();
     for name in ["containers", "initContainers"] {
-        let (containers, before, path) = (list(spec, name), list(old, name), path.field(name));
+        let containers = list(spec, name);
+        let before = list(old, name);
+        let path = path.field(name);
         if containers.len() != before.len() {
             errors.forbidden(&path, format!("{name} may not be added or removed on resize"));
             continue;

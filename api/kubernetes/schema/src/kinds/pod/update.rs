@@ -15,7 +15,8 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// Annotations that decide how a pod runs are fixed, for the pod and for all of its subresources.
 pub(super) fn annotations(object: &Value, old: &Value, errors: &mut Errors) {
-    let (new, before) = (map(child(object, "metadata"), "annotations"), map(child(old, "metadata"), "annotations"));
+    let new = map(child(object, "metadata"), "annotations");
+    let before = map(child(old, "metadata"), "annotations");
     if new == before {
         return;
     }
@@ -59,7 +60,8 @@ pub(super) fn spec(object: &Value, old: &Value, errors: &mut Errors) {
         }
         _ => {}
     }
-    let (new_tolerations, old_tolerations) = (list(spec, "tolerations"), list(old_spec, "tolerations"));
+    let new_tolerations = list(spec, "tolerations");
+    let old_tolerations = list(old_spec, "tolerations");
     scheduling::only_added_tolerations(new_tolerations, old_tolerations, &path.field("tolerations"), errors);
     only_deleted_gates(list(spec, "schedulingGates"), list(old_spec, "schedulingGates"), &path, errors);
     if !list(old_spec, "schedulingGates").is_empty() {
@@ -119,7 +121,8 @@ fn only_fewer_nodes(spec: &Value, old: &Value, path: &Path<'_>, errors: &mut Err
 
 /// The fields of a pod's spec that an update changed although it may not, with what was and what would be.
 fn forbidden_change(spec: &Value, old: &Value) -> Option<String> {
-    let (mut map, before) = (spec.as_object()?.clone(), old.as_object()?);
+    let mut map = spec.as_object()?.clone();
+    let before = old.as_object()?;
     for name in ["activeDeadlineSeconds", "schedulingGates", "tolerations"] {
         copy_field(&mut map, old, name);
     }

@@ -51,7 +51,8 @@ fn validate_create(object: &Value, errors: &mut Errors) {
             _ => errors.too_long(&path.field(uid), MAX_UID),
         }
     }
-    let (least, most) = (signers::MIN_LIFE, signers::max_life(signer));
+    let least = signers::MIN_LIFE;
+    let most = signers::max_life(signer);
     match int(spec, "maxExpirationSeconds") {
         None => return errors.required(&path.field("maxExpirationSeconds"), "must be set"),
         Some(seconds) if (least..=most).contains(&seconds) => {}

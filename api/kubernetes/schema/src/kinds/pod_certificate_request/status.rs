@@ -47,7 +47,8 @@ pub(super) fn validate(object: &Value, old: &Value, errors: &mut Errors) {
 fn single_outcome(status: &Value, errors: &mut Errors) {
     let mut has_outcome = false;
     for (at, condition) in list(status, "conditions").iter().enumerate() {
-        let (kind, name) = (text(condition, "type"), format!("status.conditions.[{at}]"));
+        let kind = text(condition, "type");
+        let name = format!("status.conditions.[{at}]");
         let path = Path::ROOT.field(&name);
         if !OUTCOMES.contains(&kind) {
             errors.not_supported(&path.field("type"), kind, &OUTCOMES);
@@ -65,7 +66,8 @@ fn single_outcome(status: &Value, errors: &mut Errors) {
 
 /// The chain is for the requested key, and the times of the status are those of its first certificate.
 fn issued(spec: &Value, status: &Value, errors: &mut Errors) {
-    let (chain, path) = (text(status, "certificateChain"), Path::ROOT.field("status.certificateChain"));
+    let chain = text(status, "certificateChain");
+    let path = Path::ROOT.field("status.certificateChain");
     if chain.len() > MAX_CHAIN {
         return errors.too_long(&path, MAX_CHAIN);
     }
@@ -121,7 +123,8 @@ fn validity(leaf: &CertificateContents, longest: i64, status: &Value, errors: &m
     };
     let times = [time("notBefore", CONSISTENT), time("notAfter", CONSISTENT), time("beginRefreshAt", IN_RANGE)];
     let [Some(start), Some(end), Some(refresh)] = times else { return };
-    let (now, life) = (timestamp::to_unix(SystemTime::now()).0, end - start);
+    let now = timestamp::to_unix(SystemTime::now()).0;
+    let life = end - start;
     let too_long = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({longest})");
     let rules = [
         (start == leaf.not_before, "notBefore", "must be set to the NotBefore time encoded in the leaf certificate"),

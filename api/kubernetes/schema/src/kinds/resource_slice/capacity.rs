@@ -14,7 +14,8 @@ const MAX_VALUES: usize = 10;
 /// `is_shared`: whether the device can be allocated more than once.
 pub(super) fn validate(capacity: &Value, is_shared: bool, path: &Path<'_>, errors: &mut Errors) {
     let (Some(policy), path) = (capacity.get("requestPolicy"), path.field("requestPolicy")) else { return };
-    let (total, default) = (child(capacity, "value"), child(policy, "default"));
+    let total = child(capacity, "value");
+    let default = child(policy, "default");
     match (list(policy, "validValues"), policy.get("validRange")) {
         _ if !is_shared => errors.forbidden(&path, "allowMultipleAllocations must be true"),
         ([], None) => {}

@@ -31,7 +31,8 @@ pub(super) fn validate(device: &Value, selects_nodes: bool, path: &Path<'_>, err
             one_of(taint, "effect", &TAINT_EFFECTS, &path, errors);
         }
     }
-    let (consumed, consumed_path) = (list(device, "consumesCounters"), path.field("consumesCounters"));
+    let consumed = list(device, "consumesCounters");
+    let consumed_path = path.field("consumesCounters");
     keyed_list(consumed, MAX_CONSUMPTIONS, "counterSet", &consumed_path, errors, |set, path, errors| {
         counters(set, "counterSet", path, errors);
     });

@@ -83,7 +83,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     keyed_list(devices, most, "name", &path.field("devices"), errors, |one, path, errors| {
         device::validate(one, boolean(spec, "perDeviceNodeSelection"), path, errors);
     });
-    let (sets, path) = (list(spec, "sharedCounters"), path.field("sharedCounters"));
+    let sets = list(spec, "sharedCounters");
+    let path = path.field("sharedCounters");
     keyed_list(sets, MAX_COUNTER_SETS, "name", &path, errors, |set, path, errors| {
         device::counters(set, "name", path, errors);
     });

@@ -71,7 +71,8 @@ fn keep_allocated(spec: &mut Value, old: &Value) {
 /// Clients that know only `clusterIP` leave `clusterIPs` as it was, or out.
 fn follow_cluster_ip(spec: &mut Value, old: &Value) {
     let Value::Object(fields) = spec else { return };
-    let (single, list) = (fields.get("clusterIP"), fields.get("clusterIPs"));
+    let single = fields.get("clusterIP");
+    let list = fields.get("clusterIPs");
     let wanted = if single == old.get("clusterIP") {
         list.or(old.get("clusterIPs")).cloned().or_else(|| single.map(|single| json!([single])))
     } else if list == old.get("clusterIPs") {
@@ -94,7 +95,8 @@ fn keeps_its_stack(spec: &Value, old: &Value) -> bool {
 
 /// `SingleStack` releases a second address and family that were left as they were, and no other policy does.
 fn apply_policy(spec: &mut Value, old: &Value, errors: &mut Errors) {
-    let (policy, path) = (spec["ipFamilyPolicy"].clone(), Path::ROOT.field("spec.ipFamilyPolicy"));
+    let policy = spec["ipFamilyPolicy"].clone();
+    let path = Path::ROOT.field("spec.ipFamilyPolicy");
     for (name, one, many) in [("clusterIPs", "cluster IP", "cluster IPs"), ("ipFamilies", "IP family", "IP families")] {
         let Some(Value::Array(values)) = spec.get_mut(name) else { continue };
         let before = list(old, name);
@@ -113,7 +115,8 @@ fn apply_policy(spec: &mut Value, old: &Value, errors: &mut Errors) {
 
 /// The named families, those of further addresses, and what the policy adds. `available`: `None` for any.
 fn families(spec: &Value, default: &str, available: Option<&[&str]>, errors: &mut Errors) -> Value {
-    let (path, policy) = (Path::ROOT.field("spec"), text(spec, "ipFamilyPolicy"));
+    let path = Path::ROOT.field("spec");
+    let policy = text(spec, "ipFamilyPolicy");
     let is_available = |family: &str| available.is_none_or(|available| available.contains(&family));
     let mut families = texts(spec, "ipFamilies");
     let addresses = texts(spec, "clusterIPs").into_iter().filter(|address| *address != "None");

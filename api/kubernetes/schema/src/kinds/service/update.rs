@@ -70,8 +70,11 @@ pub(super) fn validate(object: &Value, old: &Value, errors: &mut Errors) {
 
 /// `clusterIPs` and `ipFamilies` may gain or lose their second value, and are fixed otherwise.
 fn kept_list(spec: &Value, old_spec: &Value, name: &str, errors: &mut Errors) {
-    let (new, old, spec_path) = (list(spec, name), list(old_spec, name), Path::ROOT.field("spec"));
-    let (path, is_families) = (spec_path.field(name), name == "ipFamilies");
+    let new = list(spec, name);
+    let old = list(old_spec, name);
+    let spec_path = Path::ROOT.field("spec");
+    let path = spec_path.field(name);
+    let is_families = name == "ipFamilies";
     if new.len() == old.len() {
         for at in (0..new.len()).filter(|at| new[*at] != old[*at]) {
             errors.invalid(&path.index(if is_families { 0 } else { at }), spec[name].clone(), FIXED);

@@ -36,7 +36,8 @@ pub(super) fn service(object: &Value, old: &Value, errors: &mut Errors) {
     labels(spec.get("selector"), &path.field("selector"), errors);
     affinity(spec, &path, errors);
     cluster_ips(spec, &old["spec"], errors);
-    let (external_path, known) = (path.field("externalIPs"), known(&old["spec"], "externalIPs"));
+    let external_path = path.field("externalIPs");
+    let known = known(&old["spec"], "externalIPs");
     for (at, address) in texts(spec, "externalIPs").into_iter().enumerate() {
         if known.contains(address) || ip(address, &external_path.index(at), errors).is_some() {
             endpoint_ip(address, &external_path.index(at), errors);
@@ -83,9 +84,10 @@ fn external_name(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 /// The clients that a load balancer admits, from the field or else from the annotation that came before it.
 fn source_ranges(object: &Value, old: &Value, errors: &mut Errors) {
     const ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
-    let (spec, annotations) = (child(object, "spec"), Path::ROOT.field("metadata.annotations"));
-    let (ranges, annotation) =
-        (texts(spec, "loadBalancerSourceRanges"), &object["metadata"]["annotations"][ANNOTATION]);
+    let spec = child(object, "spec");
+    let annotations = Path::ROOT.field("metadata.annotations");
+    let ranges = texts(spec, "loadBalancerSourceRanges");
+    let annotation = &object["metadata"]["annotations"][ANNOTATION];
     let path = match (ranges.is_empty(), annotation) {
         (true, Value::Null) => return,
         (true, _) => annotations.entry(ANNOTATION),
@@ -177,8 +179,11 @@ pub(super) fn cluster_ips(spec: &Value, old_spec: &Value, errors: &mut Errors) {
     if text(spec, "type") == "ExternalName" {
         return;
     }
-    let (first, all, path) = (text(spec, "clusterIP"), texts(spec, "clusterIPs"), Path::ROOT.field("spec"));
-    let (all_path, families_path) = (path.field("clusterIPs"), path.field("ipFamilies"));
+    let first = text(spec, "clusterIP");
+    let all = texts(spec, "clusterIPs");
+    let path = Path::ROOT.field("spec");
+    let all_path = path.field("clusterIPs");
+    let families_path = path.field("ipFamilies");
     match all.first() {
         None if !first.is_empty() => errors.required(&all_path, ""),
         Some(_) if first.is_empty() => {
@@ -187,7 +192,8 @@ pub(super) fn cluster_ips(spec: &Value, old_spec: &Value, errors: &mut Errors) {
         Some(found) if *found != first => errors.invalid(&all_path, all.clone(), "first value must match `clusterIP`"),
         _ => {}
     }
-    let (families, mut seen) = (texts(spec, "ipFamilies"), HashSet::new());
+    let families = texts(spec, "ipFamilies");
+    let mut seen = HashSet::new();
     for (at, family) in families.iter().copied().enumerate() {
         if !["IPv4", "IPv6"].contains(&family) {
             errors.not_supported(&families_path.index(at), family, &["IPv4", "IPv6"]);
@@ -197,7 +203,8 @@ pub(super) fn cluster_ips(spec: &Value, old_spec: &Value, errors: &mut Errors) {
         }
     }
     supported(spec, "ipFamilyPolicy", &["PreferDualStack", "RequireDualStack", "SingleStack"], &path, errors);
-    let (known, before) = (known(old_spec, "clusterIPs"), errors.0.len());
+    let known = known(old_spec, "clusterIPs");
+    let before = errors.0.len();
     for (at, address) in all.iter().copied().enumerate() {
         if (at, address) != (0, "None") && !known.contains(address) {
             ip(address, &all_path.index(at), errors);
@@ -265,7 +272,9 @@ pub(super) fn status(object: &Value, old: &Value, errors: &mut Errors) {
     }
     let known: HashSet<_> = list(&old["status"]["loadBalancer"], "ingress").iter().map(|old| text(old, "ip")).collect();
     for (at, entry) in entries.iter().enumerate() {
-        let (path, address, hostname) = (path.index(at), text(entry, "ip"), text(entry, "hostname"));
+        let path = path.index(at);
+        let address = text(entry, "ip");
+        let hostname = text(entry, "hostname");
         if !address.is_empty() && !known.contains(address) {
             ip(address, &path.field("ip"), errors);
         }

@@ -99,7 +99,8 @@ pub(super) fn ephemeral_containers(around: &Surroundings<'_>, path: &Path<'_>, e
     for (at, container) in ephemeral.iter().enumerate() {
         let path = path.index(at);
         common(container, around, &path, errors);
-        let (name, target) = (text(container, "name"), text(container, "targetContainerName"));
+        let name = text(container, "name");
+        let target = text(container, "targetContainerName");
         if !names.insert(name) {
             errors.duplicate(&path.field("name"), name);
         }
@@ -147,7 +148,8 @@ fn common(container: &Value, around: &Surroundings<'_>, path: &Path<'_>, errors:
 fn resize_policies(policies: &[Value], spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let mut names = HashSet::new();
     for (at, policy) in policies.iter().enumerate() {
-        let (name, restart) = (text(policy, "resourceName"), text(policy, "restartPolicy"));
+        let name = text(policy, "resourceName");
+        let restart = text(policy, "restartPolicy");
         if !names.insert(name) {
             errors.duplicate(&path.index(at), name);
         }
@@ -178,11 +180,13 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
     let rules_path = path.field("restartPolicyRules");
     for (at, rule) in rules.iter().enumerate() {
         let path = rules_path.index(at);
-        let (action, actions) = (text(rule, "action"), ["Restart", "RestartAllContainers"]);
+        let action = text(rule, "action");
+        let actions = ["Restart", "RestartAllContainers"];
         if !actions.contains(&action) {
             errors.not_supported(&path.field("action"), action, &actions);
         }
-        let (codes, path) = (child(rule, "exitCodes"), path.field("exitCodes"));
+        let codes = child(rule, "exitCodes");
+        let path = path.field("exitCodes");
         if codes.is_null() {
             errors.required(&path, "must be specified");
         } else if !["In", "NotIn"].contains(&text(codes, "operator")) {

@@ -78,7 +78,8 @@ fn file_key(reference: &Value, volumes: &HashMap<&str, &Value>, path: &Path<'_>,
 
 /// A `fieldRef`: one of the `allowed` fields, or one label or annotation.
 pub(super) fn pod_field(reference: &Value, allowed: &[&str], path: &Path<'_>, errors: &mut Errors) {
-    let (version, field) = (text(reference, "apiVersion"), text(reference, "fieldPath"));
+    let version = text(reference, "apiVersion");
+    let field = text(reference, "fieldPath");
     let field = if field == "spec.host" { "spec.nodeName" } else { field };
     let why = match field.strip_suffix("']").and_then(|rest| rest.split_once("['")) {
         _ if field.is_empty() => return errors.required(&path.field("fieldPath"), ""),

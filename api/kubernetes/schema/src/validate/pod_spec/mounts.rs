@@ -15,12 +15,15 @@ fn texts<'a>(items: &'a [Value], name: &str) -> HashSet<&'a str> {
 
 /// `volumeMounts`. `volumes`: the valid volumes of the pod.
 pub(super) fn mounts(container: &Value, volumes: &HashMap<&str, &Value>, path: &Path<'_>, errors: &mut Errors) {
-    let (devices, path) = (list(container, "volumeDevices"), path.field("volumeMounts"));
-    let (device_names, device_places) = (texts(devices, "name"), texts(devices, "devicePath"));
+    let devices = list(container, "volumeDevices");
+    let path = path.field("volumeMounts");
+    let device_names = texts(devices, "name");
+    let device_places = texts(devices, "devicePath");
     let mut places = HashSet::new();
     for (at, mount) in list(container, "volumeMounts").iter().enumerate() {
         let one_path = path.index(at);
-        let (name, place) = (text(mount, "name"), text(mount, "mountPath"));
+        let name = text(mount, "name");
+        let place = text(mount, "mountPath");
         present(mount, "name", &one_path, errors);
         if !volumes.contains_key(name) {
             errors.not_found(&one_path.field("name"), name);
@@ -35,7 +38,8 @@ pub(super) fn mounts(container: &Value, volumes: &HashMap<&str, &Value>, path: &
         if device_places.contains(place) {
             errors.invalid(&one_path.field("mountPath"), place, "must not already exist as a path in volumeDevices");
         }
-        let (sub, expression) = (text(mount, "subPath"), text(mount, "subPathExpr"));
+        let sub = text(mount, "subPath");
+        let expression = text(mount, "subPathExpr");
         descending_path(sub, &path.field("subPath"), errors);
         if !expression.is_empty() && !sub.is_empty() {
             errors.invalid(
@@ -71,17 +75,21 @@ fn propagation(mount: &Value, container: &Value, path: &Path<'_>, errors: &mut E
 
 /// `volumeDevices`.
 pub(super) fn devices(container: &Value, volumes: &HashMap<&str, &Value>, path: &Path<'_>, errors: &mut Errors) {
-    let (devices, path) = (list(container, "volumeDevices"), path.field("volumeDevices"));
+    let devices = list(container, "volumeDevices");
+    let path = path.field("volumeDevices");
     if devices.is_empty() {
         return;
     }
     let mounts = list(container, "volumeMounts");
-    let (mount_names, mount_places) = (texts(mounts, "name"), texts(mounts, "mountPath"));
-    let (mut names, mut places) = (HashSet::new(), HashSet::new());
+    let mount_names = texts(mounts, "name");
+    let mount_places = texts(mounts, "mountPath");
+    let mut names = HashSet::new();
+    let mut places = HashSet::new();
     for (at, device) in devices.iter().enumerate() {
         let path = path.index(at);
         let (name, name_path) = (text(device, "name"), path.field("name"));
-        let (place, place_path) = (text(device, "devicePath"), path.field("devicePath"));
+        let place = text(device, "devicePath");
+        let place_path = path.field("devicePath");
         present(device, "name", &path, errors);
         if !name.is_empty() && !names.insert(name) {
             errors.invalid(&name_path, name, "must be unique");

@@ -64,7 +64,8 @@ pub(super) fn pod(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn host_process(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let setting = |owner: &Value| owner["securityContext"]["windowsOptions"]["hostProcess"].as_bool();
     let of_pod = setting(spec);
-    let (mut any, mut all) = (false, true);
+    let mut any = false;
+    let mut all = true;
     each_container(spec, path, |container, path| {
         let own = setting(container);
         if let Some((own, of_pod)) = own.zip(of_pod).filter(|(own, of_pod)| own != of_pod) {

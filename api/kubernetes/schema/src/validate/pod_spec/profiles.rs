@@ -27,7 +27,8 @@ const MAX_NAME: usize = 4095;
 pub(super) fn fields(context: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (name, shown) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
         let (Some(profile), path) = (context.get(name), path.field(name)) else { continue };
-        let (kind, is_seccomp) = (text(profile, "type"), shown == "seccomp");
+        let kind = text(profile, "type");
+        let is_seccomp = shown == "seccomp";
         if kind.is_empty() {
             errors.required(&path.field("type"), format!("type is required when {name} is set"));
         } else if !TYPES.contains(&kind) {
@@ -111,11 +112,13 @@ pub(crate) fn agree(metadata: &Value, spec: &Value, path: &Path<'_>, errors: &mu
         let detail = format!("{shown} {what} in annotation and field must match");
         errors.forbidden(&path.field("securityContext").field(name).field(field), detail);
     };
-    let (seccomp, app_armor) = (("seccompProfile", "seccomp"), ("appArmorProfile", "apparmor"));
+    let seccomp = ("seccompProfile", "seccomp");
+    let app_armor = ("appArmorProfile", "apparmor");
     let of_pod = child(spec, "securityContext");
     compare(SECCOMP_OF_POD, child(of_pod, seccomp.0), seccomp, path);
     each_container(spec, path, |container, path| {
-        let (name, context) = (text(container, "name"), child(container, "securityContext"));
+        let name = text(container, "name");
+        let context = child(container, "securityContext");
         if let Some(profile) = context.get(seccomp.0) {
             compare(&format!("{SECCOMP_OF_CONTAINER}{name}"), profile, seccomp, path);
         }

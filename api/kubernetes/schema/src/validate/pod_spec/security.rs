@@ -61,7 +61,8 @@ pub(super) fn container(container: &Value, spec: &Value, path: &Path<'_>, errors
 
 /// `securityContext` of a pod, and its host namespaces.
 pub(super) fn pod(spec: &Value, spec_path: &Path<'_>, errors: &mut Errors) {
-    let (context, path) = (child(spec, "securityContext"), spec_path.field("securityContext"));
+    let context = child(spec, "securityContext");
+    let path = spec_path.field("securityContext");
     common(context, &path, errors);
     supplemental_groups(context, &path, errors);
     if boolean(spec, "shareProcessNamespace") && boolean(spec, "hostPID") {

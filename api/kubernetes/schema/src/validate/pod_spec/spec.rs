@@ -30,7 +30,8 @@ pub(crate) fn spec_of_pod(pod: &Value, errors: &mut Errors) {
 
 /// The annotations of a pod or template that have a meaning; `path` is that of the annotations.
 pub(crate) fn annotations(pod: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (metadata, spec) = (child(pod, "metadata"), child(pod, "spec"));
+    let metadata = child(pod, "metadata");
+    let spec = child(pod, "spec");
     let Some(annotations) = metadata.get("annotations") else { return };
     if let Some(value) = annotations.get(MIRROR).filter(|_| text(spec, "nodeName").is_empty()) {
         errors.invalid(&path.entry(MIRROR), value.clone(), "must set spec.nodeName if mirror pod annotation is set");
@@ -87,7 +88,8 @@ fn pod_spec(spec: &Value, metadata: Option<&Value>, path: &Path<'_>, errors: &mu
         grace_seconds: grace.unwrap_or_default(),
         is_pod: metadata.is_some(),
     };
-    let (containers, inits) = (list(spec, "containers"), list(spec, "initContainers"));
+    let containers = list(spec, "containers");
+    let inits = list(spec, "initContainers");
     container::containers(containers, &around, &path.field("containers"), errors);
     container::init_containers(inits, containers, &around, &path.field("initContainers"), errors);
     container::ephemeral_containers(&around, &path.field("ephemeralContainers"), errors);
@@ -124,7 +126,8 @@ fn resource_claims<'a>(
     const FIELDS: [&str; 3] = ["name", "resourceClaimName", "resourceClaimTemplateName"];
     let mut names = BTreeSet::new();
     for (at, claim) in list(spec, "resourceClaims").iter().enumerate() {
-        let (name, path) = (text(claim, "name"), path.index(at));
+        let name = text(claim, "name");
+        let path = path.index(at);
         if metadata.is_some_and(|metadata| metadata["annotations"].get(MIRROR).is_some()) {
             errors.forbidden(&Path::ROOT.entry(""), "static pods do not support resource claims");
             names.insert(name);
@@ -199,7 +202,8 @@ fn host_network(spec: &Value, is_pod: bool, path: &Path<'_>, errors: &mut Errors
 fn dns_config(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     /// The most name servers that resolvers take.
     const NAMESERVERS: usize = 3;
-    let (config, path) = (child(spec, "dnsConfig"), path.field("dnsConfig"));
+    let config = child(spec, "dnsConfig");
+    let path = path.field("dnsConfig");
     let servers = list(config, "nameservers");
     if text(spec, "dnsPolicy") == "None" {
         if config.is_null() {

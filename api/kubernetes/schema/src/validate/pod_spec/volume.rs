@@ -61,7 +61,8 @@ pub(super) fn volumes<'a>(
     let own_claims: HashSet<String> = volumes.iter().filter_map(own_claim).collect();
     let mut valid = HashMap::new();
     for (at, volume) in volumes.iter().enumerate() {
-        let (path, name) = (path.index(at), text(volume, "name"));
+        let path = path.index(at);
+        let name = text(volume, "name");
         let before = errors.0.len();
         volume_source::exactly_one(volume, &TYPES, &path, errors, |kind, source, path, errors| {
             one_source(kind, source, pod_name.is_some(), path, errors);

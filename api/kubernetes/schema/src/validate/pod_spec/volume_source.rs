@@ -165,7 +165,8 @@ fn azure_disk(source: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn fibre_channel(source: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (targets, targets_path) = (list(source, "targetWWNs"), path.field("targetWWNs"));
+    let targets = list(source, "targetWWNs");
+    let targets_path = path.field("targetWWNs");
     match (targets.is_empty(), list(source, "wwids").is_empty()) {
         (true, true) => errors.required(&targets_path, "must specify either targetWWNs or wwids, but not both"),
         (false, false) => {

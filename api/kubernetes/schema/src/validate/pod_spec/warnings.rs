@@ -199,7 +199,8 @@ impl Warnings {
         let mut seen = BTreeSet::new();
         let variables = path.field("env");
         for (at, variable) in list(container, "env").iter().enumerate() {
-            let (name, value) = (text(variable, "name"), text(variable, "value"));
+            let name = text(variable, "name");
+            let value = text(variable, "value");
             // A value that refers to the earlier one extends it.
             let reference = format!("$({name})");
             let hides = variable.get("valueFrom").is_some() || value == reference || !value.contains(&reference);
@@ -221,15 +222,18 @@ impl Warnings {
         for (at, port) in list(container, "ports").iter().enumerate() {
             let path = ports_path.index(at);
             let others = all.entry((number(port, "containerPort"), text(port, "protocol"))).or_default();
-            let (ip, host) = (text(port, "hostIP"), number(port, "hostPort"));
+            let ip = text(port, "hostIP");
+            let host = number(port, "hostPort");
             if !ip.is_empty() && host == 0 {
-                let (name, inner, protocol) =
-                    (text(port, "name"), number(port, "containerPort"), text(port, "protocol"));
+                let name = text(port, "name");
+                let inner = number(port, "containerPort");
+                let protocol = text(port, "protocol");
                 let shown = format!("{{Name:{name} HostPort:0 ContainerPort:{inner} Protocol:{protocol} HostIP:{ip}}}");
                 self.add(&path, format!("hostIP set without hostPort: {shown}"));
             }
             for other in others.iter().take(MAX_COMPARED) {
-                let (other_ip, other_host) = (text(other.value, "hostIP"), number(other.value, "hostPort"));
+                let other_ip = text(other.value, "hostIP");
+                let other_host = number(other.value, "hostPort");
                 let kind = if ip == other_ip && host == other_host {
                     "duplicate"
                 } else if host == 0 || other_host == 0 {
@@ -248,7 +252,8 @@ impl Warnings {
     fn port_names<'a>(&mut self, container: &'a Value, path: &Path<'_>, names: &mut BTreeMap<&'a str, String>) {
         let ports_path = path.field("ports");
         for (at, port) in list(container, "ports").iter().enumerate() {
-            let (name, path) = (text(port, "name"), ports_path.index(at));
+            let name = text(port, "name");
+            let path = ports_path.index(at);
             if name.is_empty() {
                 continue;
             }
@@ -267,7 +272,8 @@ impl Warnings {
 
     fn affinity_selectors(&mut self, affinity: &Value, path: &Path<'_>) {
         for kind in ["podAffinity", "podAntiAffinity"] {
-            let (terms, kind_path) = (child(affinity, kind), path.field(kind));
+            let terms = child(affinity, kind);
+            let kind_path = path.field(kind);
             let required = "requiredDuringSchedulingIgnoredDuringExecution";
             for (at, term) in list(terms, required).iter().enumerate() {
                 if term.get("labelSelector").is_none() {

@@ -101,7 +101,8 @@ fn objects(upstream: &Value, kelson: &Value) -> Option<Difference> {
             (0..found.len()).find_map(|at| Some(below(&at, objects(&expected[at], &found[at])?)))
         }
         _ => {
-            let (upstream, kelson) = (format!(" = {upstream}"), format!(" = {kelson}"));
+            let upstream = format!(" = {upstream}");
+            let kelson = format!(" = {kelson}");
             Some(Difference { aspect: Aspect::Object, upstream, kelson })
         }
     }

@@ -50,7 +50,8 @@ impl Comparison {
 
 /// The reason of each entry of a list of known differences.
 fn read_known(path: &Path) -> BTreeMap<String, String> {
-    let (mut known, mut reason) = (BTreeMap::new(), NO_REASON);
+    let mut known = BTreeMap::new();
+    let mut reason = NO_REASON;
     let text = std::fs::read_to_string(path).unwrap_or_default();
     for line in text.lines().filter(|line| !line.is_empty()) {
         if line.starts_with('#') {
@@ -120,7 +121,9 @@ fn validation_vectors() {
     let only = std::env::var("KELSON_VECTORS").ok();
     let is_selected = |name: &str| only.as_ref().is_none_or(|only| only.split(',').any(|one| one == name));
     let has_kinds = only.as_ref().is_some_and(|only| only.contains(char::is_uppercase));
-    let (mut count, mut differing, mut wrong) = (0, 0, 0);
+    let mut count = 0;
+    let mut differing = 0;
+    let mut wrong = 0;
     for path in &files {
         let name = path.file_name().unwrap().to_str().unwrap().strip_suffix(".jsonl.gz");
         let Some(name) = name.filter(|name| has_kinds || is_selected(name)) else { continue };

@@ -16,7 +16,8 @@ use crate::{Subresource, defaults, features};
 pub(super) fn run(base: &Base, mut object: Value) -> Outcome {
     let served = base.ty();
     let stored_as = builtin().iter().find(|resource| std::ptr::eq(resource.ty, served)).unwrap().stored_as;
-    let (ty, mut old) = (stored_as.unwrap_or(served), Cow::Borrowed(&base.old));
+    let ty = stored_as.unwrap_or(served);
+    let mut old = Cow::Borrowed(&base.old);
     let decoded = validate::decode_written(&mut object, &old, served).ok();
     let Some(findings) = decoded.filter(|_| stored_as.is_none() || to_storage(&mut object, served, ty)) else {
         return Outcome::Refused(vec!["decode".to_owned()]);

@@ -32,7 +32,8 @@ fn sec1(mut pkcs8: &[u8]) -> Option<Vec<u8>> {
     take(&mut fields, INTEGER)?;
     let curve = take(&mut fields, SEQUENCE)?.content.strip_prefix(EC_PUBLIC_KEY)?;
     let mut inner = take(&mut take(&mut fields, OCTET_STRING)?.content, SEQUENCE)?.content;
-    let (version, secret) = (take(&mut inner, INTEGER)?, take(&mut inner, OCTET_STRING)?);
+    let version = take(&mut inner, INTEGER)?;
+    let secret = take(&mut inner, OCTET_STRING)?;
     take(&mut inner, PARAMETERS);
     Some(encode(SEQUENCE, &[version.encoded, secret.encoded, &encode(PARAMETERS, curve), inner].concat()))
 }

@@ -41,7 +41,8 @@ fn is_match(pattern: &str, host: &str) -> bool {
         return pattern != "*" && !host.is_empty() && pattern.eq_ignore_ascii_case(host);
     }
     let host = host.strip_suffix('.').unwrap_or(host);
-    let (patterns, labels) = (pattern.split('.'), host.split('.'));
+    let patterns = pattern.split('.');
+    let labels = host.split('.');
     patterns.clone().count() == labels.clone().count()
         && patterns
             .zip(labels)

@@ -155,7 +155,8 @@ impl CertificateRequest {
 
 /// The alternative names among the requested extensions.
 fn requested_names(mut attributes: &[u8]) -> Result<SubjectAltNames, String> {
-    let (mut names, mut seen) = (SubjectAltNames::default(), HashSet::new());
+    let mut names = SubjectAltNames::default();
+    let mut seen = HashSet::new();
     while !attributes.is_empty() {
         let attribute = der::take_any(&mut attributes).ok_or(MALFORMED)?;
         let Some(mut value) = extension_request(attribute.encoded) else { continue };

@@ -22,13 +22,15 @@ impl Certificate {
         parent: &Certificate,
         supported: &WebPkiSupportedAlgorithms,
     ) -> Result<(), CertificateError> {
-        let (signature, key) = (&self.signature_algorithm, &parent.key);
+        let signature = &self.signature_algorithm;
+        let key = &parent.key;
         let fitting = supported.all.iter().find(|algorithm| {
             algorithm.signature_alg_id().as_ref() == signature
                 && algorithm.public_key_alg_id().as_ref() == key.algorithm
         });
         let Some(algorithm) = fitting else {
-            let (name, by) = (&self.name, &parent.name);
+            let name = &self.name;
+            let by = &parent.name;
             if WEAK.iter().any(|weak| signature.get(2..).is_some_and(|id| id.starts_with(weak))) {
                 return Err(reason(format!(
                     "the signature of \"{name}\" uses SHA-1 or MD5: sign it again with -sha256"

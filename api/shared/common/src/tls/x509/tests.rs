@@ -54,7 +54,9 @@ fn parse(texts: &[&str]) -> Vec<Certificate> {
 fn judge(case: &Case<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let supported = supported_algorithms();
     let purpose = if case.host.is_empty() { Purpose::Client } else { Purpose::Server };
-    let (leaf, sent, roots) = (parse(&case.leaf), parse(&case.sent), parse(&case.roots));
+    let leaf = parse(&case.leaf);
+    let sent = parse(&case.sent);
+    let roots = parse(&case.roots);
     verify(&leaf[0], &sent, &roots, purpose, now, &supported)?;
     if case.host.is_empty() { Ok(()) } else { verify_name(&leaf[0], &ServerName::try_from(case.host).unwrap()) }
 }

@@ -126,7 +126,8 @@ impl ClientPool {
             return Err(attempt.clone());
         }
         let (result, attempt) = watch::channel(None);
-        let (dialling, settings) = ((self.dial)(), self.settings);
+        let dialling = (self.dial)();
+        let settings = self.settings;
         tokio::spawn(async move {
             // Without receivers the connection is dropped.
             let _ = result.send(Some(dialling.await.map(|socket| Arc::new(Connection::spawn(socket, settings)))));

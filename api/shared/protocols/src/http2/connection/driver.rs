@@ -149,7 +149,8 @@ impl Driver {
 
     /// Returns whether the socket may have more input.
     fn read(&mut self, context: &mut Context<'_>) -> Result<bool, ConnectionError> {
-        let (shared, receiver) = (&self.shared, &mut self.receiver);
+        let shared = &self.shared;
+        let receiver = &mut self.receiver;
         let mut take =
             |bytes: &[u8]| shared.with(|state| receiver.receive(state, bytes)).map_err(ConnectionError::Protocol);
         for _ in 0..MAX_CALLS {
@@ -171,7 +172,8 @@ impl Driver {
             }
             self.is_backlogged = false;
             let (frames, is_finished) = self.shared.with(|state| {
-                let (frames, is_finished) = (state.take_output(), state.is_finished());
+                let frames = state.take_output();
+                let is_finished = state.is_finished();
                 if waits && frames.is_empty() && !is_finished {
                     (state.driver, state.is_driver_deferred) = (Some(context.waker().clone()), false);
                 }

@@ -60,7 +60,8 @@ impl Fields {
             b":path" if !value.is_empty() => once(&mut self.path, PathAndQuery::try_from(value).ok()?),
             b":status" => once(&mut self.status, StatusCode::from_bytes(value).ok()?),
             _ => {
-                let (name, value) = (HeaderName::from_lowercase(name).ok()?, HeaderValue::from_bytes(value).ok()?);
+                let name = HeaderName::from_lowercase(name).ok()?;
+                let value = HeaderValue::from_bytes(value).ok()?;
                 if is_for_one_hop(&name, &value) {
                     return None;
                 }

@@ -32,8 +32,10 @@ const SETTINGS: Settings = Settings {
 pub fn connection(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else { return };
     let role = if choice & 1 == 0 { Role::Server } else { Role::Client };
-    let (shared, mut receiver) = (Arc::new(Shared::new(role, SETTINGS)), Receiver::new(role));
-    let (mut input, mut bodies) = (Vec::new(), Vec::new());
+    let shared = Arc::new(Shared::new(role, SETTINGS));
+    let mut receiver = Receiver::new(role);
+    let mut input = Vec::new();
+    let mut bodies = Vec::new();
     if role == Role::Server {
         input.extend_from_slice(PREFACE);
     } else {

@@ -170,7 +170,8 @@ impl Receiver {
         let limit = state.settings.max_header_list as usize;
         // Blocks of closed streams change the table too.
         let fields = Fields::decode(&mut self.decoder, block, limit).map_err(|_| Reason::Compression)?;
-        let (id, ends) = (head.stream, head.has(flag::END_STREAM));
+        let id = head.stream;
+        let ends = head.has(flag::END_STREAM);
         if id > state.newest {
             self.accepted.extend(accept(state, id, fields, ends));
         } else if let Some(stream) = state.open_stream(id) {
@@ -205,7 +206,8 @@ impl Receiver {
 /// Opens the stream of a new request, or refuses it.
 fn accept(state: &mut State, id: u32, fields: Fields, ends: bool) -> Option<Accepted> {
     state.newest = id;
-    let (most, length) = (state.settings.max_streams, fields.length);
+    let most = state.settings.max_streams;
+    let length = fields.length;
     // Streams that were reset count until their tasks have ended, so that resets cannot pile up work.
     if state.is_closing || state.open >= most || state.streams.len() >= 2 * most as usize {
         state.write_reset(id, Reason::Refused);

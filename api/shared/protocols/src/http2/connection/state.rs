@@ -198,7 +198,8 @@ impl State {
     /// Takes the frames for one write.
     pub fn take_output(&mut self) -> Vec<u8> {
         if !self.output.is_empty() {
-            let (now, (start, writes)) = (Instant::now(), self.burst);
+            let now = Instant::now();
+            let (start, writes) = self.burst;
             self.burst = if now - start < BURST_PERIOD { (start, writes + 1) } else { (now, 1) };
             self.newest_sent = self.newest;
         }
@@ -250,7 +251,8 @@ impl State {
             confirmed.extend_from_slice(block);
             rest = &confirmed;
         }
-        let (mut kind, mut flags) = (kind::HEADERS, if ends { flag::END_STREAM } else { 0 });
+        let mut kind = kind::HEADERS;
+        let mut flags = if ends { flag::END_STREAM } else { 0 };
         while let Some((piece, behind)) = rest.split_at_checked(DEFAULT_FRAME).filter(|(_, more)| !more.is_empty()) {
             write_frame(Head { length: piece.len(), kind, flags, stream: id }, piece, &mut self.output);
             (kind, flags, rest) = (kind::CONTINUATION, 0, behind);

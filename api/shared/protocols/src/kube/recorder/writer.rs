@@ -143,7 +143,9 @@ impl Writer {
     }
 
     async fn write(&self, entry: &Entry) {
-        let (client, namespace, hash) = (&self.client, entry.namespace(), entry.event_hash());
+        let client = &self.client;
+        let namespace = entry.namespace();
+        let hash = entry.event_hash();
         let repeated = self.recent.lock().repeat(hash);
         if let Some((name, count)) = repeated {
             let patch = json!({"count": count, "lastTimestamp": timestamp::format(entry.at)});
@@ -264,7 +266,9 @@ mod tests {
 
     #[tokio::test]
     async fn many_events_are_written_concurrently_and_a_flush_writes_the_whole_queue() {
-        let (server, flush, total) = (Arc::new(Server::default()), Flush::default(), 600);
+        let server = Arc::new(Server::default());
+        let flush = Flush::default();
+        let total = 600;
         let (sender, queue) = mpsc::channel(total);
         for number in 0..total {
             let number = number.to_string();

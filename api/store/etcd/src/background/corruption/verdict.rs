@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_member_that_cannot_be_right_is_found() {
-        let (before, after) = (at(7, 10, 5), at(9, 12, 6));
+        let before = at(7, 10, 5);
+        let after = at(9, 12, 6);
         let found = |before: &HashKv, after: &HashKv, others: &[HashKv]| {
             newest(1, before, after, &peers(others)).map(|(member, _)| member)
         };

@@ -58,7 +58,8 @@ async fn a_cancelled_request_leaves_the_queue() {
         services.lease.lease_grant(Request::new(LeaseGrantRequest { ttl: 60, id })).await.unwrap();
         id
     };
-    let (locks, elections) = (LockService::new(services.clone()), ElectionService::new(services.clone()));
+    let locks = LockService::new(services.clone());
+    let elections = ElectionService::new(services.clone());
     let lock = |lease| locks.lock(Request::new(LockRequest { name: Bytes::from_static(b"door"), lease }));
     let campaign = |lease| {
         let request = CampaignRequest { name: Bytes::from_static(b"chair"), lease, ..Default::default() };

@@ -73,7 +73,8 @@ fn server(page: &mut TextWriter, context: &Context, stats: &Stats) {
     atomic_gauge(page, "etcd_server_client_connections", "Open client connections.", &counters.connections);
     page.describe("etcd_network_known_peers", Kind::Gauge, "Members, by who tells of them.");
     for member in context.node.members() {
-        let (local, remote) = (format!("{:x}", status.member_id), format!("{:x}", member.id));
+        let local = format!("{:x}", status.member_id);
+        let remote = format!("{:x}", member.id);
         page.sample("etcd_network_known_peers", &[("Local", &local), ("Remote", &remote)], 1);
     }
 }
@@ -368,7 +369,8 @@ fn process(page: &mut TextWriter) {
 /// Bytes received and sent. The table has pairs of lines: names, then numbers.
 fn network(table: &str) -> Option<(f64, f64)> {
     let mut lines = table.lines().filter_map(|line| line.strip_prefix("IpExt:"));
-    let (names, numbers) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let numbers = lines.next()?;
     let find = |wanted: &str| {
         let mut pairs = names.split_ascii_whitespace().zip(numbers.split_ascii_whitespace());
         pairs.find(|(name, _)| *name == wanted).and_then(|(_, number)| number.parse::<f64>().ok())

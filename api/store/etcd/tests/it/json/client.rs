@@ -55,7 +55,8 @@ async fn send(address: &str, method: &str, path: &str, body: &str) -> (Response<
 
 async fn ask(address: &str, line: &str) -> String {
     let mut words = line.splitn(3, ' ');
-    let (method, path) = (words.next().unwrap(), words.next().unwrap());
+    let method = words.next().unwrap();
+    let path = words.next().unwrap();
     let (response, connection) = send(address, method, path, words.next().unwrap_or_default()).await;
     let status = response.status().as_u16();
     let body = response.into_body().collect().await.unwrap().to_bytes();
@@ -110,7 +111,8 @@ impl Client {
         let (name, request) = rest.split_once(' ').unwrap_or((rest, ""));
         match first {
             "begin" => {
-                let (address, request) = (self.address.clone(), request.to_owned());
+                let address = self.address.clone();
+                let request = request.to_owned();
                 let task = tokio::spawn(async move { ask(&address, &request).await });
                 self.waiting.insert(name.to_owned(), task);
                 Vec::new()
@@ -121,7 +123,8 @@ impl Client {
             }
             "open" => {
                 let mut words = request.splitn(3, ' ');
-                let (method, path) = (words.next().unwrap(), words.next().unwrap());
+                let method = words.next().unwrap();
+                let path = words.next().unwrap();
                 let sent = send(&self.address, method, path, words.next().unwrap_or_default());
                 let (response, connection) = within("a stream", sent).await;
                 assert_eq!(response.status(), 200);
@@ -147,7 +150,8 @@ impl Client {
             }
             "until" => {
                 let (body, text) = request.split_once(" => ").expect("what to wait for");
-                let (address, request) = (&self.address, format!("POST {name} {body}"));
+                let address = &self.address;
+                let request = format!("POST {name} {body}");
                 let (wanted, text) = text.strip_prefix("no ").map_or((true, text), |text| (false, text));
                 let fits = |answer: &String| answer.contains(text) == wanted;
                 let answers = async || Some(ask(address, &request).await).filter(fits);
@@ -162,7 +166,8 @@ impl Lines {
     async fn next(&mut self) -> String {
         loop {
             if let Some((line, rest)) = self.held.split_once('\n') {
-                let (line, rest) = (mask::masked(line), rest.to_owned());
+                let line = mask::masked(line);
+                let rest = rest.to_owned();
                 self.held = rest;
                 return line;
             }

@@ -54,7 +54,8 @@ pub struct Model {
 impl Model {
     /// A store with one key that is compacted at the key's revision.
     pub fn new(key: &'static str, value: &'static str, revision: i64) -> Self {
-        let (states, leases) = (BTreeMap::from([(revision - 1, State::new())]), BTreeMap::new());
+        let states = BTreeMap::from([(revision - 1, State::new())]);
+        let leases = BTreeMap::new();
         let mut store =
             Store { revision: revision - 1, compacted: revision, states, changes: Vec::new(), leases, made: 0 };
         store.put(&PutRequest { key: key.into(), value: value.into(), ..Default::default() });
@@ -91,7 +92,8 @@ impl Model {
                 vec![format!("rev={}", self.store.revision)]
             }
             "grant" => {
-                let (id, ttl) = (number(0), number(1).max(2));
+                let id = number(0);
+                let ttl = number(1).max(2);
                 self.store.grant(id, ttl)?;
                 vec![format!("rev={} id={id} ttl={ttl}", self.store.revision)]
             }

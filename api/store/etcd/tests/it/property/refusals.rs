@@ -102,7 +102,8 @@ type Written = (BTreeSet<Bytes>, Vec<DeleteRangeRequest>);
 
 /// Checks that no key is written twice by operations that can be executed together. Overlapping deletions are allowed.
 fn written(ops: &[RequestOp]) -> Result<Written, Status> {
-    let (mut puts, mut deletes) = (BTreeSet::new(), Vec::new());
+    let mut puts = BTreeSet::new();
+    let mut deletes = Vec::new();
     for op in ops {
         if let Some(Request::RequestDeleteRange(delete)) = &op.request {
             deletes.push(delete.clone());
@@ -111,7 +112,8 @@ fn written(ops: &[RequestOp]) -> Result<Written, Status> {
     // Only the puts of nested transactions are compared with earlier operations, including the deletions of this list.
     for op in ops {
         let Some(Request::RequestTxn(nested)) = &op.request else { continue };
-        let (success, failure) = (written(&nested.success)?, written(&nested.failure)?);
+        let success = written(&nested.success)?;
+        let failure = written(&nested.failure)?;
         if success.0.iter().chain(&failure.0).any(|key| puts.contains(key) || deleted(&deletes, key)) {
             return Err(of::invalid("duplicate key given in txn request"));
         }

@@ -187,7 +187,8 @@ pub fn txn(words: &[&str]) -> TxnRequest {
 fn list<'a, 'b>(words: &'b [&'a str]) -> (Vec<&'b [&'a str]>, &'b [&'a str]) {
     assert_eq!(words[0], "[", "a list begins with a bracket");
     let mut items = Vec::new();
-    let (mut depth, mut start) = (1, 1);
+    let mut depth = 1;
+    let mut start = 1;
     for at in 1..words.len() {
         match words[at] {
             "[" => depth += 1,

@@ -32,7 +32,8 @@ fn text(bytes: &[u8]) -> String {
 /// `key=value c<create revision> m<modification revision> v<version> [l<lease>]`
 pub fn kv(kv: &KeyValue) -> String {
     let lease = if kv.lease == 0 { String::new() } else { format!(" l{}", kv.lease) };
-    let (create, modified) = (kv.create_revision, kv.mod_revision);
+    let create = kv.create_revision;
+    let modified = kv.mod_revision;
     format!("{}={} c{create} m{modified} v{}{lease}", text(&kv.key), text(&kv.value), kv.version)
 }
 
@@ -113,7 +114,9 @@ pub fn members(list: &MemberListResponse) -> Vec<String> {
     let mut lines = vec![format!("rev={} members={}", header.revision, list.members.len())];
     for member in &list.members {
         let itself = member.id == header.member_id;
-        let (named, peers, clients) = (!member.name.is_empty(), member.peer_ur_ls.len(), member.client_ur_ls.len());
+        let named = !member.name.is_empty();
+        let peers = member.peer_ur_ls.len();
+        let clients = member.client_ur_ls.len();
         lines.push(format!(
             "itself={itself} named={named} peers={peers} clients={clients} learner={}",
             member.is_learner

@@ -132,7 +132,8 @@ impl Client {
 
     /// Checks whether auth allows a request. The result of the request itself is ignored.
     async fn may(&mut self, what: &str) -> Result<Vec<String>, Status> {
-        let (maintenance, cluster) = (&mut self.maintenance, &mut self.cluster);
+        let maintenance = &mut self.maintenance;
+        let cluster = &mut self.cluster;
         let answer = match what {
             "defragment" => maintenance.defragment(DefragmentRequest {}).await.map(drop),
             "hash" => maintenance.hash(HashRequest {}).await.map(drop),

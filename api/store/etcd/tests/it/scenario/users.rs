@@ -85,7 +85,8 @@ impl Users {
             "disable" => self.auth.auth_disable(AuthDisableRequest {}).await?.into_inner().header,
             "status" => {
                 let answer = self.auth.auth_status(AuthStatusRequest {}).await?.into_inner();
-                let (revision, enabled) = (render::revision(&answer.header), answer.enabled);
+                let revision = render::revision(&answer.header);
+                let enabled = answer.enabled;
                 return Ok(vec![format!("{revision} enabled={enabled} auth_revision={}", answer.auth_revision)]);
             }
             other => panic!("auth {other:?}?"),
@@ -95,7 +96,8 @@ impl Users {
 
     async fn user(&mut self, what: &str, words: &[&str]) -> Result<Vec<String>, Status> {
         let word = |at: usize| text(words.get(at));
-        let (name, second) = (word(0), word(1));
+        let name = word(0);
+        let second = word(1);
         let auth = &mut self.auth;
         let header = match what {
             "add" => {

@@ -52,7 +52,8 @@ impl<'a> Entry<'a> {
             Step { id: "edit", label: "Edit", url: format!("{url}?tab=edit") },
         ];
         let cause = Cause { object: resource.object(namespace, name), ..Cause::default() };
-        let (namespace, name) = (namespace.into(), name.into());
+        let namespace = namespace.into();
+        let name = name.into();
         Entry { level, state: state.into(), resource, namespace, name, url, affected: None, cause, steps }
     }
 

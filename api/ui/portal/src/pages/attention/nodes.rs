@@ -20,7 +20,8 @@ fn pool(row: &Row) -> (&'static str, &str) {
 
 /// Adds the entries and the count of nodes.
 pub fn survey<'a>(resource: &'a Resource, nodes: &Snapshot, survey: &mut Survey<'a>) {
-    let (mut groups, mut totals) = (BTreeMap::<_, Vec<&Row>>::new(), HashMap::<_, usize>::new());
+    let mut groups = BTreeMap::<_, Vec<&Row>>::new();
+    let mut totals = HashMap::<_, usize>::new();
     for row in nodes.rows.values() {
         let status = nodes.cell(row, "Status");
         *totals.entry(pool(row)).or_default() += 1;

@@ -63,7 +63,8 @@ pub async fn find(
         .collect();
     let lists: Vec<_> = searched.iter().map(|resource| rows(request, resource, namespace)).collect();
     let lists: Vec<_> = stream::iter(lists).buffered(PARALLEL).collect().await;
-    let (mut found, mut all) = (Dependents::default(), Vec::new());
+    let mut found = Dependents::default();
+    let mut all = Vec::new();
     for (resource, list) in searched.into_iter().zip(lists) {
         match list {
             Ok(list) => {

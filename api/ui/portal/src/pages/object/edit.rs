@@ -53,7 +53,8 @@ fn form(subject: &Subject, base: &str, text: &str, problems: &[Problem]) -> Mark
 
 /// Checks the text and shows what it changes, or applies what was reviewed.
 pub async fn submit(subject: &mut Subject<'_>) -> Result<Reply, Failure> {
-    let (base, text) = (editor::sent(subject.request, "base"), editor::sent(subject.request, "text"));
+    let base = editor::sent(subject.request, "base");
+    let text = editor::sent(subject.request, "text");
     let is_reviewed = subject.request.form.get("reviewed") == "1";
     let result = match (manifest::parse(&base), manifest::parse(&text)) {
         (Ok(before), Ok(after)) => write(subject, &before.object, &after, !is_reviewed).await,

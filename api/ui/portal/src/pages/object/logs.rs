@@ -53,12 +53,14 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let tail = query.get("tail").parse().unwrap_or(TAIL).min(MAX_TAIL);
     let previous = query.get("previous") == "1";
     let options = format!("timestamps=true&tailLines={tail}&previous={previous}");
-    let (api, options) = (&subject.request.account.api, options.as_str());
+    let api = &subject.request.account.api;
+    let options = options.as_str();
     let read = sources.iter().map(|source| async move {
         let result = api.bytes(&source.path(options)).await;
         (source, result)
     });
-    let (mut lines, mut errors) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut errors = Vec::new();
     for (source, result) in join_all(read).await {
         match result {
             Ok(bytes) => {
@@ -147,7 +149,9 @@ async fn pods(subject: &Subject<'_>) -> (Vec<String>, Option<String>) {
 
 impl Source {
     fn path(&self, options: &str) -> String {
-        let (namespace, pod, container) = (escape(&self.namespace), escape(&self.pod), escape(&self.container));
+        let namespace = escape(&self.namespace);
+        let pod = escape(&self.pod);
+        let container = escape(&self.container);
         format!("/api/v1/namespaces/{namespace}/pods/{pod}/log?container={container}&{options}")
     }
 }

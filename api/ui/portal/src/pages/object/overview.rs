@@ -39,8 +39,10 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let mut names: HashSet<String> = own.map(|row| format!("pod/{}", row.name)).collect();
     names.extend(revisions.iter().map(|revision| format!("replicaset/{}", revision.name)));
     names.insert(format!("{}/{}", subject.resource.kind.to_lowercase(), subject.name));
-    let (trouble, facts) = (trouble(subject, pods.as_ref()).await, facts(subject).await?);
-    let (events, description) = (events(subject, &names).await, Description::of(subject).boxed().await);
+    let trouble = trouble(subject, pods.as_ref()).await;
+    let facts = facts(subject).await?;
+    let events = events(subject, &names).await;
+    let description = Description::of(subject).boxed().await;
     let body = html! {
         (trouble)
         (facts)

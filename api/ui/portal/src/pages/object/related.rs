@@ -18,9 +18,11 @@ const MAX_OWNERS: usize = 16;
 pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let request = subject.request;
     let mut owners = items(&subject.object["metadata"]["ownerReferences"]).to_vec();
-    let (mut rows, mut missing) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut missing = None;
     while let Some(owner) = owners.get(rows.len()).filter(|_| rows.len() < MAX_OWNERS).cloned() {
-        let (kind, name) = (text(&owner, "kind"), text(&owner, "name"));
+        let kind = text(&owner, "kind");
+        let name = text(&owner, "name");
         let resource = request.resources.of_kind(text(&owner, "apiVersion"), kind);
         rows.push(html! { dt { (kind) } dd { (link(resource.map(|resource| resource.object_url(subject.namespace, name)), name)) } });
         let Some(resource) = resource else { continue };

@@ -37,7 +37,8 @@ pub fn html(subject: &Subject, revisions: &[Revision]) -> Markup {
 
 /// Two YAML texts, line by line.
 pub fn comparison(before: &Value, after: &Value) -> Markup {
-    let (before, after) = (manifest::print(before), manifest::print(after));
+    let before = manifest::print(before);
+    let after = manifest::print(after);
     html! {
         pre.diff tabindex="0" {
             @for line in diff::lines(&before, &after) {

@@ -24,7 +24,8 @@ const MAX_ROWS: usize = 50;
 const MIN_SPAN: i64 = 120;
 
 fn path(subject: &Subject) -> Option<String> {
-    let (namespace, name) = (escape(subject.namespace), escape(subject.name));
+    let namespace = escape(subject.namespace);
+    let name = escape(subject.name);
     Some(match () {
         () if subject.is("", "nodes") => format!("{API}/nodes/{name}"),
         () if subject.is("", "namespaces") => format!("{API}/namespaces/{name}/pods"),

@@ -28,7 +28,8 @@ impl Discovery {
         if !issuer.starts_with("https://") || issuer.contains(['?', '#']) {
             return None;
         }
-        let (mut algorithms, mut webkeys) = (Vec::new(), Vec::new());
+        let mut algorithms = Vec::new();
+        let mut webkeys = Vec::new();
         for VerifyingKey { id, key, .. } in keys.iter().filter(|key| key.is_published) {
             algorithms.push(key.algorithm());
             webkeys.push(key.to_jwk(id));

@@ -88,7 +88,8 @@ async fn record_use(cluster: &ClusterState, claims: &TokenClaims, last: &str) {
             labels[LAST_USED] = today.into();
         }
     };
-    let (resource, legacy) = (&cluster.core.secrets.resource, &claims.legacy);
+    let resource = &cluster.core.secrets.resource;
+    let legacy = &claims.legacy;
     if let Err(error) = cluster.change(resource, &legacy.namespace, &legacy.secret, set).await {
         tracing::warn!(secret = legacy.secret, error = error.message(), "the last use of a token is not recorded");
     }

@@ -291,7 +291,8 @@ mod tests {
 
     #[test]
     fn only_our_signature_counts() {
-        let (key, other) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+        let key = rcgen::KeyPair::generate().unwrap();
+        let other = rcgen::KeyPair::generate().unwrap();
         let ours = tokens(&key, "https://a");
         let claims = TokenClaims { sub: "system:serviceaccount:a:b".into(), ..TokenClaims::default() };
         let token = ours.sign(claims.clone()).unwrap();

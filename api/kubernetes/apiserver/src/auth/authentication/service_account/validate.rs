@@ -30,7 +30,8 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) ->
         return refuse("service account token is issued in the future");
     }
     let Some(bound) = &claims.kubernetes else { return refuse("service account token has no service account") };
-    let (namespace, account) = (bound.namespace.as_str(), &bound.serviceaccount);
+    let namespace = bound.namespace.as_str();
+    let account = &bound.serviceaccount;
     let core = &cluster.core;
     match find(cluster, &core.service_accounts, namespace, account, now).await {
         Found::Alive => {}
@@ -132,7 +133,8 @@ async fn find(cluster: &ClusterState, served: &Served, namespace: &str, wanted: 
 }
 
 fn compare(object: &[u8], wanted: &BoundObject, now: i64) -> Found {
-    let (mut uid, mut deleted) = (None, None);
+    let mut uid = None;
+    let mut deleted = None;
     let metadata = json_scan::value_start(object, 0, "metadata").unwrap_or(object.len());
     for (key, range) in json_scan::members(object, metadata) {
         let text = || json_scan::scalar(&object[range.clone()]).filter(|text| *text != "null");

@@ -106,7 +106,8 @@ impl Server {
     fn connect(self: &Arc<Server>) -> DuplexStream {
         let (near, far) = tokio::io::duplex(CAPACITY);
         let is_first = self.connections.fetch_add(1, Ordering::Relaxed) == 0;
-        let (server, shutdown) = (self.clone(), if is_first { self.shutdown.clone() } else { <_>::default() });
+        let server = self.clone();
+        let shutdown = if is_first { self.shutdown.clone() } else { <_>::default() };
         let mut connection = ServerConnection::new(Socket::plain(far), SETTINGS, move |request| {
             Box::pin(server.clone().answer(request))
         });
@@ -120,7 +121,8 @@ impl Server {
     }
 
     fn connect_with_hyper(self: &Arc<Server>) -> DuplexStream {
-        let (server, (near, far)) = (self.clone(), tokio::io::duplex(CAPACITY));
+        let server = self.clone();
+        let (near, far) = tokio::io::duplex(CAPACITY);
         let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
             let answer = server.clone().answer(request.map(|body| body.map_err(BoxError::from).boxed_unsync()));
             async move { Ok::<_, Infallible>(answer.await) }
@@ -160,7 +162,8 @@ async fn held_requests_leave_with_other_output_at_their_time_or_when_one_is_canc
     let server = Server::new();
     let client = client_of(&server);
     let held = |path, wait| Outgoing { held_until: Some(Instant::now() + wait), ..post(path, content(10)) };
-    let (long, short) = (Duration::from_secs(3_600), Duration::from_millis(1));
+    let long = Duration::from_secs(3_600);
+    let short = Duration::from_millis(1);
     // Lets the tasks of this thread run until they have nothing to do.
     let settle = async || {
         for _ in 0..100 {

@@ -35,7 +35,8 @@ impl Wake for WakeFlag {
 #[tokio::test]
 async fn combined_output_wakes_the_driver_after_the_other_tasks_of_the_thread() {
     combine_writes();
-    let (shared, driver) = (Shared::new(Role::Client, SETTINGS), Arc::new(WakeFlag::default()));
+    let shared = Shared::new(Role::Client, SETTINGS);
+    let driver = Arc::new(WakeFlag::default());
     // The preface is in the output.
     shared.with(|state| state.driver = Some(driver.clone().into()));
     assert!(!driver.0.load(Ordering::Relaxed));

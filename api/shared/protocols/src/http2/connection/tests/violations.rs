@@ -58,7 +58,8 @@ impl End {
     /// Takes the output, and returns the codes of its RST_STREAM frames.
     fn resets(&self) -> Vec<u8> {
         let output = self.shared.with(State::take_output);
-        let (mut rest, mut codes) = (&output[..], Vec::new());
+        let mut rest = &output[..];
+        let mut codes = Vec::new();
         while let Some(head) = Head::read(rest) {
             codes.extend((head.kind == kind::RST_STREAM).then(|| rest[HEAD + 3]));
             rest = &rest[HEAD + head.length..];
@@ -75,7 +76,8 @@ impl End {
 
 #[test]
 fn violations_end_the_connection() {
-    let (open, unfinished) = (get_with(1, &[]), frame(kind::HEADERS, 0, 1, &[]));
+    let open = get_with(1, &[]);
+    let unfinished = frame(kind::HEADERS, 0, 1, &[]);
     let full = frame(kind::DATA, 0, 1, &[0; 16_000]).repeat(4);
     let fill = |stream: u32| [get_with(stream, &[]), frame(kind::DATA, 0, stream, &[0; 16_000]).repeat(4)].concat();
     let cases = [

@@ -22,8 +22,9 @@ pub fn pod_amount(spec: &Value, side: &str, resource: &str) -> i64 {
         items(&spec[list]).iter().filter_map(|one| serde_json::from_value(view(one)).ok()).collect()
     };
     let map = |value: &Value| StringMap::deserialize(value).unwrap_or_default();
-    let (main, init, pod_level) =
-        (containers("containers"), containers("initContainers"), map(&spec["resources"][side]));
+    let main = containers("containers");
+    let init = containers("initContainers");
+    let pod_level = map(&spec["resources"][side]);
     let with = |overhead: &StringMap| {
         let pod = PodRequests { containers: &main, init_containers: &init, pod_level: &pod_level, overhead };
         if resource == "cpu" { pod.millis(resource) } else { pod.units(resource) }

@@ -19,7 +19,8 @@ const LISTS: &[[&str; 3]] = &[
 pub fn html(fields: &Fields, pod: &Value, spec: &mut Value, status: &mut Value) -> Markup {
     let mut panels = Vec::new();
     for [list, statuses, role] in LISTS {
-        let (containers, statuses) = (take(spec, list), take(status, statuses));
+        let containers = take(spec, list);
+        let statuses = take(status, statuses);
         for container in items(&containers).iter().filter(|container| container.is_object()) {
             let status = items(&statuses).iter().find(|status| status["name"] == container["name"]);
             panels.push(panel(fields, pod, role, container.clone(), status.cloned().unwrap_or_default()));
@@ -29,8 +30,11 @@ pub fn html(fields: &Fields, pod: &Value, spec: &mut Value, status: &mut Value) 
 }
 
 fn panel(fields: &Fields, pod: &Value, role: &str, mut spec: Value, mut status: Value) -> Markup {
-    let (name, image, resources) = (take(&mut spec, "name"), take(&mut spec, "image"), take(&mut spec, "resources"));
-    let (variables, mark) = (take(&mut spec, "env"), state(&status));
+    let name = take(&mut spec, "name");
+    let image = take(&mut spec, "image");
+    let resources = take(&mut spec, "resources");
+    let variables = take(&mut spec, "env");
+    let mark = state(&status);
     let mut lines = Vec::new();
     for (field, label) in [("command", "Command"), ("args", "Arguments")] {
         lines.push((label, words(&take(&mut spec, field))));
@@ -116,7 +120,8 @@ fn probe(probe: &Value) -> String {
 /// Where the value of a variable comes from.
 fn source(fields: &Fields, pod: &Value, from: &Value) -> Markup {
     let Some((kind, of)) = entries(from).next() else { return html! {} };
-    let (name, path) = (text(of, "name"), text(of, "fieldPath"));
+    let name = text(of, "name");
+    let path = text(of, "fieldPath");
     let (parent, key) =
         path.split_once("['").map_or((path, None), |(parent, key)| (parent, Some(key.trim_end_matches("']"))));
     let resolved = parent.split('.').chain(key).fold(pod, |value, name| &value[name]);

@@ -52,7 +52,8 @@ fn section(title: &str, found: &Found, content: Markup) -> Markup {
 }
 
 async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
-    let (request, name) = (subject.request, escape(subject.name));
+    let request = subject.request;
+    let name = escape(subject.name);
     let allocation = allocation::html(subject).await;
     let lease = request
         .account
@@ -189,7 +190,8 @@ async fn jobs(subject: &Subject<'_>) -> Markup {
     else {
         return html! {};
     };
-    let (jobs, uid) = (table.read(), text(&subject.object["metadata"], "uid"));
+    let jobs = table.read();
+    let uid = text(&subject.object["metadata"], "uid");
     let rows: Vec<_> = jobs
         .in_namespace(subject.namespace)
         .filter(|row| row.owner.as_ref().is_some_and(|owner| owner.uid == uid))

@@ -43,7 +43,8 @@ fn mentions(value: &Value, fields: &[&str], name: &str) -> bool {
 pub async fn html(request: &Request, resource: &Resource, objects: &[Value]) -> Option<Markup> {
     let fields = fields(resource)?;
     let namespaces: BTreeSet<&str> = objects.iter().map(|object| text(&object["metadata"], "namespace")).collect();
-    let (mut users, mut missing) = (Vec::new(), None);
+    let mut users = Vec::new();
+    let mut missing = None;
     for namespace in namespaces {
         let pods = lookup::list(request, "", "pods", namespace, "").await;
         missing = missing.or(pods.gap);

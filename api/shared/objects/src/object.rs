@@ -87,14 +87,14 @@ macro_rules! implement_object {
             impl<$($parameter)?> Clone for $type {
                 #[inline]
                 fn clone(&self) -> Self {
-                    Self::from(self.0.clone())
+                    <Self as From<Value>>::from(self.0.clone())
                 }
             }
 
             impl<$($parameter)?> Default for $type {
                 #[inline]
                 fn default() -> Self {
-                    Self::from(Value::Null)
+                    <Self as From<Value>>::from(Value::Null)
                 }
             }
 
@@ -120,7 +120,7 @@ macro_rules! implement_object {
 
             impl<'de, $($parameter)?> serde::Deserialize<'de> for $type {
                 fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> ::std::result::Result<Self, D::Error> {
-                    <Value as serde::Deserialize>::deserialize(deserializer).map(Self::from)
+                    <Value as serde::Deserialize>::deserialize(deserializer).map(<Self as From<Value>>::from)
                 }
             }
         };

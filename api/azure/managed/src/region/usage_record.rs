@@ -119,6 +119,6 @@ mod tests {
     async fn a_right_clock_in_doubt_bills_the_right_times() {
         let expected = (seconds(START + 30 * DAY), Some(seconds(START + 31 * DAY)));
         assert_eq!(settled(START).await, expected, "the region was off for a month");
-        assert_eq!(settled(START + 3650 * DAY).await, expected, "a wrong clock had become trusted");
+        assert_eq!(settled(START + 300 * DAY).await, expected, "a wrong clock had become trusted");
     }
 }

@@ -1,4 +1,4 @@
-# `make run` starts a cluster; `make install` installs the program; `make test` runs all tests. Each first installs and
+# `make run` starts a cluster; `make install` installs the program; `make test` runs the quick tests. Each first installs and
 # compiles what is missing. Compiled files are outside the clone, so that a fresh clone finds the dependencies that an
 # earlier one compiled. Our own crates are not shared (.ci/share-target).
 #
@@ -33,7 +33,7 @@ export KELSON_TEST_KUBE_APISERVER = $(wildcard $(PEERS)/kube-apiserver)
 export KELSON_TEST_PEERS = $(wildcard $(PEERS))
 export KELSON_TEST_AXE = $(wildcard $(PEERS)/axe/node_modules/axe-core/axe.min.js)
 
-.PHONY: run build test lint generate setup share-target peers
+.PHONY: run build test lint generate setup share-target peers etcd-peers
 
 run: build ## a cluster of 100 nodes; ARGS="--nodes 1000" and so on are passed on
 	@$(CARGO_TARGET_DIR)/debug/kelson dev $(ARGS)
@@ -95,38 +95,59 @@ envtest-controllers: build ## a suite of controller-runtime's envtest, with and 
 	@eval "$$("$(CARGO_TARGET_DIR)/debug/kelson" envtest "$(CACHE)/envtest-debug")" && cd tests/peers/envtest && \
 		KELSON_ENVTEST=all go test -count=1 -run WithControllers . && KELSON_ENVTEST= go test -count=1 -run Default .
 
-test: setup ## all tests, or some: make test ARGS="--test all killed_at_random -- --nocapture"
-	@$(MAKE) --no-print-directory -j2 peers $(if $(ARGS),,test-programs)
-	@$(MAKE) --no-print-directory $(if $(ARGS),cargo-test,-j2 -k cargo-test background-tests)
-	@$(if $(ARGS),,$(if $(wildcard $(PEERS)/e2e.test),$(CONFORMANCE) "$(CACHE)/conformance-sample" --sample))
-	@$(if $(ARGS),,$(MAKE) --no-print-directory differential-sample)
+.PHONY: test-long test-slow test-programs quick-tier long-tier cargo-test
+test: setup ## the quick tier of the tests, or any by name: make test ARGS="--test all killed_at_random -- --nocapture"
+	@$(MAKE) --no-print-directory -j2 $(if $(ARGS),peers,etcd-peers test-programs)
+	@$(MAKE) --no-print-directory $(if $(ARGS),cargo-test,quick-tier suites-test)
+
+test-long: ## the tests that `make test` leaves out, with Kubernetes' own programs
+	@bash .ci/kubernetes "$(PEERS)" kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy e2e.test \
+		containerd containerd-shim-runc-v2 ctr coredns
+	@$(MAKE) --no-print-directory test-slow
+
+test-slow: setup ## the same without building Kubernetes' programs; tests that need a missing one are skipped
+	@for program in chromium npm; do command -v $$program >/dev/null || bash .ci/packages $$program; done
+	@$(MAKE) --no-print-directory -j2 peers test-programs
+	@$(MAKE) --no-print-directory -k long-tier doc-tests sim-test loom fuzz-lint differential-sample conformance-sample
 
 # The real programs are built at the same time, because the last crates leave one core idle.
-.PHONY: test-programs cargo-test
 test-programs:
-	@echo "compiling kelson and its tests (a first build takes about 12 minutes on two cores)"
-	@cargo test --workspace --no-run
+	@echo "compiling kelson and its tests"
+	@cargo build --workspace --tests --locked
 
-# Made by a second make, so that the variables above see the programs that the first one built.
+# These are made by a second make, so that the variables above see the programs that the first one built. The quick
+# tier has etcd's programs and kubectl only, also where the others have been built.
+quick-tier:
+	@KELSON_TEST_PEERS= KELSON_TEST_AXE= KELSON_TEST_KUBE_APISERVER= bash .ci/test "$(CACHE)/nextest" quick
+
+long-tier:
+	@bash .ci/test "$(CACHE)/nextest" long
+
 cargo-test:
-	@cargo test $(or $(ARGS),--workspace --no-fail-fast)
+	@cargo test $(ARGS)
 
-# These tests have no deadlines, so they use the time in which the others wait. Their output follows in one piece.
-.PHONY: background-tests
-background-tests:
-	@output=$$(MAKEFLAGS= nice -n 19 make --no-print-directory suites-test sim-test loom 2>&1); status=$$?; echo "$$output"; exit $$status
+.PHONY: doc-tests fuzz-lint conformance-sample
+doc-tests:
+	@cargo test -q --workspace --doc --locked
+
+# The targets have a workspace of their own, for which the crates below them are checked once more.
+fuzz-lint:
+	cargo clippy --manifest-path fuzz/Cargo.toml --locked -- -D warnings
+
+conformance-sample:
+	@$(if $(wildcard $(PEERS)/e2e.test),$(CONFORMANCE) "$(CACHE)/conformance-sample" --sample,\
+		echo "SKIPPED: the sample of the conformance tests needs e2e.test")
 
 .PHONY: fuzz
 fuzz: setup ## libFuzzer for a while on each target: make fuzz SECONDS=600 TARGETS="engine record"
 	@bash tests/suites/fuzz.sh "$(or $(SECONDS),60)" "$(CACHE)/fuzz" $(TARGETS)
 
-# `make lint` only compiles them, and `make test` then finds them compiled.
+LOOM := CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/loom RUSTFLAGS="--cfg loom"
 .PHONY: loom
 loom: setup ## the interleavings of the lock-free parts, in a target folder of their own
 	@echo "the loom tests of the lock-free parts (compiles for about a minute the first time)"
-	@CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/loom RUSTFLAGS="--cfg loom" CARGO_PROFILE_DEV_OPT_LEVEL=2 \
-		cargo test -q -p kelson-engine -p kelson-sched --lib loom $(LOOM_FLAGS)
-	@cargo test -q -p kelson-raft --features loom --lib loom $(LOOM_FLAGS)
+	@$(LOOM) CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo test -q -p kelson-engine -p kelson-sched --lib loom
+	@cargo test -q -p kelson-raft --features loom --lib loom
 
 .PHONY: bench
 bench: PROFILE = dist
@@ -245,13 +266,16 @@ sim-test: share-target
 lint: setup ## format, clippy, scripts, dependencies and generated files, on all code including tests
 	@bash .ci/lint-scripts "$(CACHE)/lint"
 	@bash .ci/lint-action "$(CACHE)/actionlint"
-	@bash .ci/deny "$(CACHE)/deny"
+	@bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0
+	@"$(CACHE)/deny/bin/cargo-deny" --locked --workspace --log-level error check licenses sources bans
 	@bash .ci/generated
 	cargo fmt --all --check
 	$(SIM) fmt --check
+	cargo fmt --manifest-path fuzz/Cargo.toml --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	$(SIM) clippy --locked --all-targets -- -D warnings
-	@$(MAKE) --no-print-directory loom LOOM_FLAGS=--no-run
+	$(LOOM) cargo check -q -p kelson-engine -p kelson-sched --lib --profile test --locked
+	cargo check -q -p kelson-raft --features loom --lib --profile test --locked
 
 generate: ## writes the schemas and the list of kinds from Kubernetes' modules; needs Go
 	@bash .ci/python-tools "$(CACHE)/lint"
@@ -265,3 +289,6 @@ setup: share-target
 
 peers:
 	@bash .ci/peers "$(PEERS)"
+
+etcd-peers:
+	@bash .ci/peers "$(PEERS)" etcd

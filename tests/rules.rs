@@ -69,6 +69,12 @@ const PEOPLE: &[&str] = &["who", "whom", "told", "tells", "somebody", "nobody"];
 /// The only file of each test folder that may sleep. It has the helpers that poll with a deadline.
 const MAY_SLEEP: &str = "/poll.rs";
 
+/// Most lookups of the form `value["field"]` in 1,000 lines of the product. Fields are read through `kelson_objects`.
+const MAX_LOOKUPS: usize = 2;
+
+/// Crates that handle objects of any kind through their schemas, and so need lookups.
+const GENERIC: &[&str] = &["api/kubernetes/apiserver/", "api/kubernetes/schema/"];
+
 /// Paths of all tracked files. Empty outside a git checkout, such as in a source archive.
 pub fn tracked() -> Vec<String> {
     let output = Command::new("git").args(["ls-files", "-z"]).output();
@@ -152,6 +158,33 @@ fn sources_keep_the_house_rules() {
         }
     }
     assert_eq!(found, Vec::<String>::new());
+}
+
+/// The lines of a source file before its inline tests, and the lookups by a literal name in them.
+fn lines_and_lookups(text: &str) -> (usize, usize) {
+    let lines: Vec<&str> = text.lines().collect();
+    let tests = lines.windows(2).position(|pair| pair[0] == "#[cfg(test)]" && pair[1].ends_with('{'));
+    let code = &lines[..tests.unwrap_or(lines.len())];
+
+    let lookup = regex::Regex::new(r#"[\w\])?]\[""#).expect("a valid pattern");
+    (code.len(), code.iter().map(|line| lookup.find_iter(line).count()).sum())
+}
+
+#[test]
+fn fields_are_read_through_types() {
+    let is_test = |path: &str| path.split(['/', '.']).any(|part| part == "tests" || part == "fuzz");
+    let is_generic = |path: &str| GENERIC.iter().any(|folder| path.starts_with(folder));
+    let mut paths = tracked();
+    paths.retain(|path| path.ends_with(".rs") && path != BINDINGS && !is_test(path) && !is_generic(path));
+
+    let read = |path: &String| lines_and_lookups(&std::fs::read_to_string(path).expect("a source file"));
+    let counts: Vec<(usize, usize)> = paths.iter().map(read).collect();
+    let lines: usize = counts.iter().map(|(lines, _)| lines).sum();
+    let lookups: usize = counts.iter().map(|(_, lookups)| lookups).sum();
+    assert!(lookups * 1000 <= lines * MAX_LOOKUPS, "{lookups} lookups in {lines} lines; use kelson_objects");
+
+    let planted = "let a = [\"a\"];\npod[\"spec\"][\"a\"]\n#[cfg(test)]\nmod tests {\npod[\"spec\"]";
+    assert_eq!(lines_and_lookups(planted), (2, 2));
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! The one way in which a test skips what a machine cannot run.
 //!
-//! A skipped test passes and prints a line that starts with `SKIPPED`. With the variable `CI` set it fails, unless
-//! `excused.txt` lists it.
+//! A skipped test passes and prints a line that starts with `SKIPPED`. The line is also appended to the file that
+//! `KELSON_TEST_SKIPS` names. With the variable `CI` set the test fails, unless `excused.txt` lists it.
 
+use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -21,8 +22,14 @@ pub fn skip(what: &str, missing: &str) {
     let report = format!("{test}: {what} needs {missing} (see docs/testing.md)");
     assert!(excuse.is_some() || variable("CI").is_none(), "{report}, and tests/skip/excused.txt does not excuse that");
     let excuse = excuse.map(|reason| format!("; excused: {reason}")).unwrap_or_default();
+    let line = format!("SKIPPED: {report}{excuse}\n");
+
     // The test harness would hide `eprintln!` of a passing test.
-    let _ = std::io::stderr().write_all(format!("SKIPPED: {report}{excuse}\n").as_bytes());
+    let _ = std::io::stderr().write_all(line.as_bytes());
+    if let Some(path) = variable("KELSON_TEST_SKIPS") {
+        let file = OpenOptions::new().append(true).open(path);
+        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the list of skips can be written");
+    }
 }
 
 /// The path in an environment variable. Skips `what` if the variable is unset or empty.
@@ -82,14 +89,19 @@ mod tests {
             return assert_eq!(peer(PROGRAM, "a comparison"), None);
         }
         let test = "tests::a_missing_program_is_printed_and_fails_in_ci";
+        let list = std::env::temp_dir().join(format!("kelson-skips-{}", std::process::id()));
+        std::fs::write(&list, "").expect("a temporary file");
         let run = |ci| {
             let mut child = Command::new(std::env::current_exe().expect("the test has a path"));
-            child.args(["--exact", test]).env(PROGRAM, "").env("CI", ci).output().expect("the test starts")
+            child.args(["--exact", test]).env(PROGRAM, "").env("CI", ci).env("KELSON_TEST_SKIPS", &list);
+            child.output().expect("the test starts")
         };
         let local = run("");
         let in_ci = run("true");
         let printed = String::from_utf8_lossy(&local.stderr);
         assert!(local.status.success() && printed.starts_with(&format!("SKIPPED: {test}: ")), "{local:?}");
         assert!(!in_ci.status.success(), "{in_ci:?}");
+        assert_eq!(std::fs::read_to_string(&list).expect("the list of skips"), printed);
+        std::fs::remove_file(list).expect("the list of skips");
     }
 }

@@ -119,6 +119,15 @@ async fn an_option_that_would_be_ignored_is_refused_before_any_change() {
 }
 
 #[tokio::test]
+async fn providers_are_listed_with_the_selection_that_the_azure_cli_sends() {
+    let api = Api::start().await;
+
+    let providers = api.get("/providers?$select=namespace,registrationstate").await;
+
+    assert!(column(&providers, "namespace").contains("Microsoft.ContainerService"), "{providers}");
+}
+
+#[tokio::test]
 async fn a_type_that_its_provider_lacks_is_refused() {
     let api = Api::start().await;
     let body = || json!({"location": "eastus"});

@@ -61,8 +61,9 @@ fn accepted_by_resource_manager(method: &Method, kind: &str, is_list: bool) -> A
         // A region has no extended locations, and its providers no aliases and no metadata.
         ("GET", "compute", "skus") => filtered_by(&lists::SKUS, &[("includeExtendedLocations", BOOLEAN)]),
         ("GET", "resources", "subscriptions/locations") => only(&[("includeExtendedLocations", BOOLEAN)]),
+        // The Azure CLI selects fields of providers, which are always returned whole.
         ("GET", "resources", "subscriptions/providers") | ("GET", _, "") => {
-            only(&[("$expand", &["resourcetypes/aliases", "metadata"])])
+            only(&[("$expand", &["resourcetypes/aliases", "metadata"]), ("$select", ANY)])
         }
         ("GET", "kelson.billing", "invoices") => only(&[("forecast", BOOLEAN)]),
         // Kubeconfigs with Entra ID login always have an exec plugin: kubectl has dropped the format `azure`.

@@ -269,6 +269,7 @@ lint: setup ## format, clippy, scripts, dependencies and generated files, on all
 	@bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0
 	@"$(CACHE)/deny/bin/cargo-deny" --locked --workspace --log-level error check licenses sources bans
 	@bash .ci/generated
+	@$(MAKE) --no-print-directory manual
 	cargo fmt --all --check
 	$(SIM) fmt --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
@@ -276,6 +277,10 @@ lint: setup ## format, clippy, scripts, dependencies and generated files, on all
 	$(SIM) clippy --locked --all-targets -- -D warnings
 	$(LOOM) cargo check -q -p kelson-engine -p kelson-sched --lib --profile test --locked
 	cargo check -q -p kelson-raft --features loom --lib --profile test --locked
+
+.PHONY: manual
+manual: ## builds the manual into the cache, and checks its links
+	@bash .ci/manual "$(CACHE)/manual"
 
 generate: ## writes the schemas and the list of kinds from Kubernetes' modules; needs Go
 	@bash .ci/python-tools "$(CACHE)/lint"

@@ -47,6 +47,11 @@ fn a_workload_is_tested_on_a_named_cluster() {
 }
 
 #[test]
+fn a_cluster_of_servers_is_set_up() {
+    follow(&User::new(), "server");
+}
+
+#[test]
 fn etcd_and_the_control_plane_are_replaced() {
     let user = User::new();
     for name in ["etcd", "etcdctl", "etcdutl"] {

@@ -2,13 +2,16 @@
 
 use std::path::Path;
 
+use kelson_objects::core::{Container, EnvVar, PodSpec, PodTemplateSpec};
+use kelson_objects::meta::ObjectMeta;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
 use crate::error::ComposeError;
-use crate::field::{Field, split_pair};
+use crate::field::{Field, split_pair, texts};
 use crate::names::{SERVICE_LABEL, STACK_LABEL, dns_label};
-use crate::ports::{Port, container_ports};
+use crate::ports::{Port, add_ports};
+use crate::schema::{Device, EnvFile, Resource, Service};
 
 /// Templates of Swarm whose value a pod knows, too.
 const TEMPLATES: &[(&str, &str)] = &[
@@ -19,66 +22,64 @@ const TEMPLATES: &[(&str, &str)] = &[
 ];
 
 /// A word as Kubernetes hands it on: `$(NAME)` would be a variable.
-pub fn literal(word: &str) -> String {
+fn literal(word: &str) -> String {
     word.replace("$(", "$$(")
 }
 
 impl Converter<'_> {
     /// The template of the pods, and ConfigMaps for files that it mounts.
-    pub fn pod(&self, name: &str, service: &Field, ports: &[Port]) -> Result<(Json, Vec<Json>), ComposeError> {
-        let image = service.get("image").ok_or_else(|| service.error("needs an image; build alone is not enough"))?;
-        let mut container = json!({"name": name, "image": image.text()?});
-        for (key, target) in [("entrypoint", "command"), ("command", "args")] {
-            if let Some(field) = service.get(key) {
-                let words: Vec<String> = field.words()?.iter().map(|word| literal(word)).collect();
-                container[target] = words.into();
-            }
-        }
-        if let Some(folder) = service.get("working_dir") {
-            container["workingDir"] = folder.text()?.into();
-        }
-        for (key, target) in [("tty", "tty"), ("stdin_open", "stdin")] {
-            if service.is_on(key)? {
-                container[target] = true.into();
-            }
-        }
-        if let Some(policy) = service.get("pull_policy") {
-            match policy.text()? {
-                "always" => container["imagePullPolicy"] = "Always".into(),
-                "never" => container["imagePullPolicy"] = "Never".into(),
-                "missing" | "if_not_present" => container["imagePullPolicy"] = "IfNotPresent".into(),
-                other => self.note_at(&policy, format!("{other} has no equivalent")),
-            }
-        }
-        let environment = self.environment(service)?;
-        if !environment.is_empty() {
-            container["env"] = environment.into();
-        }
-        if !ports.is_empty() {
-            container["ports"] = container_ports(ports).into();
-        }
-        self.probes(service, &mut container)?;
+    pub fn pod(
+        &self,
+        name: &str,
+        service: &Service,
+        ports: &[Port],
+    ) -> Result<(PodTemplateSpec, Vec<Json>), ComposeError> {
+        let image =
+            service.image().present().ok_or_else(|| service.error("needs an image; build alone is not enough"))?;
+        let mut container = Container::from(json!({"name": name, "image": image.text()?}));
+        self.process(service, &mut container)?;
+        self.environment(service, &mut container)?;
+        add_ports(&mut container, ports);
+        self.probes(&service.healthcheck(), &mut container)?;
         self.resources(service, &mut container)?;
-        let mut pod = json!({"enableServiceLinks": false});
+
+        let mut pod = PodSpec::from(json!({"enableServiceLinks": false}));
         self.security(service, &mut container, &mut pod)?;
-        let (volumes, mounts, files) = self.volumes(name, service)?;
-        if !volumes.is_empty() {
-            pod["volumes"] = volumes.into();
-            container["volumeMounts"] = mounts.into();
-        }
+        let files = self.volumes(name, service, &mut container, &mut pod)?;
         self.host(service, &mut pod)?;
-        pod["containers"] = json!([container]);
-        let mut metadata = json!({"labels": {STACK_LABEL: self.options.stack, SERVICE_LABEL: name}});
-        if let Some(annotations) = self.annotations(service.get("labels"))? {
-            metadata["annotations"] = annotations;
-        }
-        Ok((json!({"metadata": metadata, "spec": pod}), files))
+        pod.containers_mut().push(container);
+
+        let mut metadata = ObjectMeta::from(json!({"labels": {STACK_LABEL: self.options.stack, SERVICE_LABEL: name}}));
+        self.annotate(&service.labels(), &mut metadata)?;
+        Ok((json!({"metadata": metadata, "spec": pod}).into(), files))
     }
 
-    /// Docker's labels hold values that labels of Kubernetes may not have.
-    pub fn annotations(&self, labels: Option<Field>) -> Result<Option<Json>, ComposeError> {
-        let Some(labels) = labels else { return Ok(None) };
-        let mut annotations = serde_json::Map::new();
+    /// What the container runs, and when its image is pulled.
+    fn process(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+        if let Some(entrypoint) = service.entrypoint().present() {
+            *container.command_mut() = entrypoint.words()?.iter().map(|word| literal(word)).collect();
+        }
+        if let Some(command) = service.command().present() {
+            *container.args_mut() = command.words()?.iter().map(|word| literal(word)).collect();
+        }
+        if let Some(folder) = service.working_dir().present() {
+            container.set_working_dir(folder.text()?);
+        }
+        container.set_tty(service.tty().is_on()?.then_some(true));
+        container.set_stdin(service.stdin_open().is_on()?.then_some(true));
+
+        let Some(policy) = service.pull_policy().present() else { return Ok(()) };
+        match policy.text()? {
+            "always" => container.set_image_pull_policy("Always"),
+            "never" => container.set_image_pull_policy("Never"),
+            "missing" | "if_not_present" => container.set_image_pull_policy("IfNotPresent"),
+            other => self.note_at(&policy, format!("{other} has no equivalent")),
+        }
+        Ok(())
+    }
+
+    /// Adds Docker's labels as annotations: they hold values that labels of Kubernetes may not have.
+    pub fn annotate(&self, labels: &Field, metadata: &mut ObjectMeta) -> Result<(), ComposeError> {
         for (key, value) in labels.pairs()? {
             let (prefix, name) = key.rsplit_once('/').unwrap_or(("", &key));
             let is_legal = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_' | '.');
@@ -87,178 +88,184 @@ impl Converter<'_> {
             let is_prefix =
                 prefix.is_empty() && !key.starts_with('/') || prefix == dns_label(prefix) && !prefix.is_empty();
             if !(is_name && is_prefix && is_edge(name.chars().next()) && is_edge(name.chars().next_back())) {
-                self.note_at(&labels, format!("{key} is left out: Kubernetes does not allow it as a name"));
+                self.note_at(labels, format!("{key} is left out: Kubernetes does not allow it as a name"));
                 continue;
             }
-            annotations.insert(key, value.unwrap_or_default().into());
+            metadata.annotations_mut().insert(key, value.unwrap_or_default());
         }
-        Ok((!annotations.is_empty()).then_some(annotations.into()))
+        Ok(())
     }
 
     /// `env_file` first; `environment` wins.
-    fn environment(&self, service: &Field) -> Result<Vec<Json>, ComposeError> {
+    fn environment(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
         let mut pairs: Vec<(String, Option<String>)> = Vec::new();
-        for file in service.get("env_file").map_or(Ok(Vec::new()), |file| file.items_or_one())? {
-            let path = file.get("path").unwrap_or_else(|| file.clone());
+        for file in service.env_file().items_or_one()?.into_iter().map(EnvFile) {
+            let path = file.path().or(file.0.clone());
             let name = path.text()?;
             let content = match (self.options.read)(Path::new(name)) {
-                Err(_) if matches!(file.get("required").map(|required| required.flag()), Some(Ok(false))) => continue,
+                Err(_) if file.required().present().is_some_and(|required| required.is_on() == Ok(false)) => continue,
                 read => read.map_err(|error| path.error(format!("{name}: {error}")))?,
             };
             let text = kelson_common::text::decode(&content).map_err(|why| path.error(format!("{name}: {why}")))?;
             pairs.extend(env_file(&text));
         }
-        if let Some(environment) = service.get("environment") {
-            pairs.extend(environment.pairs()?);
-        }
-        let mut variables: Vec<Json> = Vec::new();
+        pairs.extend(service.environment().pairs()?);
+
         for (name, value) in pairs {
             // A bare name takes the value of the caller, and is left out if there is none.
             let Some(value) = value.or_else(|| (self.options.environment)(&name)) else { continue };
             let template = TEMPLATES.iter().find(|(template, _)| *template == value);
-            let variable = match template {
+            let variable = EnvVar::from(match template {
                 Some((_, field)) => json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}}),
                 None => json!({"name": name, "value": literal(&value)}),
-            };
+            });
             if template.is_none() && value.contains("{{.") {
                 self.note_at(service, format!("the template in {name} is not filled in"));
             }
-            match variables.iter_mut().find(|known| known["name"] == *name) {
+            let known = container.env_mut().iter_mut().find(|known| known.name() == name);
+            match known {
                 Some(known) => *known = variable,
-                None => variables.push(variable),
-            }
-        }
-        Ok(variables)
-    }
-
-    /// `deploy.resources`, and the older keys of the service itself.
-    fn resources(&self, service: &Field, container: &mut Json) -> Result<(), ComposeError> {
-        let resources = service.get("deploy").and_then(|deploy| deploy.get("resources"));
-        for (part, target, old) in
-            [("limits", "limits", ["cpus", "mem_limit"]), ("reservations", "requests", ["", "mem_reservation"])]
-        {
-            let part = resources.as_ref().and_then(|resources| resources.get(part));
-            if let Some(part) = &part {
-                part.check_keys(&["cpus", "memory", "pids", "devices", "generic_resources"])?;
-            }
-            let find = |key: &str, old: &str| part.as_ref().and_then(|part| part.get(key)).or_else(|| service.get(old));
-            if let Some(cpus) = find("cpus", old[0]) {
-                let count: f64 = cpus.number()?;
-                if !(0.0..1e6).contains(&count) {
-                    return Err(cpus.error(format!("{count} is no number of CPUs")));
-                }
-                container["resources"][target]["cpu"] = format!("{}m", (count * 1000.0).round()).into();
-            }
-            if let Some(memory) = find("memory", old[1]) {
-                container["resources"][target]["memory"] = quantity(memory.bytes()?).into();
-            }
-            let devices = part.as_ref().and_then(|part| part.get("devices"));
-            for device in devices.map_or(Ok(Vec::new()), |devices| devices.items())? {
-                let count = device.get("count").map_or(Ok("1"), |count| count.text())?;
-                let is_gpu = device.get("driver").is_none_or(|driver| driver.text() == Ok("nvidia"));
-                if !is_gpu {
-                    self.note_at(&device, "only nvidia devices have an equivalent");
-                    continue;
-                }
-                if count == "all" {
-                    self.note_at(&device, "all GPUs of a node cannot be asked for; the service gets one");
-                }
-                container["resources"]["limits"]["nvidia.com/gpu"] = if count == "all" { "1" } else { count }.into();
+                None => container.env_mut().push(variable),
             }
         }
         Ok(())
     }
 
-    fn security(&self, service: &Field, container: &mut Json, pod: &mut Json) -> Result<(), ComposeError> {
+    /// `deploy.resources`, and the older keys of the service itself.
+    fn resources(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+        let resources = service.deploy().resources();
+        let limits = resources.limits();
+        limits.check_keys(Resource::KEYS)?;
+        for (name, amount) in amounts(&limits.cpus().or(service.cpus()), &limits.memory().or(service.mem_limit()))? {
+            container.resources_mut().limits_mut().insert(name, amount);
+        }
+        self.devices(&limits, container)?;
+
+        let reserved = resources.reservations();
+        reserved.check_keys(Resource::KEYS)?;
+        for (name, amount) in amounts(&reserved.cpus(), &reserved.memory().or(service.mem_reservation()))? {
+            container.resources_mut().requests_mut().insert(name, amount);
+        }
+        self.devices(&reserved, container)
+    }
+
+    fn devices(&self, resource: &Resource, container: &mut Container) -> Result<(), ComposeError> {
+        for device in resource.devices().items()?.into_iter().map(Device) {
+            let count = device.count().text_or("1")?;
+            if device.driver().text_or("nvidia") != Ok("nvidia") {
+                self.note_at(&device, "only nvidia devices have an equivalent");
+                continue;
+            }
+            if count == "all" {
+                self.note_at(&device, "all GPUs of a node cannot be asked for; the service gets one");
+            }
+            container.resources_mut().limits_mut().insert("nvidia.com/gpu", if count == "all" { "1" } else { count });
+        }
+        Ok(())
+    }
+
+    fn security(&self, service: &Service, container: &mut Container, pod: &mut PodSpec) -> Result<(), ComposeError> {
         self.confine(service, container)?;
-        for (key, target) in [("read_only", "readOnlyRootFilesystem"), ("privileged", "privileged")] {
-            if service.is_on(key)? {
-                container["securityContext"][target] = true.into();
-            }
+        if service.read_only().is_on()? {
+            container.security_context_mut().set_read_only_root_filesystem(true);
         }
-        for (key, target) in [("cap_add", "add"), ("cap_drop", "drop")] {
-            if let Some(list) = service.get(key) {
-                let names =
-                    list.items()?.into_iter().map(|item| Ok(item.text()?.trim_start_matches("CAP_").to_owned()));
-                container["securityContext"]["capabilities"][target] = names.collect::<Result<Vec<_>, _>>()?.into();
-            }
+        if service.privileged().is_on()? {
+            container.security_context_mut().set_privileged(true);
         }
-        if let Some(sysctls) = service.get("sysctls") {
+
+        let capabilities = |list: Field| {
+            let names = texts(&list.items()?)?;
+            Ok::<_, ComposeError>(names.iter().map(|name| name.trim_start_matches("CAP_")).collect::<Json>().into())
+        };
+        if let Some(added) = service.cap_add().present() {
+            *container.security_context_mut().capabilities_mut().add_mut() = capabilities(added)?;
+        }
+        if let Some(dropped) = service.cap_drop().present() {
+            *container.security_context_mut().capabilities_mut().drop_mut() = capabilities(dropped)?;
+        }
+
+        if let Some(sysctls) = service.sysctls().present() {
             let pairs = sysctls.pairs()?.into_iter();
-            let list: Vec<Json> =
-                pairs.map(|(name, value)| json!({"name": name, "value": value.unwrap_or_default()})).collect();
-            pod["securityContext"]["sysctls"] = list.into();
+            let sysctls = pairs.map(|(name, value)| json!({"name": name, "value": value.unwrap_or_default()}));
+            *pod.security_context_mut().sysctls_mut() = sysctls.collect();
         }
-        if let Some(groups) = service.get("group_add") {
-            let mut ids = Vec::new();
-            let mut names = Vec::new();
-            for group in groups.items()? {
-                group.number::<u32>().map_or_else(|_| names.push(group.path.clone()), |id| ids.push(id));
-            }
-            if !names.is_empty() {
+        if let Some(groups) = service.group_add().present() {
+            let ids: Vec<Option<u32>> = groups.items()?.iter().map(|group| group.number().ok()).collect();
+            if ids.contains(&None) {
                 self.note_at(&groups, "Kubernetes takes groups by their numbers");
             }
-            pod["securityContext"]["supplementalGroups"] = ids.into();
+            *pod.security_context_mut().supplemental_groups_mut() = ids.into_iter().flatten().collect();
         }
         Ok(())
     }
 
     /// Names, addresses and namespaces of the pod.
-    fn host(&self, service: &Field, pod: &mut Json) -> Result<(), ComposeError> {
-        if let Some(hostname) = service.get("hostname") {
+    fn host(&self, service: &Service, pod: &mut PodSpec) -> Result<(), ComposeError> {
+        if let Some(hostname) = service.hostname().present() {
             let text = hostname.text()?;
             if text == dns_label(text) {
-                pod["hostname"] = text.into();
+                pod.set_hostname(text);
             } else {
                 self.note_at(&hostname, format!("{text:?} is no name for a pod; the pod's own name is used"));
             }
         }
-        for (key, value, target) in
-            [("network_mode", "host", "hostNetwork"), ("pid", "host", "hostPID"), ("ipc", "host", "hostIPC")]
-        {
-            if let Some(field) = service.get(key) {
-                match field.text()? {
-                    text if text == value => pod[target] = true.into(),
-                    "bridge" | "default" | "private" | "shareable" => {}
-                    "none" if key == "network_mode" => {}
-                    text => self.note_at(&field, format!("{text:?} has no equivalent")),
-                }
+
+        // A service without a network gets a policy.
+        if service.network_mode().text() != Ok("none") {
+            pod.set_host_network(self.is_host(&service.network_mode())?.then_some(true));
+        }
+        pod.set_host_pid(self.is_host(&service.pid())?.then_some(true));
+        pod.set_host_ipc(self.is_host(&service.ipc())?.then_some(true));
+
+        let hosts = service.extra_hosts();
+        let pair =
+            |text: &String| text.split_once(':').map_or_else(|| split_pair(text), |(a, b)| (a.into(), Some(b.into())));
+        let pairs =
+            if hosts.has_entries() { hosts.pairs()? } else { texts(&hosts.items()?)?.iter().map(pair).collect() };
+        for (host, address) in pairs {
+            let address = address.unwrap_or_default().trim_matches(['[', ']', ' ']).to_owned();
+            if address.parse::<std::net::IpAddr>().is_err() {
+                self.note_at(&hosts, format!("{host} is left out: {address:?} is no address"));
+                continue;
             }
+            pod.host_aliases_mut().push(json!({"ip": address, "hostnames": [host]}));
         }
-        let mut aliases: Vec<Json> = Vec::new();
-        if let Some(hosts) = service.get("extra_hosts") {
-            let is_list = hosts.node.entries().is_empty();
-            let pairs = if is_list {
-                let pair = |text: &str| {
-                    text.split_once(':').map_or_else(|| split_pair(text), |(a, b)| (a.into(), Some(b.into())))
-                };
-                hosts.items()?.iter().map(|item| item.text().map(pair)).collect::<Result<Vec<_>, _>>()?
-            } else {
-                hosts.pairs()?
-            };
-            for (host, address) in pairs {
-                let address = address.unwrap_or_default().trim_matches(['[', ']', ' ']).to_owned();
-                if address.parse::<std::net::IpAddr>().is_err() {
-                    self.note_at(&hosts, format!("{host} is left out: {address:?} is no address"));
-                    continue;
-                }
-                aliases.push(json!({"ip": address, "hostnames": [host]}));
-            }
+
+        if let Some(servers) = service.dns().present() {
+            *pod.dns_config_mut().nameservers_mut() = texts(&servers.items_or_one()?)?.into_iter().collect();
         }
-        if !aliases.is_empty() {
-            pod["hostAliases"] = aliases.into();
+        if let Some(domains) = service.dns_search().present() {
+            *pod.dns_config_mut().searches_mut() = texts(&domains.items_or_one()?)?.into_iter().collect();
         }
-        for (key, target) in [("dns", "nameservers"), ("dns_search", "searches")] {
-            if let Some(field) = service.get(key) {
-                let items = field.items_or_one()?.into_iter().map(|item| item.text().map(str::to_owned));
-                pod["dnsConfig"][target] = items.collect::<Result<Vec<_>, _>>()?.into();
-            }
-        }
-        if let Some(period) = service.get("stop_grace_period") {
-            pod["terminationGracePeriodSeconds"] = period.seconds()?.into();
+        if let Some(period) = service.stop_grace_period().present() {
+            pod.set_termination_grace_period_seconds(period.seconds()?);
         }
         Ok(())
     }
+
+    /// Whether the mode of a namespace is that of the node.
+    fn is_host(&self, mode: &Field) -> Result<bool, ComposeError> {
+        let text = mode.text_or("default")?;
+        if !["host", "bridge", "default", "private", "shareable"].contains(&text) {
+            self.note_at(mode, format!("{text:?} has no equivalent"));
+        }
+        Ok(text == "host")
+    }
+}
+
+/// The quantities of a container's limits or requests, by the name of the resource.
+fn amounts(cpus: &Field, memory: &Field) -> Result<Vec<(&'static str, String)>, ComposeError> {
+    let mut amounts = Vec::new();
+    if let Some(count) = cpus.optional_number::<f64>()? {
+        if !(0.0..1e6).contains(&count) {
+            return Err(cpus.error(format!("{count} is no number of CPUs")));
+        }
+        amounts.push(("cpu", format!("{}m", (count * 1000.0).round())));
+    }
+    if let Some(memory) = memory.present() {
+        amounts.push(("memory", quantity(memory.bytes()?)));
+    }
+    Ok(amounts)
 }
 
 /// Lines of an environment file: comments, `export`, and quotes around a value.

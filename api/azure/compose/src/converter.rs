@@ -3,10 +3,12 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use serde_json::{Value as Json, json};
+use kelson_objects::meta::ObjectMeta;
+use serde_json::json;
 
 use crate::field::Field;
 use crate::names::{MANAGED_LABEL, SERVICE_LABEL, STACK_LABEL};
+use crate::schema::ComposeFile;
 use crate::variables::Environment;
 
 /// Something that works differently here.
@@ -38,7 +40,7 @@ pub struct Options<'e> {
 
 /// The file and what is known besides it.
 pub struct Converter<'c> {
-    pub top: Field<'c>,
+    pub top: ComposeFile<'c>,
     pub options: &'c Options<'c>,
     pub notes: RefCell<Vec<Note>>,
 }
@@ -58,18 +60,12 @@ impl Converter<'_> {
     }
 
     /// Metadata of an object, for a service or the whole stack.
-    pub fn metadata(&self, name: &str, service: Option<&str>) -> Json {
-        let mut labels = json!({STACK_LABEL: self.options.stack, MANAGED_LABEL.0: MANAGED_LABEL.1});
+    pub fn metadata(&self, name: &str, service: Option<&str>) -> ObjectMeta {
+        let labels = json!({STACK_LABEL: self.options.stack, MANAGED_LABEL.0: MANAGED_LABEL.1});
+        let mut metadata = ObjectMeta::from(json!({"name": name, "namespace": self.options.stack, "labels": labels}));
         if let Some(service) = service {
-            labels[SERVICE_LABEL] = service.into();
+            metadata.labels_mut().insert(SERVICE_LABEL, service);
         }
-        json!({"name": name, "namespace": self.options.stack, "labels": labels})
-    }
-
-    /// A declaration at the top level: `volumes.data`.
-    pub fn declared(&self, kind: &str, name: &str) -> Option<Field<'_>> {
-        let kind = self.top.get(kind)?;
-        let node = kind.node.get(name)?;
-        Some(Field { node, path: format!("{}.{name}", kind.path) })
+        metadata
     }
 }

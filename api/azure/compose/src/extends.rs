@@ -3,6 +3,7 @@
 use crate::converter::Converter;
 use crate::error::ComposeError;
 use crate::field::Field;
+use crate::schema::Service;
 use crate::yaml::{Node, Value};
 
 /// Most services that extend each other.
@@ -11,16 +12,19 @@ const MAX_DEPTH: usize = 16;
 impl Converter<'_> {
     /// A service with everything that it takes from others.
     pub fn extended(&self, service: &Field, depth: usize) -> Result<Node, ComposeError> {
-        let Some(extends) = service.get("extends") else { return Ok(service.node.clone()) };
+        let extends = Service(service.clone()).extends();
+        if extends.node.is_null() {
+            return Ok(service.node.clone());
+        }
         if depth == MAX_DEPTH {
             return Err(extends.error("the services extend each other in a circle"));
         }
-        if let Some(file) = extends.get("file") {
+        if let Some(file) = extends.file().present() {
             return Err(file.error("other files are not read; `docker compose config` writes all of them into one"));
         }
-        let name = extends.get("service").unwrap_or_else(|| extends.clone());
-        let base = self.declared("services", name.text()?);
-        let base = base.ok_or_else(|| name.error("there is no such service"))?;
+
+        let name = extends.service().or(extends.0);
+        let base = self.top.services().entry(name.text()?).ok_or_else(|| name.error("there is no such service"))?;
         let mut node = self.extended(&base, depth + 1)?;
         merge(&mut node, service.node);
         Ok(node)

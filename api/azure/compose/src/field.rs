@@ -11,7 +11,10 @@ use crate::yaml::{Node, Value};
 /// Longest duration. Its seconds fit the 32-bit fields of Kubernetes.
 const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 
-/// A value and where it is: `services.web.ports[0]`.
+/// The value of a key that is absent.
+static ABSENT: Node = Node { line: 0, value: Value::Null };
+
+/// A value and where it is: `services.web.ports[0]`. An absent one is null, and reads as an empty list or map.
 #[derive(Clone)]
 pub struct Field<'n> {
     pub node: &'n Node,
@@ -28,14 +31,33 @@ impl<'n> Field<'n> {
         ComposeError { line: self.node.line, why: format!("{}{colon}{why}", self.path) }
     }
 
-    /// The value of a key, if there is one that is not null.
-    pub fn get(&self, key: &str) -> Option<Field<'n>> {
-        let node = self.node.get(key).filter(|node| !node.is_null())?;
-        Some(Field { node, path: self.below(key) })
+    /// The value of a key.
+    pub fn member(&self, key: &str) -> Field<'n> {
+        Field { node: self.node.get(key).unwrap_or(&ABSENT), path: self.below(key) }
     }
 
     fn below(&self, key: &str) -> String {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
+    }
+
+    /// The value of a key that is written, also if it is null.
+    pub fn entry(&self, key: &str) -> Option<Field<'n>> {
+        self.node.get(key).map(|_| self.member(key))
+    }
+
+    /// This value, unless it is null.
+    pub fn present(&self) -> Option<Field<'n>> {
+        (!self.node.is_null()).then(|| self.clone())
+    }
+
+    /// This value, or another one if it is null.
+    pub fn or(&self, other: Field<'n>) -> Field<'n> {
+        self.present().unwrap_or(other)
+    }
+
+    /// Whether it is a map with entries, as the long syntax of ports and mounts is.
+    pub fn has_entries(&self) -> bool {
+        !self.node.entries().is_empty()
     }
 
     /// Its text. A number or a switch without quotes is a text, too.
@@ -47,24 +69,29 @@ impl<'n> Field<'n> {
         }
     }
 
+    /// Its text, or a default if it is null.
+    pub fn text_or(&self, default: &'n str) -> Result<&'n str, ComposeError> {
+        if self.node.is_null() { Ok(default) } else { self.text() }
+    }
+
     /// A number, also one in quotes.
     pub fn number<T: std::str::FromStr>(&self) -> Result<T, ComposeError> {
         let text = self.text()?.trim();
         text.parse().map_err(|_| self.error(format!("{text:?} is no number that fits")))
     }
 
-    /// A switch, in any of YAML's spellings.
-    pub fn flag(&self) -> Result<bool, ComposeError> {
-        match self.text()?.trim().to_ascii_lowercase().as_str() {
+    /// A number, unless it is null.
+    pub fn optional_number<T: std::str::FromStr>(&self) -> Result<Option<T>, ComposeError> {
+        if self.node.is_null() { Ok(None) } else { self.number().map(Some) }
+    }
+
+    /// A switch, in any of YAML's spellings. Null is off.
+    pub fn is_on(&self) -> Result<bool, ComposeError> {
+        match self.text_or("false")?.trim().to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Ok(true),
             "false" | "no" | "off" | "0" => Ok(false),
             other => Err(self.error(format!("{other:?} is neither true nor false"))),
         }
-    }
-
-    /// The value of a key as a switch; false without one.
-    pub fn is_on(&self, key: &str) -> Result<bool, ComposeError> {
-        self.get(key).map_or(Ok(false), |field| field.flag())
     }
 
     /// `1m30s`, `10s`, `500ms`: whole seconds, rounded up.
@@ -142,7 +169,7 @@ impl<'n> Field<'n> {
             let words = shell_words::split(text, Operators::Literal);
             return words.map_err(|_| self.error(format!("the quote in {text:?} is never closed")));
         }
-        self.items()?.iter().map(|item| item.text().map(str::to_owned)).collect()
+        texts(&self.items()?)
     }
 
     /// Checks the keys of a map; `x-` keys are free.
@@ -157,6 +184,11 @@ impl<'n> Field<'n> {
         }
         Ok(())
     }
+}
+
+/// The texts of the items of a list.
+pub fn texts(items: &[Field]) -> Result<Vec<String>, ComposeError> {
+    items.iter().map(|item| item.text().map(str::to_owned)).collect()
 }
 
 /// `NAME=value`, or a name alone.

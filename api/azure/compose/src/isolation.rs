@@ -1,6 +1,7 @@
 //! Options that confine a service: its user, `security_opt`, its runtime, and the networks that separate it from
 //! others. Each has an equivalent or stops the conversion.
 
+use kelson_objects::core::Container;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
@@ -9,6 +10,7 @@ use crate::field::Field;
 use crate::names::{SERVICE_LABEL, STACK_LABEL, dns_label};
 use crate::network::network_names;
 use crate::ports::{Port, PortKind};
+use crate::schema::Service;
 
 /// Keys that choose a sandbox, with the values that choose none.
 const SANDBOXES: [(&str, &[&str]); 3] =
@@ -16,40 +18,44 @@ const SANDBOXES: [(&str, &[&str]); 3] =
 
 impl Converter<'_> {
     /// Sets the user and the security options of a container.
-    pub fn confine(&self, service: &Field, container: &mut Json) -> Result<(), ComposeError> {
-        if let Some(user) = service.get("user") {
-            let text = user.text()?;
-            let parts = ["runAsUser", "runAsGroup"].into_iter().zip(text.splitn(2, ':'));
-            for (key, part) in parts.filter(|(_, part)| !part.is_empty()) {
-                let id = if part == "root" { Ok(0) } else { part.parse::<u32>() };
-                let id =
-                    id.map_err(|_| user.error(format!("Kubernetes takes no names; write the number of {part}")))?;
-                container["securityContext"][key] = id.into();
-            }
+    pub fn confine(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+        let field = service.user();
+        let id = |name: &str| match name {
+            "root" => Ok(0),
+            _ => name
+                .parse::<u32>()
+                .map_err(|_| field.error(format!("Kubernetes takes no names; write the number of {name}"))),
+        };
+        let text = field.text_or("")?;
+        let (user, group) = text.split_once(':').unwrap_or((text, ""));
+        if !user.is_empty() {
+            container.security_context_mut().set_run_as_user(id(user)?);
         }
-        for option in service.get("security_opt").map_or(Ok(Vec::new()), |options| options.items())? {
+        if !group.is_empty() {
+            container.security_context_mut().set_run_as_group(id(group)?);
+        }
+
+        for option in service.security_opt().items()? {
             let text = option.text()?;
             match text.split_once([':', '=']).unwrap_or((text, "true")) {
-                ("no-new-privileges", "true") if service.is_on("privileged")? => {
+                ("no-new-privileges", "true") if service.privileged().is_on()? => {
                     return Err(option.error("Kubernetes cannot combine it with privileged; remove one of them"));
                 }
                 ("apparmor", "docker-default") => {
-                    container["securityContext"]["appArmorProfile"] = json!({"type": "RuntimeDefault"});
+                    container.security_context_mut().app_armor_profile_mut().set_type("RuntimeDefault");
                 }
-                ("no-new-privileges", "true") => {
-                    container["securityContext"]["allowPrivilegeEscalation"] = false.into()
-                }
+                ("no-new-privileges", "true") => container.security_context_mut().set_allow_privilege_escalation(false),
                 ("no-new-privileges", "false") | (_, "unconfined") | ("label", "disable") => {
                     self.note_at(&option, "has no equivalent");
                 }
                 _ => return Err(option.error(format!("{text} cannot be enforced; remove it to run without it"))),
             }
         }
+
         for (key, plain) in SANDBOXES {
-            if let Some(field) = service.get(key)
-                && !field.text()?.is_empty()
-                && !plain.contains(&field.text()?)
-            {
+            let field = service.member(key);
+            let text = field.text_or("")?;
+            if !text.is_empty() && !plain.contains(&text) {
                 return Err(field.error("cannot be enforced; remove it to run without it"));
             }
         }
@@ -57,10 +63,10 @@ impl Converter<'_> {
     }
 
     /// A policy for a service without a network, or with no network in common with another service of the stack.
-    pub fn separation(&self, name: &str, service: &Field, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
-        let mut spec = json!({"podSelector": {"matchLabels": {SERVICE_LABEL: name}}});
-        if service.get("network_mode").is_some_and(|mode| mode.text() == Ok("none")) {
-            spec["policyTypes"] = json!(["Ingress", "Egress"]);
+    pub fn separation(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
+        let selector = json!({"matchLabels": {SERVICE_LABEL: name}});
+        let spec = if service.network_mode().text() == Ok("none") {
+            json!({"podSelector": selector, "policyTypes": ["Ingress", "Egress"]})
         } else {
             let strangers = self.strangers(service)?;
             if strangers.is_empty() {
@@ -74,21 +80,19 @@ impl Converter<'_> {
             ]})];
             let published = ports.iter().filter(|port| port.kind != PortKind::Internal);
             rules.extend(published.map(|port| json!({"ports": [{"port": port.target, "protocol": port.protocol}]})));
-            (spec["policyTypes"], spec["ingress"]) = (json!(["Ingress"]), rules.into());
-        }
-        let metadata = self.metadata(&dns_label(&format!("networks-of-{name}")), Some(name));
-        Ok(Some(
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}),
-        ))
+            json!({"podSelector": selector, "policyTypes": ["Ingress"], "ingress": rules})
+        };
+        Ok(Some(self.network_policy(&dns_label(&format!("networks-of-{name}")), name, spec)))
     }
 
     /// The services of the stack that share no network with this one.
-    fn strangers(&self, service: &Field) -> Result<Vec<String>, ComposeError> {
+    fn strangers(&self, service: &Service) -> Result<Vec<String>, ComposeError> {
         let own = network_names(service)?;
         let mut strangers = Vec::new();
-        for (name, written) in self.top.get("services").map_or(Ok(Vec::new()), |services| services.entries())? {
+        for (name, written) in self.top.services().entries()? {
             let node = self.extended(&written, 0)?;
-            if !network_names(&Field::new(&node, written.path.clone()))?.iter().any(|network| own.contains(network)) {
+            let other = Service(Field::new(&node, written.path));
+            if !network_names(&other)?.iter().any(|network| own.contains(network)) {
                 strangers.push(dns_label(name));
             }
         }

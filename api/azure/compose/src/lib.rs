@@ -15,6 +15,8 @@ mod names;
 mod network;
 mod ports;
 mod probe;
+mod schema;
+mod sections;
 mod service;
 mod stack;
 mod swarm;

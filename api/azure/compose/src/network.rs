@@ -1,35 +1,22 @@
 //! How a service is reached: by its name inside the stack, and from outside.
 
+use kelson_objects::core::{ServicePort, ServiceSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
 use crate::error::ComposeError;
-use crate::field::Field;
+use crate::field::texts;
 use crate::files::is_external;
 use crate::names::{SERVICE_LABEL, dns_label};
 use crate::ports::{Port, PortKind};
-
-const NETWORK_KEYS: &[&str] = &[
-    "driver",
-    "driver_opts",
-    "attachable",
-    "external",
-    "name",
-    "internal",
-    "ipam",
-    "labels",
-    "enable_ipv4",
-    "enable_ipv6",
-];
+use crate::schema::{Network, Service, ServiceNetwork};
 
 /// The networks of a service; `default` if it names none.
-pub fn network_names(service: &Field) -> Result<Vec<String>, ComposeError> {
-    let names: Vec<String> = match service.get("networks") {
-        None => Vec::new(),
-        Some(networks) if networks.node.entries().is_empty() => {
-            networks.items()?.iter().map(|item| item.text().map(str::to_owned)).collect::<Result<_, _>>()?
-        }
-        Some(networks) => networks.entries()?.into_iter().map(|(name, _)| name.to_owned()).collect(),
+pub fn network_names(service: &Service) -> Result<Vec<String>, ComposeError> {
+    let networks = service.networks();
+    let names = match networks.has_entries() {
+        true => networks.entries()?.into_iter().map(|(name, _)| name.to_owned()).collect(),
+        false => texts(&networks.items()?)?,
     };
     Ok(if names.is_empty() { vec!["default".into()] } else { names })
 }
@@ -37,29 +24,20 @@ pub fn network_names(service: &Field) -> Result<Vec<String>, ComposeError> {
 impl Converter<'_> {
     /// The Services of a service. The first has its name and no address of its own, so that the name leads to the pods
     /// and every port works, declared or not. Published ports have a second one.
-    pub fn services(&self, name: &str, service: &Field, ports: &[Port]) -> Result<Vec<Json>, ComposeError> {
+    pub fn services(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Vec<Json>, ComposeError> {
         let selector = json!({SERVICE_LABEL: name});
-        let mut known: Vec<Json> = Vec::new();
+        let mut spec = ServiceSpec::from(json!({"clusterIP": "None", "selector": selector}));
         for port in ports {
             let inner = Port { published: None, ..port.clone() };
-            let json = json!({"name": inner.name(), "port": port.target, "protocol": port.protocol});
-            if !known.contains(&json) {
-                known.push(json);
+            let new = ServicePort::from(json!({"name": inner.name(), "port": port.target, "protocol": port.protocol}));
+            if !spec.ports().as_slice().contains(&new) {
+                spec.ports_mut().push(new);
             }
         }
-        let headless = |called: &str| {
-            let mut spec = json!({"clusterIP": "None", "selector": selector});
-            if !known.is_empty() {
-                spec["ports"] = known.clone().into();
-            }
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": self.metadata(called, Some(name)), "spec": spec})
-        };
+        let headless = |called: &str| json!({"apiVersion": "v1", "kind": "Service", "metadata": self.metadata(called, Some(name)), "spec": spec});
         let mut services = vec![headless(name)];
-        for alias in self.aliases(service)? {
-            if alias != name {
-                services.push(headless(&alias));
-            }
-        }
+        services.extend(self.aliases(service)?.iter().filter(|alias| *alias != name).map(|alias| headless(alias)));
+
         let mut published: Vec<Json> = Vec::new();
         for port in ports.iter().filter(|port| port.kind == PortKind::Ingress) {
             // Without a published port, the Service's node port is the free public one.
@@ -79,16 +57,17 @@ impl Converter<'_> {
     }
 
     /// Further names of a service in its networks.
-    fn aliases(&self, service: &Field) -> Result<Vec<String>, ComposeError> {
+    fn aliases(&self, service: &Service) -> Result<Vec<String>, ComposeError> {
         let mut names = Vec::new();
-        let Some(networks) = service.get("networks").filter(|networks| !networks.node.entries().is_empty()) else {
+        if !service.networks().has_entries() {
             return Ok(names);
-        };
-        for (_, network) in networks.entries()? {
-            for alias in network.get("aliases").map_or(Ok(Vec::new()), |aliases| aliases.items())? {
+        }
+        for (_, network) in service.networks().entries()? {
+            let network = ServiceNetwork(network);
+            for alias in network.aliases().items()? {
                 names.push(dns_label(alias.text()?));
             }
-            if let Some(address) = network.get("ipv4_address").or_else(|| network.get("ipv6_address")) {
+            if let Some(address) = network.ipv4_address().or(network.ipv6_address()).present() {
                 self.note_at(&address, "pods get their addresses from the cluster");
             }
         }
@@ -98,38 +77,42 @@ impl Converter<'_> {
     }
 
     /// Checks a service's networks. Returns a policy if all of them are cut off from the outside.
-    pub fn policy(&self, name: &str, service: &Field) -> Result<Option<Json>, ComposeError> {
-        let Some(networks) = service.get("networks") else { return Ok(None) };
+    pub fn policy(&self, name: &str, service: &Service) -> Result<Option<Json>, ComposeError> {
+        let Some(networks) = service.networks().present() else { return Ok(None) };
         let names = network_names(service)?;
         let mut internal = 0;
         for network in &names {
-            let Some(declared) = self.declared("networks", network) else {
+            let Some(declared) = self.top.networks().entry(network).map(Network) else {
                 if network == "default" {
                     continue;
                 }
                 return Err(networks.error(format!("{network} is not declared below networks")));
             };
-            declared.check_keys(NETWORK_KEYS)?;
-            if is_external(&declared)? {
+            declared.check_keys(Network::KEYS)?;
+            if is_external(&declared.external())? {
                 self.note_at(
                     &declared,
                     "services of other stacks are reached as SERVICE.STACK, without a common network",
                 );
             }
-            internal += usize::from(declared.is_on("internal")?);
+            internal += usize::from(declared.internal().is_on()?);
         }
         if internal == 0 || internal < names.len() {
             return Ok(None);
         }
+
         let dns = json!({"ports": [{"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}]});
         let spec = json!({
             "podSelector": {"matchLabels": {SERVICE_LABEL: name}},
             "policyTypes": ["Egress"],
             "egress": [{"to": [{"podSelector": {}}]}, dns],
         });
-        let metadata = self.metadata(name, Some(name));
-        Ok(Some(
-            json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}),
-        ))
+        Ok(Some(self.network_policy(name, name, spec)))
+    }
+
+    /// A NetworkPolicy that belongs to a service.
+    pub fn network_policy(&self, name: &str, service: &str, spec: Json) -> Json {
+        let metadata = self.metadata(name, Some(service));
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec})
     }
 }

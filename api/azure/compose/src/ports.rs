@@ -1,10 +1,12 @@
 //! Ports: published ones, those on the node, and those that other services use.
 
-use serde_json::{Value as Json, json};
+use kelson_objects::core::{Container, ContainerPort};
+use serde_json::json;
 
 use crate::converter::Converter;
 use crate::error::ComposeError;
 use crate::field::Field;
+use crate::schema::{Service, ServicePort};
 
 /// Most ports of one range.
 const MAX_RANGE: u16 = 1000;
@@ -39,10 +41,10 @@ impl Port {
 
 impl Converter<'_> {
     /// All ports that a service declares.
-    pub fn ports(&self, service: &Field) -> Result<Vec<Port>, ComposeError> {
+    pub fn ports(&self, service: &Service) -> Result<Vec<Port>, ComposeError> {
         let mut ports = Vec::new();
-        for item in service.get("ports").map_or(Ok(Vec::new()), |ports| ports.items())? {
-            let (address, found) = if item.node.entries().is_empty() { short(&item)? } else { long(&item)? };
+        for item in service.ports().items()? {
+            let (address, found) = if item.has_entries() { long(&ServicePort(item.clone()))? } else { short(&item)? };
             if ["", "0.0.0.0", "::", "[::]"].contains(&address) {
                 ports.extend(found);
                 continue;
@@ -51,7 +53,7 @@ impl Converter<'_> {
             self.note_at(&item, text);
             ports.extend(found.into_iter().map(|port| Port { published: None, kind: PortKind::Internal, ..port }));
         }
-        for item in service.get("expose").map_or(Ok(Vec::new()), |expose| expose.items_or_one())? {
+        for item in service.expose().items_or_one()? {
             let (range, protocol) = with_protocol(&item, item.text()?)?;
             for target in parse_range(&item, range)? {
                 ports.push(Port { target, published: None, protocol: protocol.clone(), kind: PortKind::Internal });
@@ -83,18 +85,17 @@ fn short<'n>(item: &Field<'n>) -> Result<(&'n str, Vec<Port>), ComposeError> {
     Ok((address, ports))
 }
 
-fn long<'n>(item: &Field<'n>) -> Result<(&'n str, Vec<Port>), ComposeError> {
-    item.check_keys(&["target", "published", "protocol", "mode", "host_ip", "name", "app_protocol"])?;
-    let target = item.get("target").ok_or_else(|| item.error("needs a target"))?.number()?;
-    let published = item.get("published").map(|published| published.number()).transpose()?.filter(|port| *port != 0);
-    let protocol = item.get("protocol").map_or(Ok("tcp"), |protocol| protocol.text())?;
-    let mode = item.get("mode").map_or(Ok("ingress"), |mode| mode.text())?;
-    let kind = match mode {
+fn long<'n>(item: &ServicePort<'n>) -> Result<(&'n str, Vec<Port>), ComposeError> {
+    item.check_keys(ServicePort::KEYS)?;
+    let target = item.target().optional_number()?.ok_or_else(|| item.error("needs a target"))?;
+    let published = item.published().optional_number()?.filter(|port| *port != 0);
+    let protocol = item.protocol().text_or("tcp")?;
+    let kind = match item.mode().text_or("ingress")? {
         "ingress" => PortKind::Ingress,
         "host" => PortKind::Host,
         other => return Err(item.error(format!("the mode {other:?} is neither ingress nor host"))),
     };
-    let address = item.get("host_ip").map_or(Ok(""), |address| address.text())?;
+    let address = item.host_ip().text_or("")?;
     Ok((address, vec![Port { target, published, protocol: known_protocol(item, protocol)?, kind }]))
 }
 
@@ -119,17 +120,13 @@ fn parse_range(item: &Field, text: &str) -> Result<Vec<u16>, ComposeError> {
     }
 }
 
-/// `ports` of the container.
-pub fn container_ports(ports: &[Port]) -> Vec<Json> {
-    let mut found: Vec<Json> = Vec::new();
+/// Adds the `ports` of a container.
+pub fn add_ports(container: &mut Container, ports: &[Port]) {
     for port in ports {
-        let mut json = json!({"containerPort": port.target, "protocol": port.protocol});
-        if port.kind == PortKind::Host {
-            json["hostPort"] = port.published.unwrap_or(port.target).into();
-        }
-        if !found.contains(&json) {
-            found.push(json);
+        let mut new = ContainerPort::from(json!({"containerPort": port.target, "protocol": port.protocol}));
+        new.set_host_port((port.kind == PortKind::Host).then_some(port.published.unwrap_or(port.target)));
+        if !container.ports().as_slice().contains(&new) {
+            container.ports_mut().push(new);
         }
     }
-    found
 }

@@ -5,55 +5,7 @@ use serde_json::Value as Json;
 use crate::converter::Converter;
 use crate::error::ComposeError;
 use crate::field::Field;
-
-/// Keys that other modules map.
-const MAPPED: &[&str] = &[
-    "image",
-    "command",
-    "entrypoint",
-    "working_dir",
-    "tty",
-    "stdin_open",
-    "environment",
-    "env_file",
-    "ports",
-    "expose",
-    "labels",
-    "deploy",
-    "restart",
-    "healthcheck",
-    "volumes",
-    "tmpfs",
-    "shm_size",
-    "configs",
-    "secrets",
-    "networks",
-    "user",
-    "security_opt",
-    "read_only",
-    "cap_add",
-    "cap_drop",
-    "privileged",
-    "sysctls",
-    "group_add",
-    "hostname",
-    "extra_hosts",
-    "dns",
-    "dns_search",
-    "dns_opt",
-    "stop_grace_period",
-    "network_mode",
-    "pid",
-    "ipc",
-    "pull_policy",
-    "mem_limit",
-    "mem_reservation",
-    "cpus",
-    "scale",
-    "depends_on",
-    "extends",
-    "profiles",
-];
+use crate::schema::Service;
 
 /// Keys without an equivalent, with the reason.
 const UNMAPPED: &[(&str, &str)] = &[
@@ -104,28 +56,28 @@ const UNMAPPED: &[(&str, &str)] = &[
 
 impl Converter<'_> {
     /// The objects of a service: those that can be created first, then its workload and what belongs to that.
-    pub fn service(&self, name: &str, written: &Field) -> Result<(Vec<Json>, Vec<Json>), ComposeError> {
-        let node = self.extended(written, 0)?;
-        let service = Field::new(&node, written.path.clone());
-        let known: Vec<&str> = MAPPED.iter().copied().chain(UNMAPPED.iter().map(|(key, _)| *key)).collect();
+    pub fn service(&self, name: &str, written: Field) -> Result<(Vec<Json>, Vec<Json>), ComposeError> {
+        let node = self.extended(&written, 0)?;
+        let service = Service(Field::new(&node, written.path));
+        let known: Vec<&str> = Service::KEYS.iter().copied().chain(UNMAPPED.iter().map(|(key, _)| *key)).collect();
         service.check_keys(&known)?;
+
         for (key, reason) in UNMAPPED {
-            if let Some(field) = service.get(key) {
+            if let Some(field) = service.member(key).present() {
                 self.note_at(&field, reason);
             }
         }
-        if let Some(profiles) =
-            service.get("profiles").filter(|profiles| !matches!(profiles.items(), Ok(list) if list.is_empty()))
-        {
-            self.note_at(&profiles, "the service is left out: it starts only with its profile");
+        if !service.profiles().items().is_ok_and(|profiles| profiles.is_empty()) {
+            self.note_at(&service.profiles(), "the service is left out: it starts only with its profile");
             return Ok((Vec::new(), Vec::new()));
         }
-        if let Some(depends) = service.get("depends_on").filter(|depends| !depends.node.entries().is_empty()) {
+        let depends = service.depends_on();
+        if depends.has_entries() {
             self.note_at(&depends, "all services start at once; a service that needs another one has to try again");
         }
+
         let ports = self.ports(&service)?;
-        let (pod, files) = self.pod(name, &service, &ports)?;
-        let mut before = files;
+        let (pod, mut before) = self.pod(name, &service, &ports)?;
         before.extend(self.services(name, &service, &ports)?);
         let mut after = vec![self.workload(name, &service, pod)?];
         after.extend(self.ingress(name, &service, &ports)?);

@@ -8,6 +8,7 @@ use crate::converter::{Converter, Note, Options};
 use crate::error::ComposeError;
 use crate::field::Field;
 use crate::names::{MANAGED_LABEL, STACK_LABEL, dns_label};
+use crate::schema::ComposeFile;
 use crate::variables;
 use crate::yaml::{self, Node};
 
@@ -19,12 +20,10 @@ pub struct Stack {
     pub notes: Vec<Note>,
 }
 
-const TOP_KEYS: &[&str] = &["version", "name", "services", "networks", "volumes", "configs", "secrets", "include"];
-
 /// The name that a Compose file gives its project.
 pub fn name(content: &[u8]) -> Option<String> {
     let top = yaml::parse(content).ok()?;
-    let name = Field::new(&top, "").get("name")?.text().ok()?.to_owned();
+    let name = ComposeFile(Field::new(&top, "")).name().text().ok()?.to_owned();
     Some(name).filter(|name| !name.contains('$'))
 }
 
@@ -47,29 +46,32 @@ pub fn convert_json(stack: &Json, options: &Options) -> Result<Stack, ComposeErr
 fn convert_node(mut top: Node, options: &Options) -> Result<Stack, ComposeError> {
     let mut unset = Vec::new();
     variables::fill(&mut top, options.environment, &mut unset)?;
-    let converter = Converter { top: Field::new(&top, ""), options, notes: RefCell::default() };
+    let converter = Converter { top: ComposeFile(Field::new(&top, "")), options, notes: RefCell::default() };
     for name in unset {
         converter.note(0, format!("the variable {name} is not set and has no default: it is empty"));
     }
-    converter.top.check_keys(TOP_KEYS)?;
-    if let Some(include) = converter.top.get("include") {
+
+    converter.top.check_keys(ComposeFile::KEYS)?;
+    if let Some(include) = converter.top.include().present() {
         return Err(include.error("is not read; `docker compose config` writes all files into one"));
     }
-    let services = converter.top.get("services").filter(|services| !services.node.entries().is_empty());
+    let services = Some(converter.top.services()).filter(Field::has_entries);
     let services = services.ok_or_else(|| converter.top.error("there are no services"))?;
     if options.stack != dns_label(options.stack) {
         let fixed = dns_label(options.stack);
         let why = format!("the stack's name {:?} is no name of a namespace; {fixed:?} would be", options.stack);
         return Err(ComposeError { line: 0, why });
     }
+
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {
         "name": options.stack,
         "labels": {STACK_LABEL: options.stack, MANAGED_LABEL.0: MANAGED_LABEL.1},
     }});
     let mut objects = vec![namespace];
-    objects.extend(converter.files("configs")?);
-    objects.extend(converter.files("secrets")?);
+    objects.extend(converter.files(&converter.top.configs())?);
+    objects.extend(converter.files(&converter.top.secrets())?);
     objects.extend(converter.claims()?);
+
     let mut workloads = Vec::new();
     let mut names: Vec<(String, &str)> = Vec::new();
     for (name, service) in services.entries()? {
@@ -82,7 +84,7 @@ fn convert_node(mut top: Node, options: &Options) -> Result<Stack, ComposeError>
             converter.note(service.node.line, text);
         }
         names.push((object_name.clone(), name));
-        let (before, workload) = converter.service(&object_name, &service)?;
+        let (before, workload) = converter.service(&object_name, service)?;
         objects.extend(before);
         workloads.extend(workload);
     }

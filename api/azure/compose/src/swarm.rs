@@ -2,10 +2,69 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value as Json, json};
+use kelson_objects::{Map, Object, json_object};
+use serde_json::{Value as Json, json};
 
 /// Label that `docker stack deploy` gives to a stack's services.
 const STACK: &str = "com.docker.stack.namespace";
+
+/// A value of Docker's API; null if it is absent.
+type Member<'n> = &'n Json;
+
+fn member<'n>(parent: Member<'n>, key: &str) -> Member<'n> {
+    &parent[key]
+}
+
+crate::sections! {
+    Member, member;
+
+    Service { spec = "Spec": ServiceSpec }
+    ServiceSpec {
+        name = "Name", labels = "Labels", mode = "Mode", task_template = "TaskTemplate": TaskSpec,
+        endpoint_spec = "EndpointSpec": EndpointSpec, update_config = "UpdateConfig": UpdateConfig,
+    }
+    ModeDetails { replicas = "Replicas", total_completions = "TotalCompletions" }
+    EndpointSpec { ports = "Ports" }
+    PortConfig { target = "TargetPort", published = "PublishedPort", protocol = "Protocol", mode = "PublishMode" }
+    UpdateConfig { parallelism = "Parallelism", order = "Order", delay = "Delay" }
+
+    TaskSpec {
+        container_spec = "ContainerSpec": ContainerSpec, networks = "Networks", resources = "Resources": Resources,
+        placement = "Placement": Placement, restart_policy = "RestartPolicy": RestartPolicy,
+    }
+    NetworkAttachment { target = "Target" }
+    Resources { limits = "Limits": Amounts, reservations = "Reservations": Amounts }
+    Amounts { nano_cpus = "NanoCPUs", memory_bytes = "MemoryBytes" }
+    Placement { constraints = "Constraints", max_replicas = "MaxReplicas" }
+    RestartPolicy { condition = "Condition", max_attempts = "MaxAttempts" }
+
+    ContainerSpec {
+        image = "Image", command = "Command", args = "Args", env = "Env", dir = "Dir", user = "User",
+        hostname = "Hostname", groups = "Groups", read_only = "ReadOnly", tty = "TTY", open_stdin = "OpenStdin",
+        capability_add = "CapabilityAdd", capability_drop = "CapabilityDrop", labels = "Labels", sysctls = "Sysctls",
+        stop_grace_period = "StopGracePeriod", mounts = "Mounts", configs = "Configs", secrets = "Secrets",
+        privileges = "Privileges": Privileges, healthcheck = "Healthcheck": HealthConfig,
+    }
+    Privileges { no_new = "NoNewPrivileges", seccomp = "Seccomp": Seccomp, se_linux = "SELinuxContext": SeLinux }
+    Seccomp { mode = "Mode" }
+    SeLinux { user = "User", role = "Role", kind = "Type", level = "Level" }
+    HealthConfig {
+        test = "Test", interval = "Interval", timeout = "Timeout", start_period = "StartPeriod", retries = "Retries",
+    }
+    Mount { kind = "Type", source = "Source", target = "Target", read_only = "ReadOnly" }
+    FileReference { config_name = "ConfigName", secret_name = "SecretName", file = "File": FileTarget }
+    FileTarget { name = "Name" }
+}
+
+/// The Compose file of a stack.
+#[json_object]
+struct StackFile {
+    services: Map<Json>,
+    networks: Map<Json>,
+    volumes: Map<Json>,
+    configs: Map<Json>,
+    secrets: Map<Json>,
+}
 
 /// Stacks by name, each as a Compose file in JSON. Services without a stack go to `default`.
 ///
@@ -15,15 +74,16 @@ pub fn stacks(inspected: &[u8], default: &str) -> Result<BTreeMap<String, Json>,
     let text = kelson_common::text::decode(inspected).map_err(|error| error.to_string())?;
     let services: Vec<Json> = serde_json::from_str(&text)
         .map_err(|error| format!("this is no output of `docker service inspect`: {error}"))?;
+
     let mut stacks: BTreeMap<String, Json> = BTreeMap::new();
     for service in &services {
-        let spec = &service["Spec"];
-        let full = spec["Name"].as_str().ok_or("a service has no Spec.Name: is this `docker service inspect`?")?;
-        let stack = spec["Labels"][STACK].as_str().unwrap_or(default);
+        let spec = Service(service).spec();
+        let full = spec.name().as_str().ok_or("a service has no Spec.Name: is this `docker service inspect`?")?;
+        let stack = spec.labels()[STACK].as_str().unwrap_or(default);
         let name = full.strip_prefix(&format!("{stack}_")).unwrap_or(full);
-        let file = stacks.entry(stack.into()).or_insert_with(|| json!({"services": {}}));
-        let converted = convert(spec, stack, file);
-        file["services"][name] = escaped(converted);
+        let file = StackFile::of_mut(stacks.entry(stack.into()).or_default());
+        let converted = convert(&spec, stack, file);
+        file.services_mut().insert(name, escaped(converted));
     }
     Ok(stacks)
 }
@@ -33,161 +93,159 @@ fn escaped(json: Json) -> Json {
     match json {
         Json::String(text) => text.replace('$', "$$").into(),
         Json::Array(items) => items.into_iter().map(escaped).collect(),
-        Json::Object(fields) => {
-            fields.into_iter().map(|(key, value)| (key, escaped(value))).collect::<Map<_, _>>().into()
-        }
+        Json::Object(fields) => fields.into_iter().map(|(key, value)| (key, escaped(value))).collect(),
         other => other,
     }
 }
 
+fn items(list: &Json) -> &[Json] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Adds the members of `optional` that are not null to `object`.
+fn with_present(mut object: Json, optional: Json) -> Json {
+    for (key, value) in optional.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+        object[key] = value.clone();
+    }
+    object
+}
+
+/// The members that are not null. An object without any is null itself.
+fn sparse(object: Json) -> Json {
+    with_present(Json::Null, object)
+}
+
+/// Docker writes 0 for a number that is not set.
+fn positive(number: &Json) -> Option<u64> {
+    number.as_u64().filter(|number| *number > 0)
+}
+
 /// Nanoseconds, as Docker counts them.
-fn duration(json: &Json) -> Option<Json> {
-    json.as_u64().filter(|nanos| *nanos > 0).map(|nanos| format!("{}ms", nanos / 1_000_000).into())
+fn duration(nanos: &Json) -> Option<String> {
+    positive(nanos).map(|nanos| format!("{}ms", nanos / 1_000_000))
+}
+
+/// Labels without those of `docker stack deploy`.
+fn own_labels(labels: &Json) -> Option<Json> {
+    let own = labels.as_object()?.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
+    Some(own.map(|(key, value)| (key, value.clone())).collect())
 }
 
 /// The confinement of a container, as `security_opt`.
-fn security_options(privileges: &Json) -> Vec<&'static str> {
-    let is_set = |key: &&str| privileges["SELinuxContext"][*key].as_str().is_some_and(|text| !text.is_empty());
+fn security_options(privileges: &Privileges) -> Vec<&'static str> {
+    let context = privileges.se_linux();
+    let label = [context.user(), context.role(), context.kind(), context.level()];
     let options = [
-        (privileges["NoNewPrivileges"] == true, "no-new-privileges"),
-        (privileges["Seccomp"]["Mode"] == "custom", "seccomp=custom"),
-        (["User", "Role", "Type", "Level"].iter().any(is_set), "label=custom"),
+        (*privileges.no_new() == true, "no-new-privileges"),
+        (privileges.seccomp().mode() == "custom", "seccomp=custom"),
+        (label.iter().any(|part| part.as_str().is_some_and(|text| !text.is_empty())), "label=custom"),
     ];
     options.into_iter().filter_map(|(is_on, option)| is_on.then_some(option)).collect()
 }
 
 /// One service. Volumes, configs and secrets that it uses are declared in `file`.
-fn convert(spec: &Json, stack: &str, file: &mut Json) -> Json {
-    let task = &spec["TaskTemplate"];
-    let container = &spec["TaskTemplate"]["ContainerSpec"];
-    let mut service = json!({});
-    // An image is pinned by its digest: `nginx:1.27@sha256:...`.
-    let image = container["Image"].as_str().unwrap_or_default();
-    service["image"] = image.split('@').next().into();
-    for (from, to) in [
-        ("Command", "entrypoint"),
-        ("Args", "command"),
-        ("Env", "environment"),
-        ("Dir", "working_dir"),
-        ("User", "user"),
-        ("Hostname", "hostname"),
-        ("Groups", "group_add"),
-        ("ReadOnly", "read_only"),
-        ("TTY", "tty"),
-        ("OpenStdin", "stdin_open"),
-        ("CapabilityAdd", "cap_add"),
-        ("CapabilityDrop", "cap_drop"),
-        ("Labels", "labels"),
-        ("Sysctls", "sysctls"),
-    ] {
-        if !container[from].is_null() {
-            service[to] = container[from].clone();
-        }
-    }
-    if let Some(labels) = service["labels"].as_object_mut() {
-        labels.retain(|key, _| !key.starts_with("com.docker.stack."));
-    }
-    let options = security_options(&container["Privileges"]);
-    if !options.is_empty() {
-        service["security_opt"] = options.into();
-    }
+fn convert(spec: &ServiceSpec, stack: &str, file: &mut StackFile) -> Json {
+    let container = spec.task_template().container_spec();
+
     // Networks are known by their ids only, which is enough to keep services apart.
-    let networks = task["Networks"].as_array().into_iter().flatten().filter_map(|network| network["Target"].as_str());
-    for id in networks {
-        file["networks"][id] = json!({});
-        service["networks"][id] = json!({});
+    let attachments = items(spec.task_template().networks()).iter().map(NetworkAttachment);
+    let mut networks = Json::Null;
+    for id in attachments.filter_map(|network| network.target().as_str()) {
+        file.networks_mut().insert(id, json!({}));
+        networks[id] = json!({});
     }
-    if let Some(period) = duration(&container["StopGracePeriod"]) {
-        service["stop_grace_period"] = period;
+
+    // The content of secrets cannot be read back; the objects have to exist.
+    let mut configs = Vec::new();
+    for config in items(container.configs()).iter().map(FileReference) {
+        let name = config.config_name().as_str().unwrap_or_default();
+        file.configs_mut().insert(name, json!({"external": true}));
+        configs.push(json!({"source": name, "target": config.file().name()}));
     }
-    if let Some(test) = container["Healthcheck"]["Test"].as_array().filter(|test| !test.is_empty()) {
-        let mut check = json!({"test": test});
-        for (from, to) in [("Interval", "interval"), ("Timeout", "timeout"), ("StartPeriod", "start_period")] {
-            check[to] = duration(&container["Healthcheck"][from]).unwrap_or_default();
-        }
-        check["retries"] = container["Healthcheck"]["Retries"].as_u64().filter(|count| *count > 0).into();
-        service["healthcheck"] = check;
+    let mut secrets = Vec::new();
+    for secret in items(container.secrets()).iter().map(FileReference) {
+        let name = secret.secret_name().as_str().unwrap_or_default();
+        file.secrets_mut().insert(name, json!({"external": true}));
+        secrets.push(json!({"source": name, "target": secret.file().name()}));
     }
-    service["volumes"] = mounts(&container["Mounts"], stack, file);
-    for (kind, list, id) in [("configs", "Configs", "ConfigName"), ("secrets", "Secrets", "SecretName")] {
-        let used = container[list].as_array().map(Vec::as_slice).unwrap_or_default();
-        let mounted = used.iter().map(|one| {
-            let name = one[id].as_str().unwrap_or_default();
-            // The content of secrets cannot be read back; the objects have to exist.
-            file[kind][name] = json!({"external": true});
-            json!({"source": name, "target": one["File"]["Name"]})
-        });
-        let mounted: Vec<Json> = mounted.collect();
-        service[kind] = mounted.into();
-    }
-    let ports = spec["EndpointSpec"]["Ports"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let port = |port: &Json| {
-        json!({
-            "target": port["TargetPort"], "published": port["PublishedPort"], "protocol": port["Protocol"],
-            "mode": port["PublishMode"],
-        })
-    };
-    service["ports"] = ports.iter().map(port).collect();
-    service["deploy"] = deploy(spec, task);
-    service
+
+    let volumes: Json = items(container.mounts()).iter().map(|item| mount(&Mount(item), stack, file)).collect();
+    let ports = items(spec.endpoint_spec().ports()).iter().map(PortConfig).map(|port| {
+        json!({"target": port.target(), "published": port.published(), "protocol": port.protocol(), "mode": port.mode()})
+    });
+    let service = json!({
+        // An image is pinned by its digest: `nginx:1.27@sha256:...`.
+        "image": container.image().as_str().unwrap_or_default().split('@').next(),
+        "labels": own_labels(container.labels()).unwrap_or_else(|| container.labels().clone()),
+        "volumes": volumes, "configs": configs, "secrets": secrets, "ports": ports.collect::<Json>(),
+        "deploy": deploy(spec),
+    });
+
+    let options = Some(security_options(&container.privileges())).filter(|options| !options.is_empty());
+    let optional = json!({
+        "entrypoint": container.command(), "command": container.args(), "environment": container.env(),
+        "working_dir": container.dir(), "user": container.user(), "hostname": container.hostname(),
+        "group_add": container.groups(), "read_only": container.read_only(), "tty": container.tty(),
+        "stdin_open": container.open_stdin(), "cap_add": container.capability_add(),
+        "cap_drop": container.capability_drop(), "sysctls": container.sysctls(), "security_opt": options,
+        "networks": networks, "stop_grace_period": duration(container.stop_grace_period()),
+        "healthcheck": healthcheck(&container.healthcheck()),
+    });
+    with_present(service, optional)
 }
 
-fn mounts(mounts: &Json, stack: &str, file: &mut Json) -> Json {
-    let mounts = mounts.as_array().map(Vec::as_slice).unwrap_or_default();
-    let mount = |mount: &Json| {
-        let kind = mount["Type"].as_str().unwrap_or("volume");
-        let mut source = mount["Source"].as_str().unwrap_or_default();
-        if kind == "volume" && !source.is_empty() {
-            source = source.strip_prefix(&format!("{stack}_")).unwrap_or(source);
-            file["volumes"][source] = json!({});
-        }
-        let source = if source.is_empty() { Json::Null } else { source.into() };
-        json!({"type": kind, "source": source, "target": mount["Target"], "read_only": mount["ReadOnly"]})
-    };
-    mounts.iter().map(mount).collect()
+fn healthcheck(check: &HealthConfig) -> Option<Json> {
+    let test = check.test().as_array().filter(|test| !test.is_empty())?;
+    Some(json!({
+        "test": test, "interval": duration(check.interval()), "timeout": duration(check.timeout()),
+        "start_period": duration(check.start_period()), "retries": positive(check.retries()),
+    }))
 }
 
-fn deploy(spec: &Json, task: &Json) -> Json {
-    let mut deploy = json!({"labels": {}});
-    for (key, value) in spec["Labels"].as_object().into_iter().flatten() {
-        if !key.starts_with("com.docker.stack.") {
-            deploy["labels"][key] = value.clone();
-        }
+fn mount(mount: &Mount, stack: &str, file: &mut StackFile) -> Json {
+    let kind = mount.kind().as_str().unwrap_or("volume");
+    let mut source = mount.source().as_str().unwrap_or_default();
+    if kind == "volume" && !source.is_empty() {
+        source = source.strip_prefix(&format!("{stack}_")).unwrap_or(source);
+        file.volumes_mut().insert(source, json!({}));
     }
-    let modes = spec["Mode"].as_object();
-    match modes.and_then(|mode| mode.iter().next()) {
-        Some((mode, _)) if mode == "Global" => deploy["mode"] = "global".into(),
-        Some((mode, _)) if mode == "GlobalJob" => deploy["mode"] = "global-job".into(),
+    let source = Some(source).filter(|source| !source.is_empty());
+    json!({"type": kind, "source": source, "target": mount.target(), "read_only": mount.read_only()})
+}
+
+fn deploy(spec: &ServiceSpec) -> Json {
+    let mode = match spec.mode().as_object().and_then(|modes| modes.iter().next()) {
+        Some((mode, _)) if mode == "Global" => json!({"mode": "global"}),
+        Some((mode, _)) if mode == "GlobalJob" => json!({"mode": "global-job"}),
         Some((mode, details)) if mode == "ReplicatedJob" => {
-            (deploy["mode"], deploy["replicas"]) = ("replicated-job".into(), details["TotalCompletions"].clone());
+            json!({"mode": "replicated-job", "replicas": ModeDetails(details).total_completions()})
         }
-        Some((_, details)) => deploy["replicas"] = details["Replicas"].clone(),
-        None => {}
-    }
-    for (from, to) in [("Limits", "limits"), ("Reservations", "reservations")] {
-        let resources = &task["Resources"][from];
-        if let Some(cpus) = resources["NanoCPUs"].as_f64().filter(|cpus| *cpus > 0.0) {
-            deploy["resources"][to]["cpus"] = (cpus / 1e9).to_string().into();
-        }
-        if let Some(memory) = resources["MemoryBytes"].as_u64().filter(|memory| *memory > 0) {
-            deploy["resources"][to]["memory"] = memory.to_string().into();
-        }
-    }
-    let placement = &task["Placement"];
-    if placement["Constraints"].is_array() {
-        deploy["placement"]["constraints"] = placement["Constraints"].clone();
-    }
-    if let Some(most) = placement["MaxReplicas"].as_u64().filter(|most| *most > 0) {
-        deploy["placement"]["max_replicas_per_node"] = most.into();
-    }
-    let restart = &task["RestartPolicy"];
-    if restart["Condition"].is_string() {
-        deploy["restart_policy"] = json!({"condition": restart["Condition"], "max_attempts": restart["MaxAttempts"]});
-    }
-    let update = &spec["UpdateConfig"];
-    if update.is_object() {
-        deploy["update_config"] = json!({"parallelism": update["Parallelism"], "order": update["Order"]});
-        deploy["update_config"]["delay"] = duration(&update["Delay"]).unwrap_or_default();
-    }
-    deploy
+        Some((_, details)) => json!({"replicas": ModeDetails(details).replicas()}),
+        None => json!({}),
+    };
+
+    let task = spec.task_template();
+    let amounts = |amounts: Amounts| {
+        let cpus = amounts.nano_cpus().as_f64().filter(|cpus| *cpus > 0.0).map(|cpus| (cpus / 1e9).to_string());
+        sparse(json!({"cpus": cpus, "memory": positive(amounts.memory_bytes()).map(|bytes| bytes.to_string())}))
+    };
+    let resources = json!({
+        "limits": amounts(task.resources().limits()), "reservations": amounts(task.resources().reservations()),
+    });
+    let placement = json!({
+        "constraints": task.placement().constraints().as_array(),
+        "max_replicas_per_node": positive(task.placement().max_replicas()),
+    });
+    let restart = task.restart_policy();
+    let restart =
+        restart.condition().as_str().map(|when| json!({"condition": when, "max_attempts": restart.max_attempts()}));
+    let update = Some(spec.update_config()).filter(|update| update.is_object()).map(|update| {
+        json!({"parallelism": update.parallelism(), "order": update.order(), "delay": duration(update.delay())})
+    });
+
+    let optional = json!({
+        "labels": own_labels(spec.labels()).unwrap_or_else(|| json!({})), "resources": sparse(resources),
+        "placement": sparse(placement), "restart_policy": restart, "update_config": update,
+    });
+    with_present(mode, optional)
 }

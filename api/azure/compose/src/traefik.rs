@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kelson_objects::networking::{HTTPIngressPath, IngressSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
@@ -9,6 +10,7 @@ use crate::error::ComposeError;
 use crate::field::Field;
 use crate::names::dns_label;
 use crate::ports::{Port, PortKind};
+use crate::schema::Service;
 
 /// Kinds of middlewares that keep no client out.
 const OPEN_MIDDLEWARES: &[&str] = &[
@@ -45,23 +47,20 @@ struct Router {
 
 impl Converter<'_> {
     /// The Ingress of a service, if its labels have a rule with a host.
-    pub fn ingress(&self, name: &str, service: &Field, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
+    pub fn ingress(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
         // Swarm's provider reads the labels of the service, the others those of the container.
-        let deploy = service.get("deploy").and_then(|deploy| deploy.get("labels"));
-        let mut labels = Vec::new();
-        for field in [service.get("labels"), deploy.clone()].into_iter().flatten() {
-            labels.extend(field.pairs()?);
-        }
-        let Some(field) = deploy.or_else(|| service.get("labels")) else { return Ok(None) };
+        let Some(field) = service.deploy().labels().or(service.labels()).present() else { return Ok(None) };
+        let labels = [service.labels().pairs()?, service.deploy().labels().pairs()?].concat();
         let labels: BTreeMap<String, String> =
             labels.into_iter().map(|(key, value)| (key.to_ascii_lowercase(), value.unwrap_or_default())).collect();
         if labels.get("traefik.enable").is_some_and(|enable| enable.eq_ignore_ascii_case("false")) {
             return Ok(None);
         }
+
         let (routers, servers) = read(&labels);
         let known = ports.iter().find(|port| port.kind != PortKind::Host).map(|port| port.target);
-        let (mut rules, mut tls): (Vec<Json>, Vec<Json>) = Default::default();
-        let mut annotations = serde_json::Map::new();
+        let mut spec = IngressSpec::default();
+        let mut metadata = self.metadata(name, Some(name));
         for (router_name, router) in &routers {
             let routes = self.routes(&field, &router.rule);
             if routes.is_empty() {
@@ -81,39 +80,29 @@ impl Converter<'_> {
             for route in &routes {
                 let backend = json!({"service": {"name": name, "port": {"number": port}}});
                 let kind = if route.is_exact { "Exact" } else { "Prefix" };
-                let path = json!({"path": route.path, "pathType": kind, "backend": backend});
-                match rules.iter_mut().find(|rule| rule["host"] == *route.host) {
-                    Some(rule) => {
-                        if let Some(paths) = rule["http"]["paths"].as_array_mut().filter(|paths| !paths.contains(&path))
-                        {
-                            paths.push(path);
-                        }
-                    }
-                    None => rules.push(json!({"host": route.host, "http": {"paths": [path]}})),
+                let path = HTTPIngressPath::from(json!({"path": route.path, "pathType": kind, "backend": backend}));
+                let rule = spec.rules_mut().iter_mut().find(|rule| rule.host() == route.host);
+                match rule {
+                    Some(rule) if rule.http().paths().as_slice().contains(&path) => {}
+                    Some(rule) => rule.http_mut().paths_mut().push(path),
+                    None => spec.rules_mut().push(json!({"host": route.host, "http": {"paths": [path]}})),
                 }
             }
             if router.has_tls {
                 let hosts: Vec<&str> = routes.iter().map(|route| route.host.as_str()).collect();
                 let entry = json!({"hosts": hosts, "secretName": dns_label(&format!("{name}-{router_name}-tls"))});
-                tls.push(entry);
+                spec.tls_mut().push(entry);
                 if !router.resolver.is_empty() {
-                    annotations.insert("cert-manager.io/cluster-issuer".into(), dns_label(&router.resolver).into());
+                    metadata.annotations_mut().insert("cert-manager.io/cluster-issuer", dns_label(&router.resolver));
                 }
             }
         }
+
         if labels.keys().any(|key| key.starts_with("traefik.http.middlewares.") || key.ends_with(".middlewares")) {
             self.note_at(&field, "Traefik's middlewares have no equivalent in an Ingress and are left out");
         }
-        if rules.is_empty() {
+        if spec.rules().is_empty() {
             return Ok(None);
-        }
-        let mut metadata = self.metadata(name, Some(name));
-        if !annotations.is_empty() {
-            metadata["annotations"] = annotations.into();
-        }
-        let mut spec = json!({"rules": rules});
-        if !tls.is_empty() {
-            spec["tls"] = tls.into();
         }
         Ok(Some(json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec})))
     }
@@ -176,7 +165,8 @@ fn guard<'l>(labels: &'l BTreeMap<String, String>, router: &str) -> Option<&'l s
 
 /// Routers and the ports of services, from the labels of Traefik 2 and 3, and those of Traefik 1.
 fn read(labels: &BTreeMap<String, String>) -> (BTreeMap<String, Router>, BTreeMap<String, u16>) {
-    let (mut routers, mut servers): (BTreeMap<String, Router>, BTreeMap<String, u16>) = Default::default();
+    let mut routers: BTreeMap<String, Router> = BTreeMap::new();
+    let mut servers = BTreeMap::new();
     for (key, value) in labels {
         if let Some((name, setting)) = key.strip_prefix("traefik.http.routers.").and_then(|rest| rest.split_once('.')) {
             let router = routers.entry(name.into()).or_default();
@@ -184,7 +174,10 @@ fn read(labels: &BTreeMap<String, String>) -> (BTreeMap<String, Router>, BTreeMa
                 "rule" => router.rule.clone_from(value),
                 "service" => router.service = value.to_ascii_lowercase(),
                 "tls" => router.has_tls |= value == "true",
-                "tls.certresolver" => (router.has_tls, router.resolver) = (true, value.clone()),
+                "tls.certresolver" => {
+                    router.has_tls = true;
+                    router.resolver.clone_from(value);
+                }
                 _ => {}
             }
         } else if let Some(rest) = key.strip_prefix("traefik.http.services.") {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use kelson_objects::core::{self, Container, PodSpec, VolumeMount};
 use serde_json::{Value as Json, json};
 
 use crate::container::quantity;
@@ -10,6 +11,7 @@ use crate::error::ComposeError;
 use crate::field::Field;
 use crate::files::{MAX_FILE, file_object, folder_object, is_external, object_name};
 use crate::names::dns_label;
+use crate::schema::{Service, ServiceVolume, Volume};
 
 /// Sockets of container runtimes: a node of this cluster has no Docker behind them.
 const SOCKETS: &[&str] = &["/var/run/docker.sock", "/run/docker.sock"];
@@ -30,22 +32,18 @@ enum Kind {
     Anonymous,
 }
 
-/// Volumes of a pod, their mounts, and ConfigMaps for files.
-type Volumes = (Vec<Json>, Vec<Json>, Vec<Json>);
-
 impl Converter<'_> {
     /// Claims of all named volumes.
     pub fn claims(&self) -> Result<Vec<Json>, ComposeError> {
-        let Some(volumes) = self.top.get("volumes") else { return Ok(Vec::new()) };
         let mut claims = Vec::new();
-        for (name, volume) in volumes.entries()? {
-            volume.check_keys(&["driver", "driver_opts", "external", "name", "labels"])?;
-            if is_external(&volume)? {
+        for (name, volume) in self.top.volumes().entries()? {
+            let volume = Volume(volume);
+            volume.check_keys(Volume::KEYS)?;
+            if is_external(&volume.external())? {
                 continue;
             }
-            if let Some(driver) =
-                volume.get("driver_opts").or_else(|| volume.get("driver")).filter(|field| field.text() != Ok("local"))
-            {
+            let driver = volume.driver_opts().or(volume.driver());
+            if driver.text_or("local") != Ok("local") {
                 self.note_at(&driver, "the volume gets the cluster's default storage class");
             }
             let spec = json!({
@@ -59,31 +57,35 @@ impl Converter<'_> {
         Ok(claims)
     }
 
-    /// Everything that a service mounts.
-    pub fn volumes(&self, service_name: &str, service: &Field) -> Result<Volumes, ComposeError> {
-        let (mut volumes, mut mounts, mut files): Volumes = Default::default();
-        let mut add = |volume: Json, mount: Json| {
-            if !volumes.contains(&volume) {
-                volumes.push(volume);
+    /// Adds everything that a service mounts. Returns the ConfigMaps for files.
+    pub fn volumes(
+        &self,
+        service_name: &str,
+        service: &Service,
+        container: &mut Container,
+        pod: &mut PodSpec,
+    ) -> Result<Vec<Json>, ComposeError> {
+        let mut files = Vec::new();
+        let mut add = |volume: core::Volume, mount: VolumeMount| {
+            if !pod.volumes().as_slice().contains(&volume) {
+                pod.volumes_mut().push(volume);
             }
-            mounts.push(mount);
+            container.volume_mounts_mut().push(mount);
         };
+
         for (at, (field, mount)) in self.mounts(service)?.into_iter().enumerate() {
             let fallback = format!("volume{at}");
             let (name, source) = match &mount.kind {
                 Kind::Named(name) => {
-                    let declared = self.declared("volumes", name);
-                    let is_known =
-                        declared.is_some() || self.top.get("volumes").is_some_and(|all| all.node.get(name).is_some());
-                    if !is_known {
-                        return Err(field.error(format!("{name} is not declared below volumes")));
-                    }
-                    let claim = declared.map_or(Ok(dns_label(name)), |declared| object_name(&declared, name))?;
+                    let declared = self.top.volumes().entry(name);
+                    let declared =
+                        declared.ok_or_else(|| field.error(format!("{name} is not declared below volumes")))?;
+                    let claim = object_name(&declared, name)?;
                     (dns_label(&format!("data-{claim}")), json!({"persistentVolumeClaim": {"claimName": claim}}))
                 }
-                Kind::Memory(size) => {
-                    let limit = size.map(|size| json!({"medium": "Memory", "sizeLimit": quantity(size)}));
-                    (fallback, json!({"emptyDir": limit.unwrap_or_else(|| json!({"medium": "Memory"}))}))
+                Kind::Memory(None) => (fallback, json!({"emptyDir": {"medium": "Memory"}})),
+                Kind::Memory(Some(size)) => {
+                    (fallback, json!({"emptyDir": {"medium": "Memory", "sizeLimit": quantity(*size)}}))
                 }
                 Kind::Anonymous => (fallback, json!({"emptyDir": {}})),
                 Kind::Bind(path) if SOCKETS.contains(&path.as_str()) => {
@@ -96,10 +98,9 @@ impl Converter<'_> {
                         let object = dns_label(&format!("{service_name}-file{at}"));
                         files.push(file_object(false, self.metadata(&object, Some(service_name)), "file", &content));
                         let volume = json!({"name": fallback, "configMap": {"name": object}});
-                        add(
-                            volume,
-                            json!({"name": fallback, "mountPath": mount.target, "subPath": "file", "readOnly": true}),
-                        );
+                        let mount =
+                            json!({"name": fallback, "mountPath": mount.target, "subPath": "file", "readOnly": true});
+                        add(volume.into(), mount.into());
                         continue;
                     }
                     None if path.starts_with('/') => {
@@ -121,20 +122,20 @@ impl Converter<'_> {
                     }
                 },
             };
-            let mut volume = source;
-            volume["name"] = name.clone().into();
-            let mut mounted = json!({"name": name, "mountPath": mount.target});
-            if mount.is_read_only {
-                mounted["readOnly"] = true.into();
-            }
+
+            let mut volume = core::Volume::from(source);
+            volume.set_name(&name);
+            let mut mounted = VolumeMount::from(json!({"name": name, "mountPath": mount.target}));
+            mounted.set_read_only(mount.is_read_only.then_some(true));
             add(volume, mounted);
         }
-        for kind in ["configs", "secrets"] {
-            for file in self.mounted_files(service, kind)? {
-                add(file.volume, file.mount);
+
+        for (list, declarations) in [(service.configs(), self.top.configs()), (service.secrets(), self.top.secrets())] {
+            for (volume, mount) in self.mounted_files(&list, &declarations)? {
+                add(volume.into(), mount.into());
             }
         }
-        Ok((volumes, mounts, files))
+        Ok(files)
     }
 
     /// A small file beside the Compose file.
@@ -158,13 +159,14 @@ impl Converter<'_> {
         Some(entries).filter(|entries| !entries.is_empty())
     }
 
-    fn mounts<'s>(&self, service: &Field<'s>) -> Result<Vec<(Field<'s>, Mount)>, ComposeError> {
+    fn mounts<'s>(&self, service: &Service<'s>) -> Result<Vec<(Field<'s>, Mount)>, ComposeError> {
         let mut mounts = Vec::new();
-        for item in service.get("volumes").map_or(Ok(Vec::new()), |volumes| volumes.items())? {
-            let mount = if item.node.entries().is_empty() { self.short_mount(&item)? } else { long_mount(&item)? };
+        for item in service.volumes().items()? {
+            let mount =
+                if item.has_entries() { long_mount(&ServiceVolume(item.clone()))? } else { self.short_mount(&item)? };
             mounts.push((item, mount));
         }
-        for item in service.get("tmpfs").map_or(Ok(Vec::new()), |tmpfs| tmpfs.items_or_one())? {
+        for item in service.tmpfs().items_or_one()? {
             let (target, options) = item.text()?.split_once(':').unwrap_or((item.text()?, ""));
             if !options.is_empty() {
                 self.note_at(&item, format!("the options {options} are left out"));
@@ -172,7 +174,7 @@ impl Converter<'_> {
             let mount = Mount { kind: Kind::Memory(None), target: target.into(), is_read_only: false };
             mounts.push((item, mount));
         }
-        if let Some(size) = service.get("shm_size") {
+        if let Some(size) = service.shm_size().present() {
             let mount =
                 Mount { kind: Kind::Memory(Some(size.bytes()?)), target: "/dev/shm".into(), is_read_only: false };
             mounts.push((size, mount));
@@ -208,19 +210,16 @@ impl Converter<'_> {
     }
 }
 
-fn long_mount(item: &Field) -> Result<Mount, ComposeError> {
-    item.check_keys(&["type", "source", "target", "read_only", "volume", "bind", "tmpfs", "consistency"])?;
-    let target = item.get("target").ok_or_else(|| item.error("needs a target"))?.text()?.to_owned();
-    let source = item.get("source").map(|source| source.text().map(str::to_owned)).transpose()?;
-    let kind = match (item.get("type").map_or(Ok("volume"), |kind| kind.text())?, source) {
+fn long_mount(item: &ServiceVolume) -> Result<Mount, ComposeError> {
+    item.check_keys(ServiceVolume::KEYS)?;
+    let target = item.target().present().ok_or_else(|| item.error("needs a target"))?.text()?.to_owned();
+    let source = item.source().present().map(|source| source.text().map(str::to_owned)).transpose()?;
+    let kind = match (item.kind().text_or("volume")?, source) {
         ("volume", Some(source)) => Kind::Named(source),
         ("volume", None) => Kind::Anonymous,
         ("bind", Some(source)) => Kind::Bind(source),
-        ("tmpfs", _) => {
-            let size = item.get("tmpfs").and_then(|tmpfs| tmpfs.get("size"));
-            Kind::Memory(size.map(|size| size.bytes()).transpose()?)
-        }
+        ("tmpfs", _) => Kind::Memory(item.tmpfs().size().present().map(|size| size.bytes()).transpose()?),
         (kind, _) => return Err(item.error(format!("the type {kind:?} has no equivalent, or needs a source"))),
     };
-    Ok(Mount { kind, target, is_read_only: item.is_on("read_only")? })
+    Ok(Mount { kind, target, is_read_only: item.read_only().is_on()? })
 }

@@ -1,111 +1,94 @@
 //! The workload of a service: a Deployment, a DaemonSet or a Job.
 
+use kelson_objects::Object;
+use kelson_objects::apps::DeploymentSpec;
+use kelson_objects::batch::JobSpec;
+use kelson_objects::core::{PodSpec, PodTemplateSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
 use crate::error::ComposeError;
 use crate::field::Field;
 use crate::names::SERVICE_LABEL;
-
-const DEPLOY_KEYS: &[&str] = &[
-    "mode",
-    "replicas",
-    "labels",
-    "resources",
-    "placement",
-    "restart_policy",
-    "update_config",
-    "rollback_config",
-    "endpoint_mode",
-];
+use crate::schema::{Deploy, Placement, RestartPolicy, Service, UpdateConfig};
 
 /// Label of the nodes that stand for a Swarm's managers.
 const SYSTEM_POOL: (&str, &str) = ("kubernetes.azure.com/mode", "system");
 
 impl Converter<'_> {
-    pub fn workload(&self, name: &str, service: &Field, mut pod: Json) -> Result<Json, ComposeError> {
-        let deploy = service.get("deploy");
-        let get = |key: &str| deploy.as_ref().and_then(|deploy| deploy.get(key));
-        if let Some(deploy) = &deploy {
-            deploy.check_keys(DEPLOY_KEYS)?;
-        }
-        let mode = get("mode").map_or(Ok("replicated"), |mode| mode.text())?;
-        let replicas = get("replicas").or_else(|| service.get("scale"));
-        let replicas = replicas.map_or(Ok(1), |replicas| replicas.number::<u32>())?;
-        self.placement(name, get("placement"), &mut pod)?;
+    pub fn workload(&self, name: &str, service: &Service, mut pod: PodTemplateSpec) -> Result<Json, ComposeError> {
+        let deploy = service.deploy();
+        deploy.check_keys(Deploy::KEYS)?;
+        let mode = deploy.mode().text_or("replicated")?;
+        let replicas = deploy.replicas().or(service.scale()).optional_number::<u32>()?.unwrap_or(1);
+        self.placement(name, &deploy.placement(), pod.spec_mut())?;
         let mut metadata = self.metadata(name, Some(name));
-        if let Some(annotations) = self.annotations(get("labels"))? {
-            metadata["annotations"] = annotations;
-        }
+        self.annotate(&deploy.labels(), &mut metadata)?;
+
         let selector = json!({"matchLabels": {SERVICE_LABEL: name}});
-        let (version, kind, spec) = match mode {
+        let (version, kind, mut spec) = match mode {
             "replicated" => {
                 let mut spec = json!({"replicas": replicas, "selector": selector});
-                self.update(get("update_config"), replicas, &pod, &mut spec)?;
+                self.update(&deploy.update_config(), replicas, pod.spec(), DeploymentSpec::of_mut(&mut spec))?;
                 ("apps/v1", "Deployment", spec)
             }
             "global" => ("apps/v1", "DaemonSet", json!({"selector": selector})),
             "replicated-job" => ("batch/v1", "Job", json!({"completions": replicas, "parallelism": replicas})),
             "global-job" => {
-                let field = get("mode").unwrap_or_else(|| service.clone());
-                self.note_at(&field, "the job runs once, not once on each node");
+                self.note_at(&deploy.mode(), "the job runs once, not once on each node");
                 ("batch/v1", "Job", json!({}))
             }
             other => {
                 return Err(service.error(format!("deploy.mode {other:?} is neither replicated nor global, nor a job")));
             }
         };
-        let mut spec = spec;
-        self.restart(service, get("restart_policy"), kind == "Job", &mut spec, &mut pod)?;
-        spec["template"] = pod;
+        self.restart(service, (kind == "Job").then(|| JobSpec::of_mut(&mut spec)), pod.spec_mut())?;
+
+        // All three kinds have the template at the same place.
+        *DeploymentSpec::of_mut(&mut spec).template_mut() = pod;
         Ok(json!({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}))
     }
 
     /// How many pods change at once. Without a rule, a service with a claim stops the old pod first: a volume belongs
     /// to one node at a time.
-    fn update(&self, config: Option<Field>, replicas: u32, pod: &Json, spec: &mut Json) -> Result<(), ComposeError> {
-        let strategy = |surge: Json, unavailable: Json| json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}});
-        let Some(config) = config else {
-            let volumes = pod["spec"]["volumes"].as_array().map(Vec::as_slice).unwrap_or_default();
-            if volumes.iter().any(|volume| !volume["persistentVolumeClaim"].is_null()) {
-                spec["strategy"] = strategy(0.into(), 1.into());
-            }
+    fn update(
+        &self,
+        config: &UpdateConfig,
+        replicas: u32,
+        pod: &PodSpec,
+        spec: &mut DeploymentSpec,
+    ) -> Result<(), ComposeError> {
+        let has_claim = pod.volumes().iter().any(|volume| volume.persistent_volume_claim().is_present());
+        if config.node.is_null() && !has_claim {
             return Ok(());
-        };
-        config.check_keys(&["parallelism", "delay", "order", "failure_action", "monitor", "max_failure_ratio"])?;
+        }
+        config.check_keys(UpdateConfig::KEYS)?;
+
         // 0 means all at once.
-        let parallelism = config.get("parallelism").map_or(Ok(1), |field| field.number::<u32>())?;
+        let parallelism = config.parallelism().optional_number::<u32>()?.unwrap_or(1);
         let parallelism = if parallelism == 0 { replicas.max(1) } else { parallelism };
-        let order = config.get("order").map_or(Ok("stop-first"), |order| order.text())?;
-        spec["strategy"] = match order {
-            "start-first" => strategy(parallelism.into(), 0.into()),
-            "stop-first" => strategy(0.into(), parallelism.into()),
+        let bounds = match config.order().text_or("stop-first")? {
+            "start-first" => json!({"maxSurge": parallelism, "maxUnavailable": 0}),
+            "stop-first" => json!({"maxSurge": 0, "maxUnavailable": parallelism}),
             other => return Err(config.error(format!("the order {other:?} is neither start-first nor stop-first"))),
         };
-        if let Some(delay) = config.get("delay") {
-            spec["minReadySeconds"] = delay.seconds()?.into();
+        *spec.strategy_mut() = json!({"type": "RollingUpdate", "rollingUpdate": bounds}).into();
+
+        if let Some(delay) = config.delay().present() {
+            spec.set_min_ready_seconds(delay.seconds()?);
         }
-        if let Some(action) = config.get("failure_action").filter(|action| action.text() == Ok("rollback")) {
-            self.note_at(&action, "a rollout that fails stops; `kubectl rollout undo` takes it back");
+        if config.failure_action().text() == Ok("rollback") {
+            self.note_at(&config.failure_action(), "a rollout that fails stops; `kubectl rollout undo` takes it back");
         }
         Ok(())
     }
 
-    fn restart(
-        &self,
-        service: &Field,
-        policy: Option<Field>,
-        is_job: bool,
-        spec: &mut Json,
-        pod: &mut Json,
-    ) -> Result<(), ComposeError> {
-        if let Some(policy) = &policy {
-            policy.check_keys(&["condition", "delay", "max_attempts", "window"])?;
-        }
+    fn restart(&self, service: &Service, job: Option<&mut JobSpec>, pod: &mut PodSpec) -> Result<(), ComposeError> {
+        let policy = service.deploy().restart_policy();
+        policy.check_keys(RestartPolicy::KEYS)?;
         // `restart` counts where there is no policy.
-        let condition = policy.as_ref().and_then(|policy| policy.get("condition"));
-        let field = condition.or_else(|| service.get("restart").filter(|_| policy.is_none()));
-        let condition = field.as_ref().map_or(Ok("any"), Field::text)?;
+        let field = if policy.node.is_null() { service.restart() } else { policy.condition() };
+        let condition = field.text_or("any")?;
         let (condition, attempts) = condition.split_once(':').unwrap_or((condition, ""));
         let never = match condition {
             "any" | "always" | "unless-stopped" | "on-failure" => false,
@@ -114,51 +97,48 @@ impl Converter<'_> {
                 return Err(service.error(format!("the restart policy {other:?} is none of any, on-failure and none")));
             }
         };
-        if !is_job {
-            if let Some(field) = field.filter(|_| never || condition == "on-failure") {
-                self.note_at(
-                    &field,
-                    "a service that ends is started again in any case; deploy.mode replicated-job runs to its end",
-                );
+
+        let Some(job) = job else {
+            if never || condition == "on-failure" {
+                let text =
+                    "a service that ends is started again in any case; deploy.mode replicated-job runs to its end";
+                self.note_at(&field, text);
             }
             return Ok(());
-        }
-        pod["spec"]["restartPolicy"] = if never { "Never" } else { "OnFailure" }.into();
-        let most = policy.and_then(|policy| policy.get("max_attempts"));
-        if let Some(most) = most.map(|most| most.number::<u32>()).transpose()?.or_else(|| attempts.parse().ok()) {
-            spec["backoffLimit"] = most.into();
-        }
+        };
+        pod.set_restart_policy(if never { "Never" } else { "OnFailure" });
+        job.set_backoff_limit(policy.max_attempts().optional_number::<u32>()?.or_else(|| attempts.parse().ok()));
         Ok(())
     }
 
-    fn placement(&self, name: &str, placement: Option<Field>, pod: &mut Json) -> Result<(), ComposeError> {
-        let Some(placement) = placement else { return Ok(()) };
-        placement.check_keys(&["constraints", "preferences", "max_replicas_per_node"])?;
+    fn placement(&self, name: &str, placement: &Placement, pod: &mut PodSpec) -> Result<(), ComposeError> {
+        placement.check_keys(Placement::KEYS)?;
         let mut expressions = Vec::new();
-        for constraint in placement.get("constraints").map_or(Ok(Vec::new()), |list| list.items_or_one())? {
+        for constraint in placement.constraints().items_or_one()? {
             expressions.extend(self.constraint(&constraint)?);
         }
         if !expressions.is_empty() {
-            pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                json!({"nodeSelectorTerms": [{"matchExpressions": expressions}]});
+            let required =
+                pod.affinity_mut().node_affinity_mut().required_during_scheduling_ignored_during_execution_mut();
+            required.node_selector_terms_mut().push(json!({"matchExpressions": expressions}));
         }
-        if let Some(preferences) = placement.get("preferences") {
+        if let Some(preferences) = placement.preferences().present() {
             self.note_at(&preferences, "the scheduler spreads pods over nodes and zones by itself");
         }
+
         let selector = json!({"matchLabels": {SERVICE_LABEL: name}});
-        match placement.get("max_replicas_per_node").map(|most| most.number::<u32>()).transpose()? {
+        match placement.max_replicas_per_node().optional_number::<u32>()? {
             Some(1) => {
                 let term = json!({"labelSelector": selector, "topologyKey": "kubernetes.io/hostname"});
-                pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                    json!([term]);
+                let anti_affinity = pod.affinity_mut().pod_anti_affinity_mut();
+                anti_affinity.required_during_scheduling_ignored_during_execution_mut().push(term);
             }
             Some(2..) => {
-                self.note_at(&placement, "pods are spread evenly over the nodes, which has no exact number for each");
-                let spread = json!({
+                self.note_at(placement, "pods are spread evenly over the nodes, which has no exact number for each");
+                pod.topology_spread_constraints_mut().push(json!({
                     "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
                     "labelSelector": selector,
-                });
-                pod["spec"]["topologySpreadConstraints"] = json!([spread]);
+                }));
             }
             _ => {}
         }

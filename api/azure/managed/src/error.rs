@@ -1,6 +1,7 @@
 //! Errors as the Resource Manager API has them.
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 /// Why a request or an operation failed, with a public error code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -51,11 +52,15 @@ impl ArmError {
     }
 
     /// The error document.
-    pub fn body(&self) -> serde_json::Value {
-        let mut error = serde_json::json!({"code": self.code, "message": self.message});
-        if !self.target.is_empty() {
-            error["target"] = self.target.clone().into();
+    pub fn body(&self) -> Value {
+        json!({"error": self.detail()})
+    }
+
+    /// What other documents have as their `error`.
+    pub(crate) fn detail(&self) -> Value {
+        match self.target.as_str() {
+            "" => json!({"code": self.code, "message": self.message}),
+            target => json!({"code": self.code, "message": self.message, "target": target}),
         }
-        serde_json::json!({ "error": error })
     }
 }

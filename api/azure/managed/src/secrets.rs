@@ -1,7 +1,10 @@
 //! Values that clients write and never read: passwords, client secrets and the like. They are dropped before a resource
 //! is stored. Only key vaults keep values, in records of their own.
 
+use kelson_objects::Object;
 use serde_json::{Map, Value};
+
+use crate::resource::documents::Resource;
 
 /// Endings, in lower case, of the keys of secret texts: `adminPassword`, `secret`, `serverAppSecret`.
 const SECRET_ENDINGS: [&str; 6] = ["password", "secret", "secretkey", "privatekey", "accountkey", "securevalue"];
@@ -32,7 +35,7 @@ fn remove_below(value: &mut Value) {
 
 /// Removes the secrets of a resource that is stored as it is, also those that only its `type` marks.
 pub(crate) fn remove_from_resource(resource: &mut Value) {
-    let kind = resource["type"].as_str().unwrap_or_default().to_ascii_lowercase();
+    let kind = Resource::of(resource).r#type().to_ascii_lowercase();
     if let Some(Value::Object(properties)) = resource.get_mut("properties") {
         match kind.as_str() {
             "microsoft.keyvault/vaults/secrets" => drop(properties.remove("value")),

@@ -1,10 +1,13 @@
 //! The secrets of a key vault: their versions and limits, and their documents in the vault's own API.
 
+use kelson_objects::Object;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
+use crate::resource::documents::Properties;
+use crate::resource::documents::key_vault::{AccessPolicyEntry, SecretBundle, VaultProperties};
 
 pub const VAULTS: &str = "Microsoft.KeyVault/vaults";
 /// Most secrets of a vault, deleted ones included.
@@ -48,7 +51,7 @@ impl Permission {
     /// Whether the `secrets` of an access policy include it. `all` leaves out the purge.
     pub fn is_in(self, policy: &Value) -> bool {
         let own = format!("{:?}", if self == Permission::Update { Permission::Set } else { self });
-        let mut granted = policy["permissions"]["secrets"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let mut granted = AccessPolicyEntry::of(policy).permissions().secrets().iter();
         granted.any(|one| one.eq_ignore_ascii_case(&own) || (one.eq_ignore_ascii_case("all") && self != Self::Purge))
     }
 }
@@ -62,7 +65,11 @@ pub struct Vault {
 
 impl Vault {
     pub fn property(&self, name: &str) -> &Value {
-        &self.resource["properties"][name]
+        &self.properties().json()[name]
+    }
+
+    pub fn properties(&self) -> &VaultProperties {
+        VaultProperties::of_resource(&self.resource)
     }
 
     /// Key of a secret among those of the region, and its scope in role assignments.
@@ -72,16 +79,15 @@ impl Vault {
 
     /// Whether its network rules keep out the clients of a region, which have neither a public address nor a subnet.
     pub fn is_closed(&self) -> bool {
-        let is = |value: &Value, word: &str| value.as_str().is_some_and(|text| text.eq_ignore_ascii_case(word));
-        let access = self.property("publicNetworkAccess");
-        is(access, "Disabled")
-            || is(access, "SecuredByPerimeter")
-            || is(&self.property("networkAcls")["defaultAction"], "Deny")
+        let access = self.properties().public_network_access();
+        access.eq_ignore_ascii_case("Disabled")
+            || access.eq_ignore_ascii_case("SecuredByPerimeter")
+            || self.properties().network_acls().default_action().eq_ignore_ascii_case("Deny")
     }
 
     /// How long a deleted secret can be recovered, in days.
     fn retention(&self) -> u64 {
-        self.property("softDeleteRetentionInDays").as_u64().unwrap_or(90).clamp(7, 90)
+        self.properties().soft_delete_retention_in_days().unwrap_or(90).clamp(7, 90)
     }
 
     /// When a deleted secret is gone for good, in seconds since 1970.
@@ -96,23 +102,23 @@ impl Vault {
 
     /// The id of a secret in `collection`, which is `secrets` or `deletedsecrets`.
     pub fn url(&self, collection: &str, name: &str) -> String {
-        format!("{}{collection}/{name}", self.property("vaultUri").as_str().unwrap_or_default())
+        format!("{}{collection}/{name}", self.properties().vault_uri())
     }
 
     /// A version without its value.
-    pub fn document(&self, secret: &Secret, version: &SecretVersion) -> Value {
-        let is_protected = *self.property("enablePurgeProtection") == true;
-        let mut document = Value::Object(version.metadata.clone());
-        document["id"] = format!("{}/{}", self.url("secrets", &secret.name), version.id).into();
-        document["attributes"] = json!({
+    pub fn document(&self, secret: &Secret, version: &SecretVersion) -> SecretBundle {
+        let is_protected = self.properties().enable_purge_protection();
+        let mut document = SecretBundle::from(Value::Object(version.metadata.clone()));
+        document.set_id(format!("{}/{}", self.url("secrets", &secret.name), version.id));
+        *document.attributes_mut().json_mut() = json!({
             "enabled": version.is_enabled, "nbf": version.not_before, "exp": version.expires,
             "created": version.created, "updated": version.updated, "recoverableDays": self.retention(),
             "recoveryLevel": if is_protected { "Recoverable" } else { "Recoverable+Purgeable" },
         });
         if let Some(deleted) = secret.deleted {
-            document["recoveryId"] = self.url("deletedsecrets", &secret.name).into();
-            document["deletedDate"] = deleted.into();
-            document["scheduledPurgeDate"] = self.purge_time(secret).into();
+            document.set_recovery_id(self.url("deletedsecrets", &secret.name));
+            document.set_deleted_date(deleted);
+            document.set_scheduled_purge_date(self.purge_time(secret));
         }
         document
     }
@@ -153,28 +159,29 @@ pub fn no_secret(name: &str) -> ArmError {
 
 impl SecretVersion {
     /// Takes the attributes, the content type and the tags that a request has.
-    pub fn update(&mut self, body: &Value, now: u64) -> ArmResult<()> {
+    pub fn update(&mut self, body: &SecretBundle, now: u64) -> ArmResult<()> {
         let has_texts = |tags: &Map<String, Value>| tags.values().all(Value::is_string);
         let fields = [
-            ("contentType", body["contentType"].is_string()),
-            ("tags", body["tags"].as_object().is_some_and(has_texts)),
+            ("contentType", body.content_type(), body.content_type().is_string()),
+            ("tags", body.tags(), body.tags().as_object().is_some_and(has_texts)),
         ];
-        for (name, is_valid) in fields.into_iter().filter(|(name, _)| !body[*name].is_null()) {
+        for (name, value, is_valid) in fields.into_iter().filter(|(_, value, _)| !value.is_null()) {
             if !is_valid {
                 return Err(bad_parameter(format!("The property {name} has a value of the wrong type.")));
             }
-            self.metadata.insert(name.into(), body[name].clone());
+            self.metadata.insert(name.into(), value.clone());
         }
         if json!(self.metadata).to_string().len() > MAX_METADATA {
             return Err(bad_parameter(format!("Content type and tags have at most {MAX_METADATA} bytes together.")));
         }
-        let attributes = &body["attributes"];
-        self.is_enabled = match &attributes["enabled"] {
+
+        let attributes = body.attributes();
+        self.is_enabled = match attributes.enabled() {
             Value::Null => self.is_enabled,
             other => other.as_bool().ok_or_else(|| bad_parameter("attributes.enabled must be true or false."))?,
         };
-        self.not_before = attributes["nbf"].as_i64().or(self.not_before);
-        self.expires = attributes["exp"].as_i64().or(self.expires);
+        self.not_before = attributes.nbf().or(self.not_before);
+        self.expires = attributes.exp().or(self.expires);
         self.updated = now;
         Ok(())
     }
@@ -191,9 +198,11 @@ impl Secret {
 
     /// Adds the version that a request describes.
     pub fn add_version(&mut self, body: &Value, now: u64) -> ArmResult<()> {
-        let value = body["value"].as_str().filter(|value| value.len() <= MAX_VALUE);
+        let body = SecretBundle::of(body);
+        let value = body.value().as_str().filter(|value| value.len() <= MAX_VALUE);
         let value =
             value.ok_or_else(|| bad_parameter(format!("The value must be a text of up to {MAX_VALUE} bytes.")))?;
+
         let id = random_guid().replace('-', "");
         let value = value.to_owned();
         let mut version = SecretVersion { id, value, is_enabled: true, created: now, ..SecretVersion::default() };

@@ -35,6 +35,7 @@ impl Description {
         if self.control_plane.count == 5 {
             notes.push("the control plane has 3 members, not 5".into());
         }
+
         let network = &self.network;
         let mut properties = json!({
             "kubernetesVersion": version,
@@ -50,6 +51,7 @@ impl Description {
                 "loadBalancerSku": network.load_balancer_sku.to_lowercase(),
             },
         });
+
         let autoscaler = self.addons.iter().find(|addon| addon.name == "cluster-autoscaler" && addon.is_enabled);
         if let Some(autoscaler) = autoscaler.filter(|autoscaler| !autoscaler.config.is_empty()) {
             for (name, value) in &autoscaler.config {
@@ -88,6 +90,7 @@ impl Description {
                 pool.name, pool.vm_size
             ));
         }
+
         // The first Linux pool carries the system's pods.
         let first = self.pools.iter().find(|pool| pool.os == Os::Linux && !pool.is_spot);
         let is_system = first.is_some_and(|first| first.name == pool.name);
@@ -105,6 +108,7 @@ impl Description {
             None => size,
         };
         let max_pods = if is_system { pool.max_pods.max(MIN_SYSTEM_PODS) } else { pool.max_pods };
+
         let mut json = json!({
             "name": pool.name,
             "mode": if is_system { "System" } else { "User" },
@@ -128,7 +132,8 @@ impl Description {
         let scaled = self.addons.iter().filter(|addon| addon.is_enabled).flat_map(|addon| &addon.pools);
         if let Some(bounds) = scaled.into_iter().find(|bounds| bounds.name == pool.name) {
             json["enableAutoScaling"] = true.into();
-            (json["minCount"], json["maxCount"]) = (bounds.least.into(), bounds.most.into());
+            json["minCount"] = bounds.least.into();
+            json["maxCount"] = bounds.most.into();
         }
         json
     }

@@ -1,13 +1,19 @@
-//! What changes of a cluster and of its pools share: throttling, the check for a stopped cluster, `abort`, and the loss
-//! of VMs.
+//! What requests for a cluster and its pools share: the look-up, throttling, the check for a stopped cluster, `abort`,
+//! and the loss of VMs.
 
 use std::sync::Arc;
 
-use super::request::Reply;
+use super::request::{Reply, Request};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::PoolRecord;
 use crate::region::{Region, now};
+use crate::resource::documents::container_service::CLUSTERS;
+
+/// The cluster of a request's path. `key` is `group/name` in lower case.
+pub fn existing(region: &Region, request: &Request, key: &str) -> ArmResult<Arc<Cluster>> {
+    region.clusters.get(key).ok_or_else(|| ArmError::no_resource(CLUSTERS, request.segment(7), request.segment(3)))
+}
 
 /// Counts a change of a cluster or of its pools.
 pub fn throttle(region: &Region, key: &str) -> ArmResult<()> {
@@ -35,6 +41,7 @@ pub async fn abort(region: &Arc<Region>, cluster: &Cluster, pool: Option<&PoolRe
         let message = "There is no operation in progress that could be aborted.";
         return Err(ArmError::bad("OperationNotAllowed", message));
     };
+
     for operation in &operations {
         region.cancel(operation).await?;
     }
@@ -54,6 +61,7 @@ pub fn lose_machines(region: &Region, cluster: &mut Cluster, pool: &str, names: 
     if let Some(name) = names.iter().find(|name| !vms.iter().any(|vm| vm.name.eq_ignore_ascii_case(name))) {
         return Err(ArmError::parameter("machineNames", format!("Agent pool {pool} has no machine {name:?}.")));
     }
+
     vms.retain(|vm| names.iter().any(|name| vm.name.eq_ignore_ascii_case(name)));
     let Some(record) = cluster.pool_mut(pool) else { return Ok(()) };
     let counted = u32::try_from(vms.iter().filter(|vm| !vm.surge && running.contains(vm)).count()).unwrap_or(u32::MAX);

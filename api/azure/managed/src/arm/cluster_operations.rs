@@ -2,9 +2,11 @@
 
 use serde_json::Value;
 
+use super::changes::existing;
 use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationStatus, Region, Target};
+use crate::resource::documents::container_service::{OperationStatusResult, POOLS};
 
 /// Whether a path below a cluster is one of these.
 pub fn serves(path: &[&str]) -> bool {
@@ -13,12 +15,10 @@ pub fn serves(path: &[&str]) -> bool {
 
 /// Responds to a `GET` of such a path. `key` is `group/name` in lower case.
 pub fn get(region: &Region, request: &Request, key: &str, path: &[&str]) -> ArmResult<Reply> {
-    let kind = "Microsoft.ContainerService/managedClusters";
-    let cluster = region.clusters.get(key);
-    let cluster = cluster.ok_or_else(|| ArmError::no_resource(kind, request.segment(7), request.segment(3)))?;
+    let cluster = existing(region, request, key)?;
     let (pool, rest) = match path {
         ["agentpools", name, _, rest @ ..] => {
-            let missing = || ArmError::no_resource(&format!("{kind}/agentPools"), name, &cluster.group);
+            let missing = || ArmError::no_resource(POOLS, name, &cluster.group);
             (Some(cluster.pool(name).ok_or_else(missing)?.pool.name.as_str()), rest)
         }
         _ => (None, &path[1..]),
@@ -34,22 +34,20 @@ pub fn get(region: &Region, request: &Request, key: &str, path: &[&str]) -> ArmR
     operations.sort_by_key(|(_, operation)| (operation.status == OperationStatus::InProgress, operation.started));
 
     let owner = pool.map_or_else(|| cluster.id(), |pool| format!("{}/agentPools/{pool}", cluster.id()));
-    let documents = operations.iter().rev().map(|(id, operation)| {
-        let mut document = operation.document(id, &format!("{owner}/operations/{id}"));
-        document["resourceId"] = owner.as_str().into();
+    let mut documents = operations.iter().rev().map(|(id, operation)| {
+        let mut document = OperationStatusResult::from(operation.document(id, &format!("{owner}/operations/{id}")));
+        document.set_resource_id(&owner);
         if operation.status == OperationStatus::Succeeded {
-            document["percentComplete"] = 100.into();
+            document.set_percent_complete(100);
         }
         document
     });
-    let mut documents: Vec<Value> = documents.collect();
     match rest {
-        [] => Ok(Reply::list(documents)),
+        [] => Ok(Reply::list(documents.map(Value::from).collect())),
         [name] => {
-            let position = documents.iter().position(|document| *name == "latest" || document["name"] == *name);
+            let found = documents.find(|document| *name == "latest" || document.name() == *name);
             let message = format!("The operation {name} was not found. Operations are kept for 24 hours.");
-            let position = position.ok_or_else(|| ArmError::new(404, "OperationNotFound", message))?;
-            Ok(Reply::ok(documents.swap_remove(position)))
+            Ok(Reply::ok(found.ok_or_else(|| ArmError::new(404, "OperationNotFound", message))?.into()))
         }
         _ => Err(no_such_path(request)),
     }

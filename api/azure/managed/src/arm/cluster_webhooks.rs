@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use http::Method;
+use kelson_objects::authentication::TokenReviewSpec;
+use kelson_objects::authorization::{ResourceAttributes, SubjectAccessReviewSpec};
+use kelson_objects::core::Pod;
+use kelson_objects::{Object, json_object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -15,6 +19,39 @@ use crate::login::ClusterKey;
 use crate::rbac::{self, Action};
 use crate::region::{Region, now};
 
+/// An AdmissionReview with its `request`, or a TokenReview or a SubjectAccessReview with its `spec`.
+#[json_object]
+struct Review {
+    api_version: Value,
+    kind: Value,
+    request: AdmissionRequest,
+    spec: Value,
+}
+
+#[json_object]
+struct AdmissionRequest {
+    uid: Value,
+    kind: GroupVersionKind,
+    namespace: String,
+    object: Value,
+    old_object: Value,
+}
+
+#[json_object]
+struct GroupVersionKind {
+    kind: String,
+}
+
+/// The cluster with this uid.
+pub fn cluster_of(region: &Region, uid: &str) -> ArmResult<Arc<Cluster>> {
+    region.clusters.list("").into_iter().map(|(_, one)| one).find(|one| one.uid == uid).ok_or_else(unknown)
+}
+
+/// The message has no path: that may hold a key.
+pub fn unknown() -> ArmError {
+    ArmError::new(404, "NotFound", "No such cluster, or no such service of it.")
+}
+
 /// Whether a path has the key of a cluster's admission webhook.
 pub fn is_admission(region: &Region, path: &str) -> bool {
     match path.split('/').collect::<Vec<_>>()[..] {
@@ -25,33 +62,38 @@ pub fn is_admission(region: &Region, path: &str) -> bool {
 
 /// Responds to a path below that of the cluster with this uid.
 pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&str]) -> ArmResult<Reply> {
-    // The message has no path: that may hold a key.
-    let unknown = || ArmError::new(404, "NotFound", "No such cluster, or no such service of it.");
-    let (_, cluster) = region.clusters.list("").into_iter().find(|(_, one)| one.uid == uid).ok_or_else(unknown)?;
+    let cluster = cluster_of(region, uid)?;
     let kubernetes = || {
         let stopped = || ArmError::new(503, "ServiceUnavailable", "The control plane of the cluster is not running.");
         region.kubernetes(&cluster)?.ok_or_else(stopped)
     };
     let bearer = request.header("authorization").and_then(|header| header.strip_prefix("Bearer ")).unwrap_or_default();
+
     let document = match (&request.method, path) {
         (&Method::GET, [".well-known", "openid-configuration"] | ["openid", "v1", "jwks"]) if cluster.has_issuer() => {
             region.wake(&cluster.key()).await?;
             kubernetes()?.client.get_path(&format!("/{}", path.join("/")), &[]).await.map_err(failed)?
         }
         (&Method::POST, ["admission", _]) if is_admission(region, &request.path()) => {
-            let review = request.json()?;
-            match review["request"]["kind"]["kind"].as_str() {
-                Some("Node") => admit_node(region, &cluster, &review["request"])?,
-                _ => workload_identity::admit(region, &kubernetes()?, &review).await?,
-            }
+            let review = Review::from(request.json()?);
+            let request = review.request();
+            let response = if request.kind().kind() == "Node" {
+                admit_node(region, &cluster, request)?
+            } else {
+                let patch =
+                    workload_identity::patch(region, &kubernetes()?, request.namespace(), Pod::of(request.object()))
+                        .await?;
+                json!({"uid": request.uid(), "allowed": true, "patchType": "JSONPatch", "patch": patch})
+            };
+            json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
         }
         (&Method::POST, ["reviews"]) if region.login.is_cluster_key(ClusterKey::Reviews, uid, bearer) => {
-            let review = request.json()?;
-            let status = match review["kind"].as_str() {
-                Some("TokenReview") => review_token(region, &cluster, &review["spec"]),
-                _ => json!({"allowed": is_allowed(region, &cluster, &review["spec"])}),
+            let review = Review::from(request.json()?);
+            let status = match review.kind().as_str() {
+                Some("TokenReview") => review_token(region, &cluster, TokenReviewSpec::of(review.spec())),
+                _ => json!({"allowed": is_allowed(region, &cluster, SubjectAccessReviewSpec::of(review.spec()))}),
             };
-            json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "status": status})
+            json!({"apiVersion": review.api_version(), "kind": review.kind(), "status": status})
         }
         _ => return Err(unknown()),
     };
@@ -59,21 +101,20 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
 }
 
 /// The review of a change of a Node. Nodes that are no VMs of the cluster can change in any way.
-fn admit_node(region: &Region, cluster: &Cluster, request: &Value) -> ArmResult<Value> {
-    let decode = |field: &str| {
+fn admit_node(region: &Region, cluster: &Cluster, request: &AdmissionRequest) -> ArmResult<Value> {
+    let decode = |field: &str, node: &Value| {
         let invalid = |error| ArmError::bad("InvalidRequestContent", format!("request.{field} is no Node: {error}."));
-        Node::deserialize(&request[field]).map_err(invalid)
+        Node::deserialize(node).map_err(invalid)
     };
-    let old = decode("oldObject")?;
-    let new = decode("object")?;
+    let old = decode("oldObject", request.old_object())?;
+    let new = decode("object", request.object())?;
 
     let spec = region.vm(cluster, &old.metadata.name).and_then(|vm| region.node_spec(cluster, &vm));
     let refusal = spec.and_then(|spec| node_guard::refusal(&old, &new, cluster.pool(&spec.pool)?, &spec.labels));
-    let response = match refusal {
-        Some(message) => json!({"uid": request["uid"], "allowed": false, "status": {"code": 403, "message": message}}),
-        None => json!({"uid": request["uid"], "allowed": true}),
-    };
-    Ok(json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}))
+    Ok(match refusal {
+        Some(message) => json!({"uid": request.uid(), "allowed": false, "status": {"code": 403, "message": message}}),
+        None => json!({"uid": request.uid(), "allowed": true}),
+    })
 }
 
 /// A user of a cluster with Entra ID login.
@@ -92,36 +133,35 @@ pub fn user_of(region: &Region, token: &str) -> Option<EntraUser> {
     Some(EntraUser { name: if object == identity.user_object() { identity.user.clone() } else { object }, groups })
 }
 
-fn review_token(region: &Region, cluster: &Cluster, spec: &Value) -> Value {
-    match user_of(region, spec["token"].as_str().unwrap_or_default()).filter(|_| cluster.has_entra()) {
+fn review_token(region: &Region, cluster: &Cluster, spec: &TokenReviewSpec) -> Value {
+    match user_of(region, spec.token()).filter(|_| cluster.has_entra()) {
         Some(user) => json!({"authenticated": true, "user": {"username": user.name, "groups": user.groups}}),
         None => json!({"authenticated": false}),
     }
 }
 
 /// Whether an administrators' group or a role assignment allows a request. Kubernetes RBAC has decided before.
-fn is_allowed(region: &Region, cluster: &Cluster, spec: &Value) -> bool {
-    let groups = spec["groups"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let mut principals: Vec<String> = groups.map(str::to_lowercase).collect();
+fn is_allowed(region: &Region, cluster: &Cluster, spec: &SubjectAccessReviewSpec) -> bool {
+    let mut principals: Vec<String> = spec.groups().iter().map(str::to_lowercase).collect();
     if cluster.has_entra() && cluster.admin_groups().any(|group| principals.contains(&group.to_lowercase())) {
         return true;
     }
-    let user = spec["user"].as_str().unwrap_or_default();
     let identity = region.identity();
-    principals.push(if user == identity.user { identity.user_object() } else { user.to_lowercase() });
-    let attributes = spec.get("resourceAttributes").filter(|found| found.is_object());
-    let attributes = attributes.unwrap_or(&spec["nonResourceAttributes"]);
-    let scope = match attributes["namespace"].as_str().unwrap_or_default() {
+    principals.push(if spec.user() == identity.user { identity.user_object() } else { spec.user().to_lowercase() });
+
+    let attributes = Some(spec.resource_attributes().json()).filter(|found| found.is_object());
+    let attributes = ResourceAttributes::of(attributes.unwrap_or(spec.non_resource_attributes().json()));
+    let scope = match attributes.namespace() {
         "" => cluster.id(),
         namespace => format!("{}/namespaces/{namespace}", cluster.id()),
     };
-    let name = rbac::kubernetes_action(attributes);
-    let [group, kind] = ["group", "resource"].map(|key| attributes[key].as_str().unwrap_or_default());
+    let name = rbac::kubernetes_action(attributes.json());
+    let group = attributes.group();
     let general =
-        json!({"resource": "customresources", "verb": attributes["verb"], "subresource": attributes["subresource"]});
+        json!({"resource": "customresources", "verb": attributes.verb(), "subresource": attributes.subresource()});
     let general = rbac::kubernetes_action(&general);
     let action = match rbac::is_custom_group(group) {
-        true => Action::CustomResource { name: &name, general: &general, group, kind },
+        true => Action::CustomResource { name: &name, general: &general, group, kind: attributes.resource() },
         false => Action::Data(&name),
     };
     cluster.has_azure_rbac() && region.is_assigned(&principals, action, &scope.to_lowercase())

@@ -5,18 +5,17 @@ use std::sync::Arc;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::changes::{abort, check_running, throttle};
+use super::changes::{self, abort, check_running, throttle};
 use super::credentials::{self, ADMIN, USER};
-use super::request::{Reply, Request, no_such_path};
+use super::request::{Reply, Request, boxed, no_such_path};
 use super::{generic, groups, pools, run_command};
 use crate::cluster::version::{self, Version};
 use crate::cluster::{Cluster, ClusterRequest, Rotations};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationKind, Region, now};
+use crate::resource::documents::container_service::CLUSTERS;
+use crate::resource::documents::{Properties, Resource};
 use crate::upgrade::removed_apis;
-
-/// Name of the kind in messages.
-const KIND: &str = "Microsoft.ContainerService/managedClusters";
 
 /// All clusters, or those of one group.
 pub fn list(region: &Region, group: Option<&str>) -> ArmResult<Reply> {
@@ -27,10 +26,7 @@ pub fn list(region: &Region, group: Option<&str>) -> ArmResult<Reply> {
 
 /// A request for one cluster or something of it. `key` is `group/name` in lower case.
 pub async fn one(region: &Arc<Region>, request: &Request, key: &str, path: &[&str]) -> ArmResult<Reply> {
-    let existing = || {
-        let missing = || ArmError::no_resource(KIND, request.segment(7), request.segment(3));
-        region.clusters.get(key).ok_or_else(missing)
-    };
+    let existing = || changes::existing(region, request, key);
     let post = request.method == Method::POST;
     match path {
         [] => match request.method {
@@ -39,8 +35,8 @@ pub async fn one(region: &Arc<Region>, request: &Request, key: &str, path: &[&st
             Method::PUT => put(region, request, key, request.json()?).await,
             Method::PATCH => {
                 existing()?;
-                let body = request.json()?;
-                put(region, request, key, json!({ "tags": body["tags"] })).await
+                let body = Resource::from(request.json()?);
+                put(region, request, key, json!({"tags": body.tags()})).await
             }
             Method::DELETE => delete(region, request, key).await,
             _ => Err(no_such_path(request)),
@@ -70,11 +66,11 @@ pub async fn one(region: &Arc<Region>, request: &Request, key: &str, path: &[&st
         ["availableagentpoolversions"] => Ok(Reply::ok(pool_versions(&*existing()?))),
         ["runcommand"] if post => {
             region.wake(key).await?;
-            run_command::run(region, request, &*existing()?).await
+            boxed(run_command::run(region, request, &*existing()?)).await
         }
         // A result may hold Secrets of the cluster: only a client that knows its id reads it.
         ["commandresults"] => Err(no_such_path(request)),
-        ["agentpools", rest @ ..] => pools::one(region, request, &*existing()?, key, rest).await,
+        ["agentpools", rest @ ..] => boxed(pools::one(region, request, &*existing()?, key, rest)).await,
         _ => {
             existing()?;
             generic::one(region, request).await
@@ -117,6 +113,7 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
         *record = Some(cluster);
         Ok(())
     };
+
     let kind = match &before {
         None => OperationKind::Create,
         Some(before) => kind_of(before, &body),
@@ -131,7 +128,7 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
 
 /// What a changed document is about, for the state that clients see meanwhile.
 fn kind_of(before: &Cluster, body: &Value) -> OperationKind {
-    let properties = &body["properties"];
+    let properties = Value::of_resource(body);
     let is_new = |version: &Value| version.as_str().is_some_and(|version| !before.control_plane().satisfies(version));
     let pools = properties["agentPoolProfiles"].as_array().map(Vec::as_slice).unwrap_or_default();
     let is_scaled = pools.iter().any(|pool| {
@@ -149,7 +146,7 @@ fn kind_of(before: &Cluster, body: &Value) -> OperationKind {
 
 /// Refuses an upgrade that would take APIs away from their users. Settings in the request itself count, too.
 async fn check_removed_apis(region: &Region, before: &Cluster, body: &Value) -> ArmResult<()> {
-    let properties = &body["properties"];
+    let properties = Value::of_resource(body);
     // A version that is not on offer is refused later, with what is.
     let Ok(next) = Version::resolve(properties["kubernetesVersion"].as_str().unwrap_or_default()) else {
         return Ok(());
@@ -181,15 +178,14 @@ async fn rotate(region: &Arc<Region>, cluster: &Cluster, count: fn(&mut Rotation
 
 async fn power(region: &Arc<Region>, cluster: &Cluster, key: &str, kind: OperationKind) -> ArmResult<Reply> {
     if kind == OperationKind::Stop && cluster.is_automatic() {
-        return Err(ArmError::bad(
-            "OperationNotAllowed",
-            "A cluster with a managed system node pool cannot be stopped.",
-        ));
+        let message = "A cluster with a managed system node pool cannot be stopped.";
+        return Err(ArmError::bad("OperationNotAllowed", message));
     }
     if kind == OperationKind::Stop && cluster.is_autoprovisioned() && !cluster.stopped {
         let message = "A cluster with node autoprovisioning cannot be stopped. Set its mode to Manual first.";
         return Err(ArmError::bad("OperationNotAllowed", message));
     }
+
     let changed = region.begin(key, kind, |record| {
         if let Some(cluster) = record {
             let was_stopped = std::mem::replace(&mut cluster.stopped, kind == OperationKind::Stop);
@@ -216,7 +212,7 @@ fn pool_versions(cluster: &Cluster) -> Value {
     json!({
         "id": format!("{}/availableagentpoolversions", cluster.id()),
         "name": "default",
-        "type": format!("{KIND}/availableAgentpoolVersions"),
+        "type": format!("{CLUSTERS}/availableAgentpoolVersions"),
         "properties": {"agentPoolVersions": versions},
     })
 }

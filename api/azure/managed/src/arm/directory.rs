@@ -2,6 +2,7 @@
 //! older Azure AD Graph. Terraform's provider looks itself up, and the Azure CLI the subjects of role assignments.
 
 use http::Method;
+use kelson_objects::{List, Object};
 use serde_json::{Value, json};
 
 use super::request::{Reply, Request, no_such_path};
@@ -9,6 +10,9 @@ use crate::error::{ArmError, ArmResult};
 use crate::guid::{guid, random_guid};
 use crate::login::Identity;
 use crate::region::{GROUPS, Region};
+use crate::resource::documents::graph::DirectoryObject;
+use crate::resource::documents::managed_identity::{IDENTITIES, UserAssignedIdentityProperties};
+use crate::resource::documents::{Properties, Resource};
 
 /// The region's own service principal, and those of the managed identities.
 fn principals(region: &Region) -> Vec<Value> {
@@ -22,9 +26,10 @@ fn principals(region: &Region) -> Vec<Value> {
     };
     let mut all =
         vec![principal(identity.principal_object().into(), json!(identity.client_id), "kelson".into(), "Application")];
-    for (_, one) in region.resources_of("Microsoft.ManagedIdentity/userAssignedIdentities") {
-        let field = |name: &str| one["properties"][name].clone();
-        all.push(principal(field("principalId"), field("clientId"), one["name"].clone(), "ManagedIdentity"));
+    for (_, one) in region.resources_of(IDENTITIES) {
+        let ids = UserAssignedIdentityProperties::of_resource(&one);
+        let name = Resource::of(&one).name();
+        all.push(principal(ids.principal_id().into(), ids.client_id().into(), name.into(), "ManagedIdentity"));
     }
     for (_, cluster) in region.clusters.list("") {
         let own = |id: String| principal(json!(id), guid(&id).into(), json!(cluster.name), "ManagedIdentity");
@@ -34,19 +39,19 @@ fn principals(region: &Region) -> Vec<Value> {
 }
 
 fn groups(region: &Region) -> Vec<Value> {
-    let document = |group: &Value| {
+    let document = |group: &DirectoryObject| {
         json!({
-            "@odata.type": "#microsoft.graph.group", "id": group["id"], "objectId": group["id"], "objectType": "Group",
-            "displayName": group["displayName"], "mailNickname": group["mailNickname"], "securityEnabled": true,
+            "@odata.type": "#microsoft.graph.group", "id": group.id(), "objectId": group.id(), "objectType": "Group",
+            "displayName": group.display_name(), "mailNickname": group.mail_nickname(), "securityEnabled": true,
         })
     };
-    region.resources.list(GROUPS).iter().map(|(_, group)| document(group)).collect()
+    region.resources.list(GROUPS).iter().map(|(_, group)| document(DirectoryObject::of(group))).collect()
 }
 
 /// The objects with these ids.
-fn by_ids(region: &Region, ids: &Value) -> Vec<Value> {
+fn by_ids(region: &Region, ids: &List<String>) -> Vec<Value> {
     let all = [principals(region), groups(region), vec![user(region.identity())]].concat();
-    all.into_iter().filter(|object| ids.as_array().is_some_and(|ids| ids.contains(&object["id"]))).collect()
+    all.into_iter().filter(|object| DirectoryObject::of(object).id().is_some_and(|id| ids.contains(id))).collect()
 }
 
 fn user(identity: &Identity) -> Value {
@@ -64,8 +69,9 @@ fn user(identity: &Identity) -> Value {
 
 /// Whether a text is one of the names by which clients look for the object.
 fn is_named(object: &Value, name: &str) -> bool {
-    let names = ["id", "appId", "displayName", "userPrincipalName", "mail"];
-    names.iter().any(|field| object[*field].as_str().is_some_and(|found| found.eq_ignore_ascii_case(name)))
+    let object = DirectoryObject::of(object);
+    let names = [object.id(), object.app_id(), object.display_name(), object.user_principal_name(), object.mail()];
+    names.into_iter().flatten().any(|found| found.eq_ignore_ascii_case(name))
 }
 
 /// The rest of a path that is one of the directory's.
@@ -88,6 +94,7 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
         let message = "Insufficient privileges to complete the operation.";
         return Err(ArmError::new(403, "Authorization_RequestDenied", message));
     }
+
     let one = |objects: Vec<Value>, name: &str| {
         objects.into_iter().find(|object| is_named(object, name)).map(Reply::ok).ok_or_else(|| missing(name))
     };
@@ -101,16 +108,15 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
         (&Method::GET, ["me"]) => Ok(Reply::ok(user)),
         (&Method::GET, ["groups"]) => Ok(Reply::list(groups(region))),
         (&Method::GET, ["groups", name]) => one(groups(region), name),
-        (&Method::GET, ["groups", id, "members"]) => Ok(Reply::list(by_ids(region, &group(id)?["members"]))),
+        (&Method::GET, ["groups", id, "members"]) => {
+            Ok(Reply::list(by_ids(region, DirectoryObject::of(&*group(id)?).members())))
+        }
         (&Method::POST, ["groups"]) => {
-            let body = request.json()?;
+            let body = DirectoryObject::from(request.json()?);
+            let unnamed = || ArmError::bad("Request_BadRequest", "A group needs a displayName.");
+            let name = body.display_name().ok_or_else(unnamed)?;
             let id = random_guid();
-            if !body["displayName"].is_string() {
-                return Err(ArmError::bad("Request_BadRequest", "A group needs a displayName."));
-            }
-            let name = &body["displayName"];
-            let nickname = &body["mailNickname"];
-            let new = json!({"id": id, "displayName": name, "mailNickname": nickname, "members": []});
+            let new = json!({"id": id, "displayName": name, "mailNickname": body.mail_nickname(), "members": []});
             region.resources.put(&format!("{GROUPS}{id}"), new).await?;
             Ok(Reply::json(201, one(groups(region), &id)?.into_document()))
         }
@@ -119,10 +125,10 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
             region.resources.delete(&format!("{GROUPS}{id}")).await.map(|()| Reply::empty(204))
         }
         (&Method::POST, ["groups", id, "members", "$ref"]) => {
-            let body = request.json()?;
-            let member = body["@odata.id"].as_str().and_then(|url| url.rsplit('/').next()).unwrap_or_default();
-            match by_ids(region, &json!([member])).first() {
-                Some(object) if object["objectType"] != "Group" => set_member(region, id, member, true).await,
+            let body = DirectoryObject::from(request.json()?);
+            let member = body.url().rsplit('/').next().unwrap_or_default();
+            match by_ids(region, &List::from_iter([member])).first().map(DirectoryObject::of) {
+                Some(object) if object.object_type() != "Group" => set_member(region, id, member, true).await,
                 Some(_) => Err(ArmError::bad("Request_BadRequest", "A group cannot be a member of a group here.")),
                 None => Err(missing(member)),
             }
@@ -131,7 +137,7 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
         (&Method::POST, ["directoryobjects", "getbyids"] | ["getobjectsbyobjectids"]) => {
             let body = request.json()?;
             // The older form names the list `objectIds`.
-            Ok(Reply::list(by_ids(region, body.get("ids").unwrap_or(&body["objectIds"]))))
+            Ok(Reply::list(by_ids(region, List::of(body.get("ids").unwrap_or(&body["objectIds"])))))
         }
         _ => Err(no_such_path(request)),
     }
@@ -140,10 +146,11 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
 async fn set_member(region: &Region, group: &str, member: &str, is_member: bool) -> ArmResult<Reply> {
     let key = format!("{GROUPS}{group}");
     let changed = region.resources.change(&key, |record| {
-        let members =
-            record.as_mut().and_then(|record| record["members"].as_array_mut()).ok_or_else(|| missing(group))?;
+        let members = DirectoryObject::of_mut(record.as_mut().ok_or_else(|| missing(group))?).members_mut();
         members.retain(|id| id != member);
-        members.extend(is_member.then(|| member.into()));
+        if is_member {
+            members.push(member);
+        }
         Ok(Reply::empty(204))
     });
     changed.await

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::Method;
 
-use super::request::{Reply, Request, no_such_path};
+use super::request::{Handling, Reply, Request, boxed, no_such_path};
 use super::{
     cluster_operations, clusters, compute, extensions, generic, groups, locations, locks, reservations, roles,
     scale_sets, subscriptions, vaults,
@@ -41,6 +41,7 @@ pub fn guard(region: &Region, request: &Request) -> ArmResult<()> {
         }
         _ => {}
     }
+
     let scope = request.path().to_lowercase();
     let verb = match request.method {
         Method::GET | Method::HEAD => "read",
@@ -69,22 +70,27 @@ fn check_node_group(region: &Region, path: &[&str], verb: &str, kind: &str) -> A
 }
 
 /// Responds to an authenticated request.
-pub async fn route(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
-    guard(region, request)?;
-    let lower = request.lower();
-    let path: Vec<&str> = lower.iter().map(String::as_str).collect();
-    if let Some(reply) = roles::route(region, request).await {
-        return reply;
-    }
-    check_method(request, &path)?;
-    match path[..] {
-        ["tenants"] => Ok(subscriptions::tenants(region)),
-        ["providers", "microsoft.capacity", "reservationorders", ..] => reservations::route(region, request).await,
-        ["subscriptions"] => Ok(subscriptions::list(region)),
-        ["subscriptions", _] => Ok(subscriptions::show(region)),
-        ["subscriptions", _, ref rest @ ..] => in_subscription(region, request, rest).await,
-        _ => Err(no_such_path(request)),
-    }
+pub fn route<'a>(region: &'a Arc<Region>, request: &'a Request) -> Handling<'a> {
+    boxed(async move {
+        guard(region, request)?;
+        if let Some(reply) = boxed(roles::route(region, request)).await {
+            return reply;
+        }
+
+        let lower = request.lower();
+        let path: Vec<&str> = lower.iter().map(String::as_str).collect();
+        check_method(request, &path)?;
+        match path[..] {
+            ["tenants"] => Ok(subscriptions::tenants(region)),
+            ["providers", "microsoft.capacity", "reservationorders", ..] => {
+                boxed(reservations::route(region, request)).await
+            }
+            ["subscriptions"] => Ok(subscriptions::list(region)),
+            ["subscriptions", _] => Ok(subscriptions::show(region)),
+            ["subscriptions", _, ref rest @ ..] => in_subscription(region, request, rest).await,
+            _ => Err(no_such_path(request)),
+        }
+    })
 }
 
 /// Refuses a method that a path with only one does not have: a `DELETE` of it must not look like a success.
@@ -119,57 +125,51 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
         }
         // No path of Azure's: what the region's clusters cost in a month.
         ["providers", "kelson.billing", "invoices", month] if is_get => {
-            let is_forecast = request.query("forecast").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
-            region.invoice(month, is_forecast).map(Reply::ok)
+            region.invoice(month, request.is_on("forecast")).map(Reply::ok)
         }
         ["providers", "kelson.clusters", "sleeping"] if is_get => Ok(extensions::sleeping_clusters(region)),
         ["resourcegroups"] if is_get => Ok(groups::list(region)),
-        ["resourcegroups", group] => groups::one(region, request, group).await,
+        ["resourcegroups", group] => boxed(groups::one(region, request, group)).await,
         ["resourcegroups", group, "resources"] if is_get => generic::list_all(region, request, Some(group)),
         ["resourcegroups", group, "providers", "microsoft.compute", "virtualmachines", vm, "simulateeviction"]
             if request.method == Method::POST =>
         {
-            compute::evict(region, group, vm).await
+            boxed(compute::evict(region, group, vm)).await
         }
         ["resourcegroups", group, "providers", "microsoft.compute", "virtualmachinescalesets", rest @ ..] => {
-            scale_sets::route(region, request, group, rest).await
+            boxed(scale_sets::route(region, request, group, rest)).await
         }
         ["providers", "microsoft.keyvault", "deletedvaults"] if is_get => Ok(Reply::list(region.deleted_vaults())),
         ["providers", "microsoft.keyvault", "locations", _, "deletedvaults", name, rest @ ..] => {
-            vaults::deleted(region, request, name, rest).await
+            boxed(vaults::deleted(region, request, name, rest)).await
         }
         ["providers", "microsoft.compute", rest @ ..] if is_get => compute::get(region, request, rest),
         ["providers", "microsoft.containerservice", "managedclusters"] if is_get => clusters::list(region, None),
         ["providers", "microsoft.containerservice", "locations", _, rest @ ..] if is_get => {
             locations::get(region, rest)
         }
-        [
-            "resourcegroups",
-            group,
-            "providers",
-            "microsoft.containerservice",
-            "managedclusters",
-            cluster,
-            "simulate",
-        ] => {
-            let found = region.clusters.get(&format!("{group}/{cluster}"));
-            let found = found.ok_or_else(|| no_such_path(request))?;
-            region.wake(&found.key()).await?;
-            crate::autoscaler::simulate(region, &found, &request.json()?).await.map(Reply::ok)
+        ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters"] => {
+            if is_get {
+                clusters::list(region, Some(group))
+            } else {
+                Err(no_such_path(request))
+            }
         }
-        ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters", rest @ ..] => {
+        ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters", name, rest @ ..] => {
+            let key = format!("{group}/{name}");
             match rest {
-                [] if is_get => clusters::list(region, Some(group)),
-                [cluster, rest @ ..] if cluster_operations::serves(rest) => {
-                    cluster_operations::get(region, request, &format!("{group}/{cluster}"), rest)
-                }
-                [cluster, rest @ ..] if extensions::serves(rest) => {
-                    extensions::route(region, request, &format!("{group}/{cluster}"), rest).await
-                }
-                [cluster, rest @ ..] => clusters::one(region, request, &format!("{group}/{cluster}"), rest).await,
-                [] => Err(no_such_path(request)),
+                ["simulate"] => boxed(simulate(region, request, &key)).await,
+                _ if cluster_operations::serves(rest) => cluster_operations::get(region, request, &key, rest),
+                _ if extensions::serves(rest) => boxed(extensions::route(region, request, &key, rest)).await,
+                _ => boxed(clusters::one(region, request, &key, rest)).await,
             }
         }
         _ => generic::one(region, request).await,
     }
+}
+
+async fn simulate(region: &Arc<Region>, request: &Request, key: &str) -> ArmResult<Reply> {
+    let cluster = region.clusters.get(key).ok_or_else(|| no_such_path(request))?;
+    region.wake(&cluster.key()).await?;
+    crate::autoscaler::simulate(region, &cluster, &request.json()?).await.map(Reply::ok)
 }

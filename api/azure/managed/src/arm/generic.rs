@@ -5,18 +5,25 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::request::{Reply, Request, no_such_path};
+use super::request::{Handling, Reply, Request, boxed, no_such_path};
 use super::{groups, ssh_keys, vaults};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::region::Region;
+use crate::resource::documents::monitor::WorkspaceProperties;
+use crate::resource::documents::{Properties, Resource};
 use crate::resource::{InlineChild, ResourceId, types};
 use crate::vault::VAULTS;
 
 /// A request for a resource, a collection or an action.
-pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
+pub fn one<'a>(region: &'a Arc<Region>, request: &'a Request) -> Handling<'a> {
+    boxed(respond(region, request))
+}
+
+async fn respond(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
     let id = ResourceId::parse(&request.path()).ok_or_else(|| no_such_path(request))?;
     if let Some(group) = id.group.as_ref().filter(|_| !matches!(request.method, Method::GET | Method::DELETE)) {
         groups::existing(region, &group.to_lowercase())?;
@@ -24,6 +31,7 @@ pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
     if matches!(request.method, Method::HEAD | Method::PATCH | Method::DELETE) {
         check_type(region, &id)?;
     }
+
     match request.method {
         Method::GET => get(region, request),
         Method::HEAD => Ok(Reply::empty(if region.resource(&id.text).is_some() { 204 } else { 404 })),
@@ -34,17 +42,11 @@ pub async fn one(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
         Method::DELETE if id.is_resource() => {
             let Some(resource) = region.resource(&id.text) else { return Ok(Reply::empty(204)) };
             region.delete_resource(&id).await?;
-            Ok(
-                if id.namespace.eq_ignore_ascii_case("Microsoft.Authorization")
-                    && !id.is("Microsoft.Authorization/locks")
-                {
-                    Reply::ok(resource)
-                } else {
-                    Reply::empty(200)
-                },
-            )
+            let is_returned =
+                id.namespace.eq_ignore_ascii_case("Microsoft.Authorization") && !id.is("Microsoft.Authorization/locks");
+            Ok(if is_returned { Reply::ok(resource) } else { Reply::empty(200) })
         }
-        Method::POST if id.kind().eq_ignore_ascii_case("Microsoft.Compute/sshPublicKeys/generateKeyPair") => {
+        Method::POST if id.is("Microsoft.Compute/sshPublicKeys/generateKeyPair") => {
             ssh_keys::generate(region, request, &id).await
         }
         Method::POST => act(region, request, &id),
@@ -85,19 +87,17 @@ fn act(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<Reply> 
             Err(ArmError::bad("OperationNotSupported", message))
         }
         "microsoft.containerregistry/checknameavailability" | "microsoft.keyvault/checknameavailability" => {
-            let body = request.json()?;
-            let all = region.resources_of(if id.is("Microsoft.KeyVault/checkNameAvailability") {
-                VAULTS
-            } else {
-                "Microsoft.ContainerRegistry/registries"
-            });
-            let is_taken = all.iter().any(|(_, found)| found["name"] == body["name"]);
+            let body = Resource::from(request.json()?);
+            let is_vault = id.is("Microsoft.KeyVault/checkNameAvailability");
+            let all = region.resources_of(if is_vault { VAULTS } else { "Microsoft.ContainerRegistry/registries" });
+            let is_taken = all.iter().any(|(_, found)| Resource::of(found).name() == body.name());
             Ok(Reply::ok(json!({"nameAvailable": !is_taken, "reason": is_taken.then_some("AlreadyExists")})))
         }
         // These keys open nothing: a region takes in no logs from outside.
         "microsoft.operationalinsights/workspaces/sharedkeys" | "microsoft.operationalinsights/workspaces/listkeys" => {
             let workspace = region.resource(id.parent()).ok_or_else(|| missing(id))?;
-            let key = |name: &str| STANDARD.encode(guid(&format!("{}/{name}", workspace["properties"]["customerId"])));
+            let customer = WorkspaceProperties::of_resource(&workspace).customer_id();
+            let key = |name: &str| STANDARD.encode(guid(&format!("{customer}/{name}")));
             Ok(Reply::ok(json!({"primarySharedKey": key("primary"), "secondarySharedKey": key("secondary")})))
         }
         _ => Err(no_such_path(request)),
@@ -121,6 +121,7 @@ pub fn get(region: &Region, request: &Request) -> ArmResult<Reply> {
         let parent = region.resources.get(&children.parent).ok_or_else(|| missing(&id))?;
         return Ok(Reply::list(children.all(&parent).to_vec()));
     }
+
     let scope = format!("{}/", id.scope.to_lowercase());
     // The list of a subscription has the resources of all its groups, and the locks of a scope are those of all in it.
     let is_deep = id.types.len() == 1 && id.subscription.is_some() && id.group.is_none();
@@ -145,6 +146,7 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
     } else if id.is("Microsoft.KeyVault/vaults/secrets") {
         vaults::take_secret(region, &request.caller, id, &mut body).await?;
     }
+
     let requested = |before: Option<&Value>| -> ArmResult<Value> {
         if request.method == Method::PUT {
             return Ok(body);
@@ -152,8 +154,8 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
         let mut merged = before.cloned().ok_or_else(|| missing(id))?;
         merge(&mut merged, &body);
         // Tags are replaced as a whole, so that they can be removed.
-        if body["tags"].is_object() {
-            merged["tags"] = body["tags"].clone();
+        if let tags @ Value::Object(_) = Resource::of(&body).tags() {
+            *Resource::of_mut(&mut merged).tags_mut() = tags.clone();
         }
         Ok(merged)
     };
@@ -197,21 +199,17 @@ pub fn list_all(region: &Region, request: &Request, group: Option<&str>) -> ArmR
         Some(group) => format!("/subscriptions/{}/resourcegroups/{group}/", region.identity().subscription),
         None => String::new(),
     };
-    let others = region
-        .resources
-        .list(&prefix)
-        .into_iter()
-        .filter(|(id, _)| ResourceId::parse(id).is_some_and(|id| id.is_tracked()));
-    let others = others.map(|(_, resource)| Value::clone(&resource));
+    let mut others = region.resources.list(&prefix);
+    others.retain(|(id, _)| ResourceId::parse(id).is_some_and(|id| id.is_tracked()));
+    let others = others.iter().map(|(_, resource)| Value::clone(resource));
+
     let has_state = request.query("$expand").is_some_and(|fields| fields.to_lowercase().contains("provisioningstate"));
     let short = clusters.chain(others).map(|resource| {
         let fields = ["id", "name", "type", "location", "tags", "sku", "kind", "identity"];
         let kept = fields.iter().filter(|field| !resource[**field].is_null());
-        let mut short: Value = kept.map(|field| (*field, resource[*field].clone())).collect();
-        if has_state {
-            short["provisioningState"] = resource["properties"]["provisioningState"].clone();
-        }
-        short
+        let state =
+            has_state.then(|| ("provisioningState", json!(Resource::of(&resource).properties().provisioning_state())));
+        kept.map(|field| (*field, resource[*field].clone())).chain(state).collect::<Value>()
     });
     Ok(Reply::list(short.collect()))
 }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Map, Value, json};
 
 use super::request::{Reply, Request, no_such_path};
 use crate::catalogue::normalize_region;
 use crate::error::{ArmError, ArmResult};
 use crate::region::{Group, Region};
+use crate::resource::documents::Resource;
 use crate::resource::is_group_name;
 
 pub fn document(region: &Region, group: &Group) -> Value {
@@ -21,7 +23,7 @@ pub fn document(region: &Region, group: &Group) -> Value {
         "properties": {"provisioningState": if group.deleting { "Deleting" } else { "Succeeded" }},
     });
     if !group.managed_by.is_empty() {
-        document["managedBy"] = group.managed_by.as_str().into();
+        Resource::of_mut(&mut document).set_managed_by(&group.managed_by);
     }
     document
 }
@@ -68,15 +70,11 @@ pub async fn one(region: &Arc<Region>, request: &Request, name: &str) -> ArmResu
         },
         Method::DELETE => {
             let location = existing(region, name)?.location.clone();
-            region
-                .groups
-                .change(name, |group| {
-                    if let Some(group) = group {
-                        group.deleting = true;
-                    }
-                    Ok(())
-                })
-                .await?;
+            let marked = region.groups.change(name, |group| {
+                group.iter_mut().for_each(|group| group.deleting = true);
+                Ok(())
+            });
+            marked.await?;
             let operation = region.begin_group_deletion(name).await?;
             Ok(Reply::empty(202).started(region, &location, &operation))
         }
@@ -93,43 +91,40 @@ async fn put(region: &Region, request: &Request, key: &str) -> ArmResult<Reply> 
         );
         return Err(ArmError::bad("InvalidResourceGroup", message));
     }
-    let body = request.json()?;
-    let location = body["location"].as_str().map(normalize_region);
-    let tags = match &body["tags"] {
+
+    let body = Resource::from(request.json()?);
+    let location = body.location().map(normalize_region);
+    let tags = match body.tags() {
         Value::Null => None,
         Value::Object(tags) => Some(tags.clone()),
         _ => return Err(ArmError::parameter("tags", "tags must be an object of names and values.")),
     };
-    let (is_new, group) = region
-        .groups
-        .change(key, |group| {
-            let is_new = group.is_none();
-            let new = Group { name: name.into(), location: String::new(), tags: Map::new(), deleting: false, managed_by: String::new() };
-            let group = group.get_or_insert(new);
-            match &location {
-                Some(location) if is_new => check_location(region, group, location)?,
-                Some(location) if *location != group.location => {
-                    let message = format!(
-                        "Invalid resource group location '{location}'. The Resource group already exists in location '{}'.",
-                        group.location
-                    );
-                    return Err(ArmError::conflict("InvalidResourceGroupLocation", message));
-                }
-                None if is_new => {
-                    return Err(ArmError::bad("LocationRequired", "The location property is required for this definition."));
-                }
-                _ => {}
-            }
-            if let Some(tags) = tags {
-                group.tags = tags;
-            }
-            Ok((is_new, group.clone()))
-        })
-        .await?;
+
+    let stored = region.groups.change(key, |group| {
+        let is_new = group.is_none();
+        let group = match group {
+            Some(group) => group,
+            None => group.insert(new_group(region, name, location.as_deref())?),
+        };
+        if let Some(location) = location.as_ref().filter(|location| **location != group.location) {
+            let message = format!(
+                "Invalid resource group location '{location}'. The Resource group already exists in location '{}'.",
+                group.location
+            );
+            return Err(ArmError::conflict("InvalidResourceGroupLocation", message));
+        }
+        if let Some(tags) = tags {
+            group.tags = tags;
+        }
+        Ok((is_new, group.clone()))
+    });
+    let (is_new, group) = stored.await?;
     Ok(Reply::json(if is_new { 201 } else { 200 }, document(region, &group)))
 }
 
-fn check_location(region: &Region, group: &mut Group, location: &str) -> ArmResult<()> {
+fn new_group(region: &Region, name: &str, location: Option<&str>) -> ArmResult<Group> {
+    let missing = || ArmError::bad("LocationRequired", "The location property is required for this definition.");
+    let location = location.ok_or_else(missing)?;
     let locations: Vec<&str> = region.catalogue.locations().map(|(name, _)| name).collect();
     if !locations.contains(&location) {
         let message = format!(
@@ -138,6 +133,11 @@ fn check_location(region: &Region, group: &mut Group, location: &str) -> ArmResu
         );
         return Err(ArmError::bad("LocationNotAvailableForResourceGroup", message));
     }
-    group.location = location.into();
-    Ok(())
+    Ok(Group {
+        name: name.into(),
+        location: location.into(),
+        tags: Map::new(),
+        deleting: false,
+        managed_by: String::new(),
+    })
 }

@@ -1,11 +1,12 @@
 //! `Microsoft.ContainerService/locations`: Kubernetes versions, and the operations that clients poll.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::request::{Reply, operations_path};
 use crate::cluster::version;
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationStatus, Region, Target};
+use crate::resource::documents::Properties;
 
 /// `GET .../locations/<location>/<path>`: versions and operations.
 pub fn get(region: &Region, path: &[&str]) -> ArmResult<Reply> {
@@ -52,7 +53,7 @@ fn operations(region: &Region) -> Reply {
         let (group, name) =
             cluster.as_ref().map_or((group, name), |cluster| (cluster.group.as_str(), cluster.name.as_str()));
         let mut document = operation.document(&id, &format!("{}/operations/{id}", operations_path(region, "global")));
-        document["properties"] =
+        *Value::of_resource_mut(&mut document) =
             json!({"kind": format!("{:?}", operation.kind), "resourceGroup": group, "cluster": name});
         Some(document)
     });

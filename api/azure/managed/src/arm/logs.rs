@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kelson_kql::{Column, KqlError, Limits, OnRow, Source, TimeRange};
-use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::request::{Reply, Request};
@@ -13,6 +12,8 @@ use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::logs::{LogStore, analytics, collector, tables};
 use crate::region::Region;
+use crate::resource::documents::Properties;
+use crate::resource::documents::monitor::{DiagnosticSettings, WorkspaceProperties};
 
 /// Queries at a time; more wait. Each may keep [`Limits::memory`].
 static QUERIES: Semaphore = Semaphore::const_new(2);
@@ -66,19 +67,19 @@ impl Source for Stores {
 fn sources(region: &Region, caller: &Caller, workspace: &str) -> ArmResult<Vec<(Arc<Cluster>, Sent)>> {
     let clusters = region.clusters.list("").into_iter().map(|(_, cluster)| cluster);
     let mut workspaces = region.resources_of("Microsoft.OperationalInsights/workspaces").into_iter();
-    if let Some((id, found)) = workspaces.find(|(_, one)| one["properties"]["customerId"] == workspace) {
+    if let Some((id, found)) =
+        workspaces.find(|(_, one)| WorkspaceProperties::of_resource(one).customer_id() == workspace)
+    {
         region.authorize(caller, "microsoft.operationalinsights/workspaces/query/read", &id)?;
-        let access = found["properties"]["publicNetworkAccessForQuery"].as_str().unwrap_or("Enabled");
+        let access = WorkspaceProperties::of_resource(&found).public_network_access_for_query().unwrap_or("Enabled");
         if !access.eq_ignore_ascii_case("Enabled") {
-            return Err(ArmError::new(
-                403,
-                "InsufficientAccessError",
-                "The workspace takes no queries from public networks.",
-            ));
+            let message = "The workspace takes no queries from public networks.";
+            return Err(ArmError::new(403, "InsufficientAccessError", message));
         }
         let all = clusters.map(|cluster| (sent_to(region, &cluster, &id), cluster));
         return Ok(all.filter(|(sent, _)| sent.diagnostics || sent.insights).map(|(sent, one)| (one, sent)).collect());
     }
+
     let may_read =
         |cluster: &Cluster| region.authorize(caller, "microsoft.insights/logs/read", &cluster.id().to_lowercase());
     let (named, others): (Vec<_>, Vec<_>) =
@@ -98,11 +99,10 @@ fn sources(region: &Region, caller: &Caller, workspace: &str) -> ArmResult<Vec<(
 /// What a cluster sends to the workspace with this id.
 fn sent_to(region: &Region, cluster: &Cluster, workspace: &str) -> Sent {
     let is_it = |id: Option<&str>| id.is_some_and(|id| id.to_lowercase() == workspace);
-    let has_logs =
-        |settings: &Value| settings["logs"].as_array().into_iter().flatten().any(|log| log["enabled"] == true);
     let folder = format!("{}/providers/microsoft.insights/diagnosticsettings/", cluster.id().to_lowercase());
     let diagnostics = region.children(&folder).iter().any(|(_, settings)| {
-        is_it(settings["properties"]["workspaceId"].as_str()) && has_logs(&settings["properties"])
+        let settings = DiagnosticSettings::of_resource(settings);
+        is_it(settings.workspace_id()) && settings.logs().iter().any(|log| log.enabled())
     });
     Sent { diagnostics, insights: is_it(cluster.insights_workspace()) }
 }
@@ -114,6 +114,7 @@ pub async fn query(region: &Arc<Region>, request: &Request, workspace: &str) -> 
         chosen.filter_map(|(cluster, sent)| Some((region.host.log_folder(&cluster.uid)?, cluster.id(), sent)));
     let folders: Vec<(PathBuf, String, Sent)> = folders.collect();
     let body = request.json()?.to_string();
+
     let _place = QUERIES.acquire().await.map_err(|error| ArmError::internal(error.to_string()))?;
     let answered = tokio::task::spawn_blocking(move || {
         // A cluster that was never started has no logs yet.

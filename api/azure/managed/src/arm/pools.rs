@@ -11,6 +11,8 @@ use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{self, INITIAL_TAINTS, PoolRecord};
 use crate::region::{OperationKind, Region, now};
+use crate::resource::documents::Properties;
+use crate::resource::documents::container_service::{AgentPoolDeleteMachinesParameter, POOLS};
 
 /// A request for the pools of a cluster, for one of them, or something of it.
 pub async fn one(
@@ -21,10 +23,7 @@ pub async fn one(
     path: &[&str],
 ) -> ArmResult<Reply> {
     let existing = |name: &str| {
-        let missing = || {
-            let kind = "Microsoft.ContainerService/managedClusters/agentPools";
-            ArmError::no_resource(kind, &format!("{}/{name}", cluster.name), &cluster.group)
-        };
+        let missing = || ArmError::no_resource(POOLS, &format!("{}/{name}", cluster.name), &cluster.group);
         cluster.user_pools().find(|record| record.pool.name.eq_ignore_ascii_case(name)).ok_or_else(missing)
     };
     let post = request.method == Method::POST;
@@ -58,35 +57,33 @@ pub async fn one(
         }
         [name, "upgradenodeimageversion"] if post => {
             let name = existing(name)?.pool.name.clone();
-            let upgraded = change(region, key, &name, OperationKind::Upgrade, |cluster| {
+            let upgrade = |cluster: &mut Cluster| {
                 with_pool(cluster, &name, |record| {
                     record.target_image = pool::latest_image(&record.pool, now());
                     record.paused = false;
                 })
-            });
-            let (cluster, operation) = upgraded.await?;
+            };
+            let (cluster, operation) = change(region, key, &name, OperationKind::Upgrade, &upgrade).await?;
             let document = cluster.pool(&name).map(|record| cluster.pool_document(record)).unwrap_or_default();
             Ok(Reply::json(202, document).started(region, &cluster.location, &operation))
         }
         // The way back after an aborted upgrade: nodes of the new version get the old one again.
         [name, "rollback"] if post => {
             let name = existing(name)?.pool.name.clone();
-            let back = change(region, key, &name, OperationKind::Upgrade, |cluster| {
-                with_pool(cluster, &name, |record| record.paused = false)
-            });
-            let (cluster, operation) = back.await?;
+            let resume = |cluster: &mut Cluster| with_pool(cluster, &name, |record| record.paused = false);
+            let (cluster, operation) = change(region, key, &name, OperationKind::Upgrade, &resume).await?;
             Ok(Reply::empty(202).started(region, &cluster.location, &operation))
         }
         [name, "abort"] if post => changes::abort(region, cluster, Some(existing(name)?)).await,
         [name, "deletemachines"] if post => {
             let name = &existing(name)?.pool.name;
-            let body = request.json()?;
-            let names: Option<Vec<&str>> =
-                body["machineNames"].as_array().and_then(|all| all.iter().map(Value::as_str).collect());
-            let missing = || ArmError::parameter("machineNames", "machineNames must be a list of one or more names.");
-            let names = names.filter(|names| !names.is_empty()).ok_or_else(missing)?;
+            let body = AgentPoolDeleteMachinesParameter::from(request.json()?);
+            let names: Vec<&str> = body.machine_names().iter().collect();
+            if names.is_empty() || names.len() != body.machine_names().len() {
+                return Err(ArmError::parameter("machineNames", "machineNames must be a list of one or more names."));
+            }
             let lose = |cluster: &mut Cluster| changes::lose_machines(region, cluster, name, &names);
-            let (_, operation) = change(region, key, name, OperationKind::Scale, lose).await?;
+            let (_, operation) = change(region, key, name, OperationKind::Scale, &lose).await?;
             Ok(Reply::empty(202).started(region, &cluster.location, &operation))
         }
         _ => Err(no_such_path(request)),
@@ -101,12 +98,13 @@ fn with_pool(cluster: &mut Cluster, name: &str, change: impl FnOnce(&mut PoolRec
     Ok(())
 }
 
+/// Begins an operation on a pool. `change` is a trait object, so that this is compiled once.
 async fn change(
     region: &Arc<Region>,
     key: &str,
     pool: &str,
     kind: OperationKind,
-    change: impl FnOnce(&mut Cluster) -> ArmResult<()>,
+    change: &(dyn Fn(&mut Cluster) -> ArmResult<()> + Sync),
 ) -> ArmResult<(Cluster, String)> {
     changes::throttle(region, &format!("{key}/agentpools"))?;
     let begun = region.begin_on_pool(key, pool, kind, |cluster| {
@@ -122,7 +120,7 @@ async fn change(
 /// Returns the id of the deletion. A second request joins it, and may add that it passes over disruption budgets.
 async fn delete(region: &Arc<Region>, request: &Request, key: &str, record: &PoolRecord) -> ArmResult<String> {
     let name = &record.pool.name;
-    let is_forced = request.query("ignore-pod-disruption-budget").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+    let is_forced = request.is_on("ignore-pod-disruption-budget");
     let force = |cluster: &mut Cluster| {
         let record = cluster.pool_mut(name).filter(|record| record.deleting);
         record.into_iter().for_each(|record| record.ignores_budgets |= is_forced);
@@ -132,19 +130,20 @@ async fn delete(region: &Arc<Region>, request: &Request, key: &str, record: &Poo
         return Ok(operation.clone());
     }
     // The cluster stays, so for it this is an update.
-    let begun = change(region, key, name, OperationKind::Update, |cluster| {
+    let remove = |cluster: &mut Cluster| {
         request.check_etag(cluster.pool(name).map(|record| cluster.pool_etag(record)).as_deref())?;
         cluster.remove_pool(name)?;
         force(cluster);
         Ok(())
-    });
-    Ok(begun.await?.1)
+    };
+    let (_, operation) = change(region, key, name, OperationKind::Update, &remove).await?;
+    Ok(operation)
 }
 
 async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &str) -> ArmResult<Reply> {
     let body = request.json()?;
     let empty = Map::new();
-    let properties = match &body["properties"] {
+    let properties = match Value::of_resource(&body) {
         Value::Object(properties) => properties,
         Value::Null => &empty,
         _ => return Err(ArmError::parameter("properties", "The properties are not a JSON object.")),
@@ -157,7 +156,8 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
         None => OperationKind::Update,
         Some(before) => kind_of(before, properties),
     };
-    let changed = change(region, key, &name, kind, |cluster| {
+
+    let put = |cluster: &mut Cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;
         cluster.check_user_pool(&name)?;
         let stored = cluster.clone();
@@ -169,8 +169,8 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
         }
         region.authorize_cluster(&request.caller, cluster, Some(&stored), &Value::Null)?;
         pool::check_all(cluster.live_pools().map(|record| &record.pool))
-    });
-    let (cluster, operation) = changed.await?;
+    };
+    let (cluster, operation) = change(region, key, &name, kind, &put).await?;
     let document = cluster.pool(&name).map(|record| cluster.pool_document(record)).unwrap_or_default();
     let status = if before.is_none() { 201 } else { 200 };
     Ok(Reply::json(status, document).started(region, &cluster.location, &operation))

@@ -1,7 +1,10 @@
 //! Requests and responses of the Resource Manager API.
 
+use std::pin::Pin;
+
 use bytes::Bytes;
 use http::{HeaderMap, Method};
+use kelson_objects::Object;
 use percent_encoding::{CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 
@@ -9,10 +12,18 @@ use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
 use crate::login::Caller;
 use crate::region::Region;
+use crate::resource::documents::Resource;
 
 /// Seconds between two polls of a long-running operation. Clients wait 30 s where the header is missing or 0, and some
 /// read whole seconds only.
 const RETRY_AFTER: &str = "1";
+
+/// A handler at work. The box keeps its state and its code out of the futures that await it.
+pub(super) type Handling<'a, T = ArmResult<Reply>> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+pub(super) fn boxed<'a, T>(handler: impl Future<Output = T> + Send + 'a) -> Handling<'a, T> {
+    Box::pin(handler)
+}
 
 /// A request, taken apart.
 pub struct Request {
@@ -79,6 +90,11 @@ impl Request {
     /// A parameter of the query, in any letter case.
     pub fn query(&self, name: &str) -> Option<&str> {
         self.query.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether a parameter of the query is `true`.
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        self.query(name).is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
     }
 
     /// All parameters of the query, in their order.
@@ -178,10 +194,12 @@ impl Reply {
         let Some(items) = self.items().filter(|_| is_paged) else { return Ok(self) };
         let top = request.query("$top").map_or(Some(usize::MAX), |top| top.parse().ok()).filter(|top| *top > 0);
         let top = top.ok_or_else(|| ArmError::parameter("$top", "$top must be a whole number above 0."))?;
-        let key = |item: &Value| item["id"].as_str().map_or_else(|| item.to_string(), str::to_lowercase);
+
+        let key = |item: &Value| Resource::of(item).id().map_or_else(|| item.to_string(), str::to_lowercase);
         let after = request.query("$skiptoken").unwrap_or_default();
         items.retain(|item| key(item).as_str() > after);
         items.sort_by_cached_key(key);
+
         if items.len() > top {
             items.truncate(top);
             let encode = |text: &String| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();

@@ -1,17 +1,18 @@
 //! `Microsoft.Capacity/reservationOrders`: VM hours that are paid for in advance. Invoices apply them by themselves.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use http::Method;
-use kelson_wire::kube::timestamp;
+use kelson_objects::Object;
 
 use super::generic;
 use super::request::{Reply, Request};
 use crate::billing::Reservation;
 use crate::catalogue::Os;
 use crate::error::{ArmError, ArmResult};
+use crate::region::Region;
+use crate::region::clock::now_text;
 use crate::region::reservations::{FOLDER, read};
-use crate::region::{Region, now};
+use crate::resource::documents::capacity::ReservationOrderProperties;
+use crate::resource::documents::{Properties, Resource};
 
 /// A request for one purchase or the list of all.
 pub async fn route(region: &std::sync::Arc<Region>, request: &Request) -> ArmResult<Reply> {
@@ -31,19 +32,22 @@ async fn put(region: &Region, request: &Request, name: &str) -> ArmResult<Reply>
     let stored = region.resources.change(&key, |resource| {
         if let Some(earlier) = resource {
             // Only the renewal can change.
-            if body["properties"]["renew"].is_boolean() {
-                earlier["properties"]["renew"] = body["properties"]["renew"].clone();
+            if let Some(renew) = ReservationOrderProperties::of_resource(&body).renew() {
+                ReservationOrderProperties::of_resource_mut(earlier).set_renew(renew);
             }
             return Ok((200, earlier.clone()));
         }
-        if !body["properties"].is_object() {
+
+        let order = Resource::of_mut(&mut body);
+        if !order.properties().json().is_object() {
             return Err(ArmError::parameter("properties", "The properties are not a JSON object."));
         }
-        body["id"] = request.path().into();
-        body["name"] = request.segment(3).into();
-        body["type"] = "Microsoft.Capacity/reservationOrders".into();
-        body["properties"]["provisioningState"] = "Succeeded".into();
-        body["properties"]["benefitStartTime"] = timestamp::format(UNIX_EPOCH + Duration::from_millis(now())).into();
+        order.set_id(request.path());
+        order.set_name(request.segment(3));
+        order.set_type("Microsoft.Capacity/reservationOrders");
+        order.properties_mut().set_provisioning_state("Succeeded");
+        ReservationOrderProperties::of_resource_mut(&mut body).set_benefit_start_time(now_text());
+
         let reservation = read(&body)?;
         if region.catalogue.size(&reservation.size).is_none() {
             let message = format!("The size {:?} is not offered.", reservation.size);

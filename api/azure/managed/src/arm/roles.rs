@@ -1,6 +1,7 @@
 //! Role definitions, and lists of role assignments. Single assignments are resources of `generic`.
 
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::query;
@@ -10,6 +11,8 @@ use crate::error::{ArmError, ArmResult};
 use crate::rbac::{self, ASSIGNMENT, DEFINITION};
 use crate::region::Region;
 use crate::resource::ResourceId;
+use crate::resource::documents::Properties;
+use crate::resource::documents::authorization::{RoleAssignmentProperties, RoleDefinitionProperties};
 
 /// Responds if the request is one of these.
 pub async fn route(region: &Region, request: &Request) -> Option<ArmResult<Reply>> {
@@ -67,14 +70,14 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
 /// A role without `assignableScopes` keeps those that it had, or gets the scope of its request.
 fn complete_scopes(role: &mut Value, before: Option<&Value>, requested: &str) -> ArmResult<()> {
     let invalid = || ArmError::parameter("assignableScopes", "A role needs properties with a list of scopes.");
-    let properties = role["properties"].as_object_mut().ok_or_else(invalid)?;
+    let properties = Value::of_resource_mut(role).as_object_mut().ok_or_else(invalid)?;
     let scopes = properties.entry("assignableScopes").or_insert_with(|| json!([]));
     let listed = scopes.as_array().filter(|all| all.iter().all(Value::is_string)).ok_or_else(invalid)?;
 
     if listed.is_empty() {
-        let earlier = before.map(|before| &before["properties"]["assignableScopes"]);
-        let earlier = earlier.filter(|earlier| earlier.as_array().is_some_and(|all| !all.is_empty()));
-        *scopes = earlier.cloned().unwrap_or_else(|| json!([requested]));
+        let earlier = before.map(|before| RoleDefinitionProperties::of_resource(before).assignable_scopes());
+        let earlier = earlier.filter(|earlier| !earlier.is_empty());
+        *scopes = earlier.map_or_else(|| json!([requested]), |earlier| earlier.json().clone());
     }
     Ok(())
 }
@@ -91,7 +94,8 @@ async fn delete(region: &Region, request: &Request, id: &ResourceId) -> ArmResul
 fn definitions(region: &Region, request: &Request, scope: &str) -> Vec<Value> {
     let mut roles = region.visible_roles(&request.caller, scope);
     let Some(name) = query::only_value(request, "rolename") else { return roles };
-    roles.retain(|role| role["properties"]["roleName"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(&name)));
+    let is_name = |own: &str| own.eq_ignore_ascii_case(&name);
+    roles.retain(|role| RoleDefinitionProperties::of_resource(role).role_name().is_some_and(is_name));
     let unknown = || vec![rbac::role_without_permissions(&region.identity().subscription, &name)];
     if roles.is_empty() { unknown() } else { roles }
 }
@@ -99,7 +103,7 @@ fn definitions(region: &Region, request: &Request, scope: &str) -> Vec<Value> {
 /// Those at, above and below the scope.
 fn assignments(region: &Region, scope: &str) -> Vec<Value> {
     let all = region.resources_of(ASSIGNMENT).into_iter().filter(|(_, assignment)| {
-        let own = assignment["properties"]["scope"].as_str().unwrap_or_default().to_lowercase();
+        let own = RoleAssignmentProperties::of_resource(assignment).scope().unwrap_or_default().to_lowercase();
         rbac::contains(&own, scope) || rbac::contains(scope, &own)
     });
     all.map(|(_, assignment)| Value::clone(&assignment)).collect()

@@ -1,6 +1,7 @@
 //! The scale sets in a node resource group: a view of the cluster's pools.
 
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Map, Value, json};
 
 use super::generic;
@@ -9,6 +10,7 @@ use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::Pool;
 use crate::region::Region;
+use crate::resource::documents::{Resource, ResourceList};
 
 const KIND: &str = "Microsoft.Compute/virtualMachineScaleSets";
 
@@ -23,13 +25,14 @@ pub async fn route(region: &std::sync::Arc<Region>, request: &Request, group: &s
             pools.filter(|pool| pool.r#type == "VirtualMachineScaleSets").map(|pool| document(region, cluster, pool)),
         );
     }
+
     let is_get = request.method == Method::GET;
     let Some(name) = path.first() else {
-        let mut stored = generic::one(region, request).await?.into_document();
-        sets.append(stored["value"].as_array_mut().unwrap_or(&mut Vec::new()));
+        let stored = ResourceList::from(generic::one(region, request).await?.into_document());
+        sets.extend(stored.value().iter().map(|set| set.json().clone()));
         return Ok(Reply::list(sets));
     };
-    match sets.into_iter().find(|set| set["name"] == *name) {
+    match sets.into_iter().find(|set| Resource::of(set).name() == Some(*name)) {
         Some(set) if is_get && path.len() == 1 => Ok(Reply::ok(set)),
         Some(_) => {
             let message = "The scale set of an agent pool can only be read. Use the agent pool and its machines.";

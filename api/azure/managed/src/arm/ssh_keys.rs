@@ -12,6 +12,8 @@ use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
 use crate::resource::ResourceId;
+use crate::resource::documents::compute::{SshGenerateKeyPairInputParameters, SshPublicKeyProperties};
+use crate::resource::documents::{Properties, Resource};
 
 /// A key takes about a second of one core, so requests wait for each other.
 static GENERATOR: Semaphore = Semaphore::const_new(1);
@@ -22,17 +24,20 @@ static GENERATOR: Semaphore = Semaphore::const_new(1);
 /// If the resource does not exist or has a key, and for other types of keys.
 pub async fn generate(region: &Region, request: &Request, action: &ResourceId) -> ArmResult<Reply> {
     let id = ResourceId::parse(action.parent()).ok_or_else(|| no_such_path(request))?;
-    if request.json()?["encryptionType"].as_str().is_some_and(|kind| !kind.eq_ignore_ascii_case("RSA")) {
+    let parameters = SshGenerateKeyPairInputParameters::from(request.json()?);
+    if parameters.encryption_type().is_some_and(|kind| !kind.eq_ignore_ascii_case("RSA")) {
         let message =
             "This region generates only RSA keys. Create other keys with ssh-keygen, and send the public key.";
         return Err(ArmError::parameter("encryptionType", message));
     }
+
     let without_key = |resource: Option<&serde_json::Value>| match resource {
         None => Err(ArmError::no_resource(&id.kind(), id.name(), id.group.as_deref().unwrap_or_default())),
-        Some(found) if found["properties"]["publicKey"].as_str().is_none_or(str::is_empty) => Ok(found.clone()),
+        Some(found) if SshPublicKeyProperties::of_resource(found).public_key().is_empty() => Ok(found.clone()),
         Some(_) => Err(ArmError::conflict("OperationNotAllowed", "The resource has a public key already.")),
     };
     without_key(region.resource(&id.text).as_ref())?;
+
     let permit = GENERATOR.acquire().await;
     let pair = tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -40,12 +45,14 @@ pub async fn generate(region: &Region, request: &Request, action: &ResourceId) -
         Some((public_line(&key.e_bytes(), &key.n_bytes()), pem(key.to_pkcs1_der().ok()?.as_bytes())))
     });
     let (public, private) = pair.await.ok().flatten().ok_or_else(|| ArmError::internal("no key was generated"))?;
+
     let stored = region.put_resource(&id, |before| {
         let mut resource = without_key(before)?;
-        resource["properties"]["publicKey"] = public.as_str().into();
+        SshPublicKeyProperties::of_resource_mut(&mut resource).set_public_key(&public);
         Ok(resource)
     });
-    Ok(Reply::ok(json!({"id": stored.await?.1["id"], "publicKey": public, "privateKey": private})))
+    let resource = Resource::from(stored.await?.1);
+    Ok(Reply::ok(json!({"id": resource.id(), "publicKey": public, "privateKey": private})))
 }
 
 /// A line of `authorized_keys` (RFC 4253, section 6.6). The numbers are big-endian.

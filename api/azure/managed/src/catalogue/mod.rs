@@ -53,6 +53,10 @@ fn embedded(file: &str) -> &'static [u8] {
     }
 }
 
+fn unreadable(file: &str, why: String) -> CatalogueError {
+    CatalogueError { file: file.into(), line: None, column: String::new(), why }
+}
+
 /// All sizes, disks and prices.
 pub struct Catalogue {
     /// By name in lower case.
@@ -80,9 +84,7 @@ impl Catalogue {
     /// The file, line and column of the first value that cannot be used.
     pub fn load(folder: &Path) -> Result<Catalogue, CatalogueError> {
         if !folder.is_dir() {
-            let file = folder.display().to_string();
-            let why = "is not a folder".to_owned();
-            return Err(CatalogueError { file, line: None, column: String::new(), why });
+            return Err(unreadable(&folder.display().to_string(), "is not a folder".into()));
         }
         Catalogue::from_files(|name| {
             let path = folder.join(name);
@@ -99,27 +101,31 @@ impl Catalogue {
     /// # Errors
     /// As [`Catalogue::load`].
     pub fn from_files(file: impl Fn(&str) -> std::io::Result<Vec<u8>>) -> Result<Catalogue, CatalogueError> {
+        Catalogue::read(&file)
+    }
+
+    /// Not generic, so that it is compiled once.
+    fn read(file: &dyn Fn(&str) -> std::io::Result<Vec<u8>>) -> Result<Catalogue, CatalogueError> {
         let content = |name: &'static str| match file(name) {
             Ok(content) => Ok(content),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(embedded(name).to_vec()),
-            Err(error) => {
-                let file = name.to_owned();
-                let why = error.to_string();
-                Err(CatalogueError { file, line: None, column: String::new(), why })
-            }
+            Err(error) => Err(unreadable(name, error.to_string())),
         };
+
         let sizes = size::read_sizes(&CsvTable::read(SIZES, &content(SIZES)?, size::SIZE_COLUMNS)?)?;
         let ratios = CsvTable::read(RATIOS, &content(RATIOS)?, size::RATIO_COLUMNS)?;
         let sizes = size::with_ratios(sizes, &ratios)?;
         let prices = content(PRICES)?;
         let is_embedded = prices == embedded(PRICES);
         let prices = price::read_prices(&CsvTable::read(PRICES, &prices, price::PRICE_COLUMNS)?, &sizes, is_embedded)?;
+
         let regions: BTreeSet<String> = prices.keys().map(|(_, region, _)| region.clone()).collect();
         let mut locations: BTreeMap<String, Location> = location::public().collect();
         for region in &regions {
             let display_name = locations.get(region).map_or(region, |known| &known.display_name).clone();
             locations.insert(region.clone(), Location { display_name, priced_as: region.clone() });
         }
+
         let disks = disk::read(&CsvTable::read(DISKS, &content(DISKS)?, disk::COLUMNS)?)?;
         let services =
             price::read_services(&CsvTable::read(SERVICES, &content(SERVICES)?, &["name", "usd_per_hour"])?)?;

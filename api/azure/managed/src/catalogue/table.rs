@@ -45,6 +45,7 @@ impl<'a> CsvTable<'a> {
         let separator = SEPARATORS.into_iter().max_by_key(|mark| header.matches(*mark).count()).unwrap_or(',');
         let mut rows = read_rows(&text, separator).map_err(|failure| error(Some(failure.line), failure.why))?;
         rows.retain(|row| row.fields.iter().any(|field| !field.is_empty()));
+
         let find = |row: &Row, name: &str| row.fields.iter().position(|field| field.eq_ignore_ascii_case(name));
         let start = rows.iter().take(MAX_TITLE_LINES).position(|row| find(row, columns[0]).is_some());
         let Some(start) = start else {
@@ -57,6 +58,7 @@ impl<'a> CsvTable<'a> {
             let missing = || error(Some(header.line), format!("the column {name} is missing"));
             places.push((*name, place.ok_or_else(missing)?));
         }
+
         let width = header.fields.len();
         let rows = rows.split_off(start + 1);
         if let Some(row) = rows.iter().find(|row| row.fields.len() != width) {

@@ -4,9 +4,14 @@ mod action;
 mod condition;
 mod roles;
 
+use kelson_objects::authorization::{NonResourceAttributes, ResourceAttributes};
+use kelson_objects::{List, Object};
 use serde_json::Value;
 
 use crate::guid::guid;
+use crate::resource::documents::authorization::RoleDefinitionProperties;
+use crate::resource::documents::container_service::CLUSTERS;
+use crate::resource::documents::{Properties, Resource};
 use action::matches;
 
 pub use action::Action;
@@ -28,24 +33,23 @@ pub fn contains(scope: &str, inner: &str) -> bool {
 
 /// Whether a role definition has this GUID. Earlier releases derived those of built-in roles from their names.
 pub fn has_id(role: &Value, id: &str) -> bool {
-    let properties = &role["properties"];
-    let derived = || guid(&format!("role/{}", properties["roleName"].as_str().unwrap_or_default()));
-    role["name"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(id))
-        || (properties["type"] == "BuiltInRole" && derived() == id)
+    let properties = RoleDefinitionProperties::of_resource(role);
+    let derived = || guid(&format!("role/{}", properties.role_name().unwrap_or_default()));
+    Resource::of(role).name().is_some_and(|name| name.eq_ignore_ascii_case(id))
+        || (properties.r#type() == "BuiltInRole" && derived() == id)
 }
 
 /// Whether a role definition includes an action.
 pub fn allows(role: &Value, action: Action<'_>) -> bool {
-    let (allowed, excepted) = match action {
-        Action::Management(_) => ("actions", "notActions"),
-        Action::Data(_) | Action::CustomResource { .. } => ("dataActions", "notDataActions"),
+    let has_it = |patterns: &List<String>| {
+        patterns.iter().any(|pattern| action.names().any(|name| matches(&pattern.to_lowercase(), name)))
     };
-    let has_it = |patterns: &Value| {
-        let mut patterns = patterns.as_array().into_iter().flatten().filter_map(Value::as_str);
-        patterns.any(|pattern| action.names().any(|name| matches(&pattern.to_lowercase(), name)))
-    };
-    let mut permissions = role["properties"]["permissions"].as_array().into_iter().flatten();
-    permissions.any(|permission| has_it(&permission[allowed]) && !has_it(&permission[excepted]))
+    RoleDefinitionProperties::of_resource(role).permissions().iter().any(|permission| match action {
+        Action::Management(_) => has_it(permission.actions()) && !has_it(permission.not_actions()),
+        Action::Data(_) | Action::CustomResource { .. } => {
+            has_it(permission.data_actions()) && !has_it(permission.not_data_actions())
+        }
+    })
 }
 
 /// Whether the resources of an API group are custom resources.
@@ -56,8 +60,9 @@ pub fn is_custom_group(group: &str) -> bool {
 
 /// The data action for the `resourceAttributes` or `nonResourceAttributes` of a SubjectAccessReview.
 pub fn kubernetes_action(attributes: &Value) -> String {
-    let text = |name: &str| attributes[name].as_str().unwrap_or_default();
-    let verb = match (text("subresource"), text("verb")) {
+    let path = NonResourceAttributes::of(attributes).path();
+    let attributes = ResourceAttributes::of(attributes);
+    let verb = match (attributes.subresource(), attributes.verb()) {
         // These open a stream into a container or node, also with the verb `get`.
         (stream @ ("exec" | "attach" | "portforward" | "proxy"), _) => format!("{stream}/action"),
         (_, "get" | "list" | "watch" | "head") => "read".into(),
@@ -65,7 +70,7 @@ pub fn kubernetes_action(attributes: &Value) -> String {
         (_, "delete" | "deletecollection") => "delete".into(),
         (_, other) => format!("{other}/action"),
     };
-    let parts = ["Microsoft.ContainerService/managedClusters", text("group"), text("resource"), text("path"), &verb];
+    let parts = [CLUSTERS, attributes.group(), attributes.resource(), path, &verb];
     let parts: Vec<&str> = parts.iter().map(|part| part.trim_matches('/')).filter(|part| !part.is_empty()).collect();
     parts.join("/").to_lowercase()
 }

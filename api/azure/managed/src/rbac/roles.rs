@@ -4,9 +4,8 @@ use serde_json::{Value, json};
 
 use super::DEFINITION;
 use crate::guid::guid;
+use crate::resource::documents::container_service::CLUSTERS;
 use crate::vault::{Permission, VAULTS};
-
-const CLUSTERS: &str = "Microsoft.ContainerService/managedClusters";
 
 /// Objects in a cluster that its readers read and its writers change.
 const WORKLOADS: &str = "apps/daemonsets apps/deployments apps/replicasets apps/statefulsets \

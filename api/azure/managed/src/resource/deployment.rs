@@ -1,7 +1,10 @@
 //! The states of a stored deployment of a template.
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
+use super::documents::resources::DeploymentProperties;
+use super::documents::{Properties, Resource};
 use super::id::ResourceId;
 
 pub const KIND: &str = "Microsoft.Resources/deployments";
@@ -13,14 +16,16 @@ pub fn is_part(id: &ResourceId) -> bool {
 
 /// Whether a deployment is still at work.
 pub fn is_running(deployment: &Value) -> bool {
-    deployment["type"] == KIND && deployment["properties"]["provisioningState"] == "Running"
+    let deployment = Resource::of(deployment);
+    deployment.r#type() == KIND && deployment.properties().provisioning_state() == Some("Running")
 }
 
 /// Ends a deployment that an earlier process was running. It cannot go on: its secure parameters are not stored.
 pub fn end_interrupted(resource: &mut Value) {
     if is_running(resource) {
         let message = "The region stopped during the deployment. Deploy the template again.";
-        resource["properties"]["provisioningState"] = "Failed".into();
-        resource["properties"]["error"] = json!({"code": "DeploymentInterrupted", "message": message});
+        let properties = DeploymentProperties::of_resource_mut(resource);
+        properties.set_provisioning_state("Failed");
+        *properties.error_mut() = json!({"code": "DeploymentInterrupted", "message": message});
     }
 }

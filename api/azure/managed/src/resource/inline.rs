@@ -1,8 +1,11 @@
 //! Children that are stored in a list of their parent, such as subnets. Each is also a resource of its own.
 
 use kelson_common::cidr::{self, IpNet};
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
+use super::documents::network::{AddressSpace, VirtualNetworkProperties};
+use super::documents::{Properties, Resource};
 use super::id::ResourceId;
 use crate::error::{ArmError, ArmResult};
 
@@ -35,12 +38,12 @@ impl InlineChild {
     }
 
     fn is(&self, child: &Value) -> bool {
-        child["name"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(&self.name))
+        Resource::of(child).name().is_some_and(|name| name.eq_ignore_ascii_case(&self.name))
     }
 
     /// All children of the parent.
     pub fn all<'a>(&self, parent: &'a Value) -> &'a [Value] {
-        parent["properties"][self.list].as_array().map(Vec::as_slice).unwrap_or_default()
+        Value::of_resource(parent)[self.list].as_array().map(Vec::as_slice).unwrap_or_default()
     }
 
     pub fn get<'a>(&self, parent: &'a Value) -> Option<&'a Value> {
@@ -52,39 +55,37 @@ impl InlineChild {
         let mut children = self.all(parent).to_vec();
         let at = children.iter().position(|other| self.is(other));
         children.splice(at.map_or(children.len()..children.len(), |at| at..at + 1), child);
-        parent["properties"][self.list] = children.into();
+        Value::of_resource_mut(parent)[self.list] = children.into();
     }
 }
 
 /// Gives the children of a parent their ids. A request without the list keeps the children of `before`.
 pub(super) fn complete_children(id: &ResourceId, parent: &mut Value, before: &Value) -> ArmResult<()> {
     let Some(list) = list_of(id).filter(|_| id.types.len() == 1) else { return Ok(()) };
-    let own_id = parent["id"].as_str().unwrap_or(&id.text).to_owned();
-    let children = &mut parent["properties"][list];
+    let own_id = Resource::of(parent).id().unwrap_or(&id.text).to_owned();
+    let children = &mut Value::of_resource_mut(parent)[list];
     if children.is_null() {
-        *children = before["properties"].get(list).cloned().unwrap_or_else(|| json!([]));
+        *children = Value::of_resource(before).get(list).cloned().unwrap_or_else(|| json!([]));
     }
+
     let invalid = || ArmError::parameter(list, format!("{list} must be a list of objects with names."));
-    for child in children.as_array_mut().ok_or_else(invalid)? {
-        let name = child["name"].as_str().filter(|name| !name.is_empty()).ok_or_else(invalid)?;
-        child["id"] = format!("{own_id}/{list}/{name}").into();
-        child["type"] = format!("{}/{list}", id.kind()).into();
-        if !child["properties"].is_object() {
-            child["properties"] = json!({});
-        }
-        child["properties"]["provisioningState"] = "Succeeded".into();
+    for child in children.as_array_mut().ok_or_else(invalid)?.iter_mut().map(Resource::of_mut) {
+        let name = child.name().filter(|name| !name.is_empty()).ok_or_else(invalid)?;
+        child.set_id(format!("{own_id}/{list}/{name}"));
+        child.set_type(format!("{}/{list}", id.kind()));
+        child.properties_mut().set_provisioning_state("Succeeded");
     }
     check_subnets(parent)
 }
 
 /// The ranges in `addressPrefix` and `addressPrefixes`.
-fn ranges(holder: &Value) -> ArmResult<Vec<IpNet>> {
-    let all = holder["addressPrefixes"].as_array().into_iter().flatten().chain(holder.get("addressPrefix"));
+fn ranges(space: &AddressSpace) -> ArmResult<Vec<IpNet>> {
+    let all = space.address_prefixes().iter().chain([space.address_prefix()]);
     let parse = |text: &str| {
         let message = format!("The address prefix {text} is not formatted correctly, as 10.0.0.0/24 is.");
         cidr::parse(text).ok_or_else(|| ArmError::bad("InvalidAddressPrefixFormat", message))
     };
-    all.filter_map(Value::as_str).filter(|text| !text.is_empty()).map(parse).collect()
+    all.filter(|text| !text.is_empty()).map(parse).collect()
 }
 
 /// Checks that the subnets of a network are inside of it and apart from each other.
@@ -92,19 +93,22 @@ fn ranges(holder: &Value) -> ArmResult<Vec<IpNet>> {
 /// # Errors
 /// The public code of the first rule that does not hold.
 pub fn check_subnets(network: &Value) -> ArmResult<()> {
-    let space = ranges(&network["properties"]["addressSpace"])?;
+    let network = VirtualNetworkProperties::of_resource(network);
+    let space = ranges(network.address_space())?;
     let mut all: Vec<(IpNet, &Value)> = Vec::new();
-    for subnet in network["properties"]["subnets"].as_array().into_iter().flatten() {
-        all.extend(ranges(&subnet["properties"])?.into_iter().map(|range| (range.trunc(), &subnet["name"])));
+    for subnet in network.subnets() {
+        all.extend(ranges(subnet.properties())?.into_iter().map(|range| (range.trunc(), subnet.name())));
     }
     if all.len().max(space.len()) > MAX_SUBNETS {
         return Err(ArmError::bad("SubnetCountLimitReached", format!("A network has at most {MAX_SUBNETS} ranges.")));
     }
+
     let is_outside = |range: &IpNet| !space.is_empty() && !space.iter().any(|own| own.contains(range));
     if let Some((_, name)) = all.iter().find(|(range, _)| is_outside(range)) {
         let message = format!("The range of the subnet {name} is outside of that of its virtual network.");
         return Err(ArmError::bad("NetcfgSubnetRangeOutsideVnet", message));
     }
+
     all.sort_by_key(|(range, _)| *range);
     match all.windows(2).find(|pair| pair[0].0.contains(&pair[1].0) && pair[0].1 != pair[1].1) {
         Some(pair) => {

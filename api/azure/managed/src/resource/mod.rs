@@ -1,6 +1,7 @@
 //! The resources around a cluster: their ids, and the fields that their services set.
 
 pub mod deployment;
+pub mod documents;
 mod id;
 mod inline;
 pub mod references;

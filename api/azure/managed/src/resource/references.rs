@@ -5,14 +5,17 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use kelson_objects::Object;
 use serde_json::Value;
 
+use super::documents::Resource;
+use super::documents::container_service::CLUSTERS;
+use super::documents::managed_identity::IDENTITIES;
 use super::id::ResourceId;
 
 /// Stands for all types in a rule.
 pub const ANY: &str = "*";
 
-const CLUSTERS: &str = "Microsoft.ContainerService/managedClusters";
 const SUBNETS: &str = "Microsoft.Network/virtualNetworks/subnets";
 const NETWORKS: &str = "Microsoft.Network/virtualNetworks";
 const WORKSPACES: &str = "Microsoft.OperationalInsights/workspaces";
@@ -25,7 +28,7 @@ const JOIN: &str = "join/action";
 /// The type that refers, the type of the target, and the operation of the latter. The first rule that fits decides. A
 /// rule for a referring type covers its children.
 pub const RULES: [(&str, &str, &str); 32] = [
-    (ANY, "Microsoft.ManagedIdentity/userAssignedIdentities", "assign/action"),
+    (ANY, IDENTITIES, "assign/action"),
     (VAULTS, SUBNETS, "joinViaServiceEndpoint/action"),
     ("Microsoft.Storage/storageAccounts", SUBNETS, "joinViaServiceEndpoint/action"),
     (ANY, SUBNETS, JOIN),
@@ -155,6 +158,6 @@ fn may_be_id(text: &str) -> bool {
 
 /// What identifies an item of a list between two requests.
 fn item_key(item: &Value) -> String {
-    let name = item["name"].as_str().or(item["id"].as_str());
+    let name = Resource::of(item).name().or(Resource::of(item).id());
     name.map_or_else(|| item.to_string(), String::from).to_lowercase()
 }

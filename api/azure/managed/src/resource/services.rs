@@ -2,9 +2,15 @@
 
 use std::net::Ipv4Addr;
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::deployment;
+use super::documents::Resource;
+use super::documents::authorization::{ManagementLockProperties, RoleAssignmentProperties, RoleDefinitionProperties};
+use super::documents::key_vault::VaultProperties;
+use super::documents::managed_identity::TOKEN_EXCHANGE;
+use super::documents::network::PublicIpAddressProperties;
 use super::id::ResourceId;
 use super::inline::complete_children;
 use crate::error::{ArmError, ArmResult};
@@ -30,9 +36,11 @@ struct Properties<'a> {
 }
 
 impl Properties<'_> {
-    /// Sets a field that keeps its first value for life.
-    fn fix(&mut self, name: &str, first: impl Into<Value>) {
-        self.new[name] = self.old.get(name).cloned().unwrap_or_else(|| first.into());
+    /// Sets fields that keep their first values for life.
+    fn fix(&mut self, first: Value) {
+        for (name, value) in first.as_object().into_iter().flatten() {
+            self.new[name] = self.old.get(name).unwrap_or(value).clone();
+        }
     }
 
     fn defaults(&mut self, defaults: Value) {
@@ -57,66 +65,62 @@ impl Properties<'_> {
 /// # Errors
 /// What the service refuses.
 pub fn complete(id: &ResourceId, resource: &mut Value, before: &Value, facts: &ServiceFacts<'_>) -> ArmResult<()> {
-    let kind = id.kind().to_lowercase();
     // The region writes these itself.
     if deployment::is_part(id) {
         return Ok(());
     }
-    if !resource["properties"].is_object() {
-        resource["properties"] = json!({});
+
+    let new = Resource::of_mut(resource);
+    let old = Resource::of(before);
+    new.properties_mut().set_provisioning_state("Succeeded");
+    if new.identity().r#type().contains("SystemAssigned") {
+        let mut identity = Properties { new: new.identity_mut().json_mut(), old: old.identity().json() };
+        identity.fix(json!({"principalId": random_guid(), "tenantId": facts.tenant}));
     }
-    resource["properties"]["provisioningState"] = "Succeeded".into();
-    if resource["identity"]["type"].as_str().is_some_and(|kind| kind.contains("SystemAssigned")) {
-        let mut identity = Properties { new: &mut resource["identity"], old: &before["identity"] };
-        identity.fix("principalId", random_guid());
-        identity.fix("tenantId", facts.tenant);
-    }
+
     let name = id.name().to_lowercase();
-    let location = resource["location"].as_str().unwrap_or_default().to_owned();
-    let mut properties = Properties { new: &mut resource["properties"], old: &before["properties"] };
-    match kind.as_str() {
+    let location = new.location().unwrap_or_default().to_owned();
+    let mut properties = Properties { new: new.properties_mut().json_mut(), old: old.properties().json() };
+    match id.kind().to_lowercase().as_str() {
         "microsoft.managedidentity/userassignedidentities" => {
-            properties.fix("tenantId", facts.tenant);
-            properties.fix("principalId", random_guid());
-            properties.fix("clientId", random_guid());
+            properties.fix(json!({"tenantId": facts.tenant, "principalId": random_guid(), "clientId": random_guid()}));
         }
         "microsoft.managedidentity/userassignedidentities/federatedidentitycredentials" => {
             properties.require(&["issuer", "subject"])?;
-            properties.defaults(json!({"audiences": ["api://AzureADTokenExchange"]}));
+            properties.defaults(json!({"audiences": [TOKEN_EXCHANGE]}));
         }
         "microsoft.containerregistry/registries" => {
-            properties.fix("loginServer", format!("{name}.azurecr.{DOMAIN}"));
-            properties.fix("creationDate", facts.now);
+            properties.fix(json!({"loginServer": format!("{name}.azurecr.{DOMAIN}"), "creationDate": facts.now}));
             properties.defaults(json!({
                 "adminUserEnabled": false, "publicNetworkAccess": "Enabled", "zoneRedundancy": "Disabled",
                 "networkRuleBypassOptions": "AzureServices", "anonymousPullEnabled": false, "dataEndpointEnabled": false,
                 "roleAssignmentMode": "LegacyRegistryPermissions",
             }));
-            if resource["sku"].is_object() {
-                resource["sku"]["tier"] = resource["sku"]["name"].clone();
+            if new.sku().json().is_object() {
+                *new.sku_mut().tier_mut() = new.sku().name().clone();
             }
         }
         "microsoft.operationalinsights/workspaces" => {
-            properties.fix("customerId", random_guid());
-            properties.fix("createdDate", facts.now);
+            properties.fix(json!({"customerId": random_guid(), "createdDate": facts.now}));
             properties.defaults(json!({
                 "sku": {"name": "PerGB2018"}, "retentionInDays": 30, "workspaceCapping": {"dailyQuotaGb": -1},
                 "publicNetworkAccessForIngestion": "Enabled", "publicNetworkAccessForQuery": "Enabled",
             }));
         }
         "microsoft.keyvault/vaults" => complete_vault(properties, &name)?,
-        "microsoft.network/virtualnetworks" => properties.fix("resourceGuid", random_guid()),
+        "microsoft.network/virtualnetworks" => properties.fix(json!({"resourceGuid": random_guid()})),
         "microsoft.network/privatelinkservices" => {
-            properties.fix("alias", format!("{name}.{}.{location}.azure.privatelinkservice", random_guid()));
+            let alias = format!("{name}.{}.{location}.azure.privatelinkservice", random_guid());
+            properties.fix(json!({"alias": alias}));
         }
         "microsoft.network/publicipaddresses" => complete_address(properties, &location, facts)?,
         "microsoft.authorization/roleassignments" => complete_assignment(properties, id, facts)?,
         "microsoft.authorization/roledefinitions" => {
             properties.require(&["roleName"])?;
-            properties.new["type"] = "CustomRole".into();
+            RoleDefinitionProperties::of_mut(properties.new).set_type("CustomRole");
         }
         "microsoft.authorization/locks" => {
-            let level = properties.new["level"].as_str().unwrap_or_default();
+            let level = ManagementLockProperties::of(properties.new).level();
             if !["CanNotDelete", "ReadOnly"].iter().any(|known| known.eq_ignore_ascii_case(level)) {
                 return Err(ArmError::parameter("level", "The level of a lock must be CanNotDelete or ReadOnly."));
             }
@@ -136,6 +140,7 @@ fn complete_vault(mut properties: Properties<'_>, name: &str) -> ArmResult<()> {
         let message = "The name of a vault has 3 to 24 letters, digits and single dashes, and begins with a letter.";
         return Err(ArmError::bad("VaultNameNotValid", message));
     }
+
     let protection = "enablePurgeProtection";
     let retention = "softDeleteRetentionInDays";
     let changed = |key: &str| Some(&properties.new[key]).filter(|new| !new.is_null() && **new != properties.old[key]);
@@ -147,53 +152,54 @@ fn complete_vault(mut properties: Properties<'_>, name: &str) -> ArmResult<()> {
     if changed(retention).is_some_and(|days| !days.as_u64().is_some_and(|days| (7..=90).contains(&days))) {
         return Err(ArmError::parameter(retention, format!("The parameter {retention} must be from 7 to 90.")));
     }
-    if properties.old[protection] == true {
+
+    if VaultProperties::of(properties.old).enable_purge_protection() {
         if let Some(key) = [protection, retention].into_iter().find(|key| changed(key).is_some()) {
             return Err(ArmError::parameter(key, format!("{key} cannot change once purge protection is on.")));
         }
-        properties.fix(protection, true);
-        properties.fix(retention, 90);
+        properties.fix(json!({protection: true, retention: 90}));
     }
-    if properties.new[protection] == true {
+    if VaultProperties::of(properties.new).enable_purge_protection() {
         properties.defaults(json!({retention: 90}));
     }
-    properties.fix("vaultUri", format!("https://{name}.vault.{DOMAIN}/"));
+    properties.fix(json!({"vaultUri": format!("https://{name}.vault.{DOMAIN}/")}));
     Ok(())
 }
 
 fn complete_address(mut properties: Properties<'_>, location: &str, facts: &ServiceFacts<'_>) -> ArmResult<()> {
-    let address = match properties.old["ipAddress"].as_str() {
-        Some(address) => Some(address.to_owned()),
-        None => (facts.free_address)().map(|address| address.to_string()),
-    };
+    let stored = PublicIpAddressProperties::of(properties.old).ip_address().map(String::from);
+    let address = stored.or_else(|| (facts.free_address)().map(|address| address.to_string()));
     let exhausted = || ArmError::bad("PublicIPCountLimitReached", "The region has no public address left.");
-    properties.new["ipAddress"] = address.ok_or_else(exhausted)?.into();
-    properties.fix("resourceGuid", random_guid());
+    let new = PublicIpAddressProperties::of_mut(properties.new);
+    new.set_ip_address(address.ok_or_else(exhausted)?);
+    if let Some(label) = new.dns_settings().domain_name_label() {
+        let fqdn = format!("{label}.{location}.cloudapp.{DOMAIN}");
+        new.dns_settings_mut().set_fqdn(fqdn);
+    }
+
+    properties.fix(json!({"resourceGuid": random_guid()}));
     properties.defaults(json!({
         "publicIPAllocationMethod": "Static", "publicIPAddressVersion": "IPv4", "idleTimeoutInMinutes": 4,
     }));
-    if let Some(label) = properties.new["dnsSettings"]["domainNameLabel"].as_str() {
-        properties.new["dnsSettings"]["fqdn"] = format!("{label}.{location}.cloudapp.{DOMAIN}").into();
-    }
     Ok(())
 }
 
 fn complete_assignment(mut properties: Properties<'_>, id: &ResourceId, facts: &ServiceFacts<'_>) -> ArmResult<()> {
     properties.require(&["principalId", "roleDefinitionId"])?;
-    let condition = &properties.new["condition"];
-    if !condition.is_null() && *condition != "" && *condition != properties.old["condition"] {
-        let parsed = Condition::parse(condition.as_str().unwrap_or_default());
-        parsed.map_err(|expected| {
-            ArmError::parameter(
-                "condition",
-                format!("The condition is invalid or not supported. Expected: {expected}."),
-            )
+    let new = RoleAssignmentProperties::of_mut(properties.new);
+    let old = RoleAssignmentProperties::of(properties.old);
+    let condition = new.condition();
+    if !condition.is_null() && condition != "" && condition != old.condition() {
+        Condition::parse(condition.as_str().unwrap_or_default()).map_err(|expected| {
+            let message = format!("The condition is invalid or not supported. Expected: {expected}.");
+            ArmError::parameter("condition", message)
         })?;
     }
+
     // The path decides: a request must not reach a wider scope than the one that it was authorized for.
-    let stored = properties.old["scope"].as_str().filter(|scope| scope.eq_ignore_ascii_case(&id.scope));
-    properties.new["scope"] = stored.unwrap_or(&id.scope).into();
-    properties.fix("createdOn", facts.now);
+    let stored = old.scope().filter(|scope| scope.eq_ignore_ascii_case(&id.scope));
+    new.set_scope(stored.unwrap_or(&id.scope));
+    properties.fix(json!({"createdOn": facts.now}));
     properties.defaults(json!({"principalType": "ServicePrincipal"}));
     Ok(())
 }

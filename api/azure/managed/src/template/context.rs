@@ -1,10 +1,12 @@
 //! Where a template is deployed, and the functions that depend on that.
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::fault::{Outcome, invalid};
 use super::functions::{Call, dates};
 use crate::guid::random_guid;
+use crate::resource::documents::Resource;
 
 /// The scope of a deployment.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +43,7 @@ impl Context {
     /// Id of the group or the subscription. What is not given is that of the deployment.
     pub(super) fn scope(&self, subscription: Option<&str>, group: Option<&str>) -> String {
         let root = format!("/subscriptions/{}", subscription.unwrap_or(&self.subscription));
-        let own = self.group.as_ref().and_then(|group| group["name"].as_str());
+        let own = self.group.as_ref().and_then(|group| Resource::of(group).name());
         group.or(own).map_or(root.clone(), |group| format!("{root}/resourceGroups/{group}"))
     }
 

@@ -9,6 +9,7 @@ mod run;
 use std::sync::Arc;
 
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
@@ -16,8 +17,10 @@ use super::request::{Reply, Request, no_such_path};
 use super::{dispatch, generic};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
+use crate::resource::documents::resources::DeploymentProperties;
+use crate::resource::documents::{Properties, Resource, ResourceList};
 use crate::resource::{ResourceId, deployment};
-use crate::template::{Arguments, argument, field, jsonc};
+use crate::template::{Arguments, Definition, argument, field, jsonc};
 use record::Record;
 use run::{Deployment, Run, invalid_template};
 
@@ -51,15 +54,16 @@ async fn respond(region: &Arc<Region>, request: &Request, id: ResourceId) -> Arm
     match (&request.method, part.as_deref(), id.names.len()) {
         (&Method::GET, None, 1) => existing().map(Reply::ok),
         (&Method::GET, None, 0) => {
-            let all = generic::get(region, request)?.into_document();
+            let all = ResourceList::from(generic::get(region, request)?.into_document());
             let prefix = id.text.to_lowercase();
-            let is_here = |one: &&Value| one["id"].as_str().is_some_and(|id| id.to_lowercase().starts_with(&prefix));
-            Ok(Reply::list(all["value"].as_array().into_iter().flatten().filter(is_here).cloned().collect()))
+            let is_here = |one: &&Resource| one.id().is_some_and(|id| id.to_lowercase().starts_with(&prefix));
+            Ok(Reply::list(all.value().iter().filter(is_here).map(|one| one.json().clone()).collect()))
         }
         (&Method::GET | &Method::HEAD, None | Some("operations"), _) => generic::one(region, request).await,
         (&Method::GET, Some("operationstatuses"), 2) => {
-            let properties = &existing()?["properties"];
-            let status = json!({"status": properties["provisioningState"], "error": properties["error"]});
+            let stored = existing()?;
+            let properties = DeploymentProperties::of_resource(&stored);
+            let status = json!({"status": properties.provisioning_state(), "error": properties.error()});
             Ok(Reply::ok(status).with_retry())
         }
         (&Method::PUT, None, 1) => create(region, request, own).await,
@@ -92,26 +96,28 @@ fn read(request: &Request, id: ResourceId) -> ArmResult<(Deployment, Value)> {
         let message = format!("The request content was invalid and could not be deserialized: '{fault}'.");
         ArmError::bad("InvalidRequestContent", message)
     })?;
-    let properties = field(&body, "properties");
+    let body = Definition(&body);
+    let properties = body.properties();
     if let Some(name) =
-        ["templateLink", "parametersLink", "onErrorDeployment"].iter().find(|name| !field(properties, name).is_null())
+        ["templateLink", "parametersLink", "onErrorDeployment"].iter().find(|name| !field(properties.0, name).is_null())
     {
         let message = format!("{name} is not supported: send the template and its parameters in the request.");
         return Err(ArmError::parameter(name, message));
     }
-    let is_complete = match field(properties, "mode").as_str().unwrap_or("Incremental").to_lowercase().as_str() {
+    let is_complete = match properties.mode().as_str().unwrap_or("Incremental").to_lowercase().as_str() {
         "incremental" => false,
         "complete" if id.group.is_some() => true,
         _ => return Err(ArmError::parameter("mode", "The mode must be Incremental, or in a resource group Complete.")),
     };
+
     let mut arguments = Arguments::new();
-    for (name, parameter) in field(properties, "parameters").as_object().into_iter().flatten() {
+    for (name, parameter) in properties.parameters().as_object().into_iter().flatten() {
         arguments.insert(name.to_lowercase(), Some(argument(name, parameter).map_err(invalid_template)?));
     }
-    let template = field(properties, "template").clone();
-    let location = field(&body, "location").as_str().map(String::from);
-    let deployment = Deployment { id, template, arguments, location, is_complete, tags: field(&body, "tags").clone() };
-    Ok((deployment, properties.clone()))
+    let template = properties.template().clone();
+    let location = body.location().as_str().map(String::from);
+    let deployment = Deployment { id, template, arguments, location, is_complete, tags: body.tags().clone() };
+    Ok((deployment, properties.0.clone()))
 }
 
 /// Validates a template, and deploys it in the background.
@@ -123,6 +129,7 @@ async fn create(region: &Arc<Region>, request: &Request, id: ResourceId) -> ArmR
     let (record, document) = Record::begin(region, deployment.document(previewed.parameters)).await?;
     let polled = format!("{}/operationStatuses/{}", deployment.id.text, record.correlation);
     let reply = Reply::json(status, document).polled_at(region, &polled);
+
     let region = region.clone();
     let caller = request.caller.clone();
     tokio::spawn(async move {

@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use crate::arm::generic::merge;
+use crate::catalogue::normalize_region;
 use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
+use crate::resource::documents::container_service::{CLUSTERS, POOLS};
+use crate::resource::documents::resources::WhatIfChange;
+use crate::resource::documents::{Properties, Resource};
 use crate::secrets;
-use crate::template::{Body, Instance, field};
+use crate::template::{Body, Definition, DeploymentSettings, Instance};
 
-const CLUSTERS: &str = "Microsoft.ContainerService/managedClusters";
-const POOLS: &str = "Microsoft.ContainerService/managedClusters/agentPools";
 const GROUPS: &str = "Microsoft.Resources/subscriptions/resourceGroups";
 /// Fields that change with each request.
 const VOLATILE: [&str; 3] = ["eTag", "provisioningState", "apiVersion"];
@@ -50,11 +53,10 @@ impl Preview {
     }
 
     /// Notes a resource of the group that the template lacks, unless a skipped part may have it.
-    pub fn leave_out(&mut self, resource: &Value, is_deleted: bool) {
+    pub fn leave_out(&mut self, resource: &Resource, is_deleted: bool) {
         let kind = if is_deleted && self.skipped.is_empty() { "Delete" } else { "Ignore" };
         let after = Some(resource).filter(|_| kind == "Ignore");
-        self.changes
-            .push(json!({"resourceId": resource["id"], "changeType": kind, "before": resource, "after": after}));
+        self.changes.push(json!({"resourceId": resource.id(), "changeType": kind, "before": resource, "after": after}));
     }
 
     /// Notes the request for a resource.
@@ -83,6 +85,7 @@ impl Preview {
                 format!("The template deployment is not valid. The resource '{}' is refused: {error}", id.text);
             ArmError { target: error.target, ..ArmError::bad("InvalidTemplateDeployment", message) }
         })?;
+
         // The service chooses some fields of a new resource at random.
         let known = predicted.clone().filter(|_| before.is_some() || id.is(GROUPS));
         self.documents.insert(key, known.clone());
@@ -93,7 +96,8 @@ impl Preview {
             after
         });
         secrets::remove_from_resource(&mut after);
-        after["apiVersion"] = instance.api_version().clone();
+        *Resource::of_mut(&mut after).api_version_mut() = instance.api_version().clone();
+
         let mut delta = Vec::new();
         before.into_iter().for_each(|before| compare("", before, &after, &mut delta));
         let kind = match before {
@@ -122,14 +126,17 @@ impl Preview {
         let stored = region.clusters.get(&key).filter(|_| before.is_some() || is_in_group(id, POOLS));
         if id.is(GROUPS) {
             let mut after = before.cloned().unwrap_or_else(|| json!({"id": id.text, "name": group, "tags": {}}));
-            after["location"] =
-                crate::catalogue::normalize_region(field(body, "location").as_str().unwrap_or_default()).into();
-            after["tags"] = Some(field(body, "tags")).filter(|tags| tags.is_object()).unwrap_or(&after["tags"]).clone();
+            let requested = Definition(body);
+            let location = normalize_region(requested.location().as_str().unwrap_or_default());
+            Resource::of_mut(&mut after).set_location(location);
+            if requested.tags().is_object() {
+                *Resource::of_mut(&mut after).tags_mut() = requested.tags().clone();
+            }
             return Ok(Some(after));
         }
         if is_in_group(id, CLUSTERS) {
             let location = match self.group(&id.scope) {
-                Some(predicted) => predicted["location"].as_str().map(String::from),
+                Some(predicted) => Resource::of(&predicted).location().map(String::from),
                 None => region.groups.get(&group.to_lowercase()).map(|found| found.location.clone()),
             };
             let request = ClusterRequest {
@@ -154,7 +161,7 @@ impl Preview {
         if is_in_group(id, POOLS) {
             let cluster = self.clusters.get(&id.parent().to_lowercase()).cloned();
             let Some(mut cluster) = cluster.unwrap_or_else(|| stored.as_deref().cloned()) else { return Ok(None) };
-            let properties = body["properties"].as_object().cloned().unwrap_or_default();
+            let properties = Value::of_resource(body).as_object().cloned().unwrap_or_default();
             let earlier = cluster.clone();
             cluster.put_pool(id.name(), &properties, region.catalogue, now())?;
             region.authorize_cluster(caller, &cluster, Some(&earlier), &Value::Null)?;
@@ -194,14 +201,14 @@ fn compare(path: &str, before: &Value, after: &Value, delta: &mut Vec<Value>) {
 /// A mistake in the template is a result of `whatIf`, and no failure of that request.
 pub fn what_if_document(preview: Preview, properties: &Value, result: ArmResult<()>) -> Value {
     if let Err(error) = result {
-        return json!({"status": "Failed", "error": error.body()["error"]});
+        return json!({"status": "Failed", "error": error.detail()});
     }
     let mut changes = preview.changes;
-    if field(field(properties, "whatIfSettings"), "resultFormat") == "ResourceIdOnly" {
+    if DeploymentSettings(properties).what_if_settings().result_format() == "ResourceIdOnly" {
         for change in &mut changes {
-            let is_changed = change["changeType"] == "Modify" || change["changeType"] == "NoChange";
-            let kind = if is_changed { json!("Deploy") } else { change["changeType"].clone() };
-            *change = json!({"resourceId": change["resourceId"], "changeType": kind});
+            let full = WhatIfChange::of(change);
+            let kind = if matches!(full.change_type(), "Modify" | "NoChange") { "Deploy" } else { full.change_type() };
+            *change = json!({"resourceId": full.resource_id(), "changeType": kind});
         }
     }
     let message = "It was skipped, because its expressions need the results of the deployment.";

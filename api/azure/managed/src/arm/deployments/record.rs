@@ -1,5 +1,6 @@
 //! The stored document of a deployment, and those of its operations.
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use crate::arm::generic::merge;
@@ -9,6 +10,8 @@ use crate::region::clock::now_text;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
 use crate::resource::deployment::is_running;
+use crate::resource::documents::resources::DeploymentProperties;
+use crate::resource::documents::{Properties, Resource};
 
 /// Deployments that a group or the subscription keeps, as in Azure. A new one replaces the oldest.
 const MAX_HISTORY: usize = 800;
@@ -33,17 +36,18 @@ fn active(name: &str) -> ArmError {
 impl Record {
     /// Stores a deployment as running. Returns its document too.
     pub async fn begin(region: &Region, mut document: Value) -> ArmResult<(Record, Value)> {
-        let key = document["id"].as_str().unwrap_or_default().to_lowercase();
+        let key = Resource::of(&document).id().unwrap_or_default().to_lowercase();
         let record = Record { key: key.clone(), correlation: random_guid(), started: now() };
         let own = json!({
             "provisioningState": "Running", "correlationId": record.correlation, "timestamp": now_text(), "duration": "PT0S",
         });
-        merge(&mut document["properties"], &own);
+        merge(Value::of_resource_mut(&mut document), &own);
         let stored = region.resources.change(&key, |stored| match stored.replace(document.clone()) {
-            Some(earlier) if is_running(&earlier) => Err(active(earlier["name"].as_str().unwrap_or_default())),
+            Some(earlier) if is_running(&earlier) => Err(active(Resource::of(&earlier).name().unwrap_or_default())),
             _ => Ok(()),
         });
         stored.await?;
+
         let cleaned = async {
             region.delete_resources(&format!("{key}/")).await?;
             forget_old(region, &key[..=key.rfind('/').unwrap_or(0)]).await
@@ -55,7 +59,7 @@ impl Record {
     }
 
     fn is_own(&self, stored: &Value) -> bool {
-        is_running(stored) && stored["properties"]["correlationId"] == self.correlation
+        is_running(stored) && DeploymentProperties::of_resource(stored).correlation_id() == self.correlation
     }
 
     /// Fails once the deployment is canceled or its group is deleted.
@@ -80,13 +84,11 @@ impl Record {
             "provisioningOperation": "Create", "timestamp": now_text(),
             "provisioningState": if error.is_some() { "Failed" } else { "Succeeded" },
             "statusCode": if error.is_some() { "BadRequest" } else { "OK" },
-            "statusMessage": error.map(|error| json!({"status": "Failed", "error": error.body()["error"]})),
+            "statusMessage": error.map(|error| json!({"status": "Failed", "error": error.detail()})),
             "targetResource": {"id": target.text, "resourceType": target.kind(), "resourceName": target.names.join("/")},
         });
-        region
-            .resources
-            .put(&id, json!({"id": id, "operationId": format!("{number:016X}"), "properties": properties}))
-            .await
+        let operation = json!({"id": id, "operationId": format!("{number:016X}"), "properties": properties});
+        region.resources.put(&id, operation).await
     }
 
     /// Notes the end, unless the deployment was canceled. `result` has further properties of its document.
@@ -94,14 +96,16 @@ impl Record {
         let mut properties = result.clone().unwrap_or_else(|error| {
             let message =
                 "At least one resource deployment operation failed. Please list deployment operations for details.";
-            json!({"error": {"code": "DeploymentFailed", "message": message, "details": [error.body()["error"]]}})
+            json!({"error": {"code": "DeploymentFailed", "message": message, "details": [error.detail()]}})
         });
-        properties["provisioningState"] = if result.is_ok() { "Succeeded" } else { "Failed" }.into();
-        properties["timestamp"] = now_text().into();
-        properties["duration"] = format!("PT{}S", now().saturating_sub(self.started) as f64 / 1000.0).into();
+        let end = DeploymentProperties::of_mut(&mut properties);
+        end.set_provisioning_state(if result.is_ok() { "Succeeded" } else { "Failed" });
+        *end.timestamp_mut() = now_text().into();
+        end.set_duration(format!("PT{}S", now().saturating_sub(self.started) as f64 / 1000.0));
+
         let ended = region.resources.change(&self.key, |stored| {
             let own = stored.as_mut().filter(|stored| self.is_own(stored));
-            if let Some(own) = own.and_then(|stored| stored["properties"].as_object_mut()) {
+            if let Some(own) = own.and_then(|stored| Value::of_resource_mut(stored).as_object_mut()) {
                 own.extend(properties.as_object().cloned().unwrap_or_default());
             }
             Ok(())
@@ -113,7 +117,7 @@ impl Record {
 async fn forget_old(region: &Region, folder: &str) -> ArmResult<()> {
     let mut all = region.resources.list(folder);
     all.retain(|(key, stored)| !key[folder.len()..].contains('/') && !is_running(stored));
-    all.sort_by_cached_key(|(_, stored)| stored["properties"]["timestamp"].to_string());
+    all.sort_by_cached_key(|(_, stored)| DeploymentProperties::of_resource(stored).timestamp().to_string());
     for id in all.iter().rev().skip(MAX_HISTORY - 1).filter_map(|(key, _)| ResourceId::parse(key)) {
         region.delete_resource(&id).await?;
     }
@@ -134,7 +138,7 @@ pub async fn cancel(region: &Region, id: &ResourceId) -> ArmResult<()> {
     let canceled = region.resources.change(&key, |stored| {
         let ended = || ArmError::conflict("DeploymentCannotBeCancelled", "The deployment has ended already.");
         let stored = stored.as_mut().filter(|stored| is_running(stored)).ok_or_else(ended)?;
-        stored["properties"]["provisioningState"] = "Canceled".into();
+        DeploymentProperties::of_resource_mut(stored).set_provisioning_state("Canceled");
         Ok(())
     });
     canceled.await

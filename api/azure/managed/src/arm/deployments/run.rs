@@ -2,22 +2,24 @@
 //! deployment, with predictions in place of requests.
 
 use std::collections::{BTreeSet, HashMap};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::preview::{Preview, what_if_document};
 use super::record::Record;
-use crate::arm::request::Request;
+use crate::arm::request::{Handling, Request};
 use crate::arm::{dispatch, groups};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::region::{OperationStatus, Region, now};
+use crate::resource::documents::resources::{DeploymentProperties, DeploymentValue};
+use crate::resource::documents::{Properties, ResourceList};
 use crate::resource::{ResourceId, deployment};
-use crate::template::{Arguments, Budget, Context, Fault, Instance, Lookup, Template};
+use crate::template::{Arguments, Budget, Context, Fault, Instance, Lookup, NestedDeployment, Template};
 
 /// Deepest nesting of deployments, and most resources of all of them together.
 const MAX_DEPTH: usize = 8;
@@ -110,8 +112,9 @@ impl<'a> Run<'a> {
     /// The response to `validate`.
     pub fn validation(&self, deployment: &Deployment, deployed: Deployed) -> Value {
         let mut document = deployment.document(deployed.parameters);
-        document["properties"]["provisioningState"] = "Succeeded".into();
-        document["properties"]["validatedResources"] = deployed.resources.iter().map(|id| json!({"id": id})).collect();
+        let properties = DeploymentProperties::of_resource_mut(&mut document);
+        properties.set_provisioning_state("Succeeded");
+        *properties.validated_resources_mut() = deployed.resources.iter().map(|id| json!({"id": id})).collect();
         document
     }
 
@@ -128,8 +131,9 @@ impl<'a> Run<'a> {
         let shown = result.as_ref().map_err(ArmError::clone).map(|deployed| {
             let mut outputs = deployed.outputs.clone().unwrap_or_default();
             for output in outputs.as_object_mut().into_iter().flat_map(|all| all.values_mut()) {
-                if output["type"].as_str().is_some_and(|kind| kind.starts_with("Secure")) {
-                    *output = json!({"type": output["type"]});
+                let kind = DeploymentValue::of(output).r#type();
+                if kind.starts_with("Secure") {
+                    *output = json!({"type": kind});
                 }
             }
             let resources: Value = deployed.resources.iter().map(|id| json!({"id": id})).collect();
@@ -144,10 +148,7 @@ impl<'a> Run<'a> {
     }
 
     /// Deploys or previews one template.
-    pub fn start<'b>(
-        &'b mut self,
-        deployment: &'b Deployment,
-    ) -> Pin<Box<dyn Future<Output = ArmResult<Deployed>> + Send + 'b>> {
+    pub fn start<'b>(&'b mut self, deployment: &'b Deployment) -> Handling<'b, ArmResult<Deployed>> {
         Box::pin(async move {
             let deployed = match self.walk(deployment).await {
                 Ok(deployed) => deployed,
@@ -171,6 +172,7 @@ impl<'a> Run<'a> {
         let mut instances = template.instances()?;
         let mut pending: BTreeSet<usize> = (0..instances.len()).filter(|at| instances[*at].is_deployed).collect();
         let mut deployed = Deployed { parameters: template.shown_parameters(), ..Deployed::default() };
+
         while let Some(first) = pending.first().copied() {
             self.records.iter().try_for_each(|record| record.check_running(self.region))?;
             let Some(at) = pending.iter().copied().find(|at| instances[*at].depends_on.is_disjoint(&pending)) else {
@@ -204,6 +206,7 @@ impl<'a> Run<'a> {
             // Other requests get their turn between the resources of a large template.
             tokio::task::yield_now().await;
         }
+
         deployed.outputs = match self.resolve(&mut template, &HashMap::new(), Template::outputs).await {
             Ok(outputs) => (!outputs.is_open).then_some(outputs.value),
             Err(Obstacle::Unknown) => None,
@@ -253,16 +256,16 @@ impl<'a> Run<'a> {
             return Err(Fault::Invalid(format!("'{}' is no id of a resource", id.text)).into());
         }
         dispatch::guard(self.region, &Request::on_behalf(self.caller, Method::PUT, &id.text, &Value::Null))?;
+
         if instance.is_nested() {
-            let nested = self.resolve(template, pending, |template| template.nested(instance)).await?;
+            let NestedDeployment { template, arguments, location } =
+                self.resolve(template, pending, |template| template.nested(instance)).await?;
             self.resources += 1;
-            let template = nested.template;
-            let arguments = nested.arguments;
-            let location = nested.location;
             let nested =
                 Deployment { id: id.clone(), template, arguments, location, is_complete: false, tags: Value::Null };
             return Ok(self.deploy_nested(&nested).await?);
         }
+
         let body = self.resolve(template, pending, |template| template.body(instance)).await?;
         self.resources += 1;
         if self.preview.is_none() {
@@ -324,9 +327,9 @@ impl<'a> Run<'a> {
             }
             // `listOutputsWithSecureValues`.
             (Some(_), Some(outputs), _) => {
-                let outputs = outputs.as_ref().and_then(Value::as_object);
-                Ok(outputs
-                    .map(|all| all.iter().map(|(name, output)| (name.clone(), output["value"].clone())).collect()))
+                let value =
+                    |(name, output): (&String, &Value)| (name.clone(), DeploymentValue::of(output).value().clone());
+                Ok(outputs.as_ref().and_then(Value::as_object).map(|all| all.iter().map(value).collect()))
             }
             (None, _, Some(preview)) => match preview.predicted(id) {
                 Some(predicted) => Ok(predicted),
@@ -356,12 +359,12 @@ impl<'a> Run<'a> {
     async fn treat_others(&mut self, deployment: &Deployment, own: &[String]) -> ArmResult<()> {
         let listed = match self.send(Method::GET, &format!("{}/resources", deployment.id.scope), &Value::Null).await {
             Err(_) if !deployment.is_complete => return Ok(()),
-            listed => listed?,
+            listed => ResourceList::from(listed?),
         };
         // A parent stays with a child that the template has.
         let own: BTreeSet<String> = own.iter().map(|id| format!("{}/", id.to_lowercase())).collect();
-        for other in listed["value"].as_array().into_iter().flatten() {
-            let id = other["id"].as_str().unwrap_or_default();
+        for other in listed.value() {
+            let id = other.id().unwrap_or_default();
             let prefix = format!("{}/", id.to_lowercase());
             if own.range(prefix.clone()..).next().is_some_and(|next| next.starts_with(&prefix)) {
                 continue;

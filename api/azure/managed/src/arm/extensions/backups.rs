@@ -162,7 +162,8 @@ pub async fn restore(region: &Arc<Region>, request: &Request, cluster: &Cluster)
     let begun = region.begin(&key, OperationKind::Update, |record| {
         check_running(record.as_ref())?;
         if let Some(Cluster { extensions, .. }) = record {
-            (extensions.seed, extensions.is_seeded) = (Some(Seed::Restore(point)), false);
+            extensions.seed = Some(Seed::Restore(point));
+            extensions.is_seeded = false;
             extensions.restores += 1;
         }
         Ok(())

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::arm::request::Request;
 use crate::backup::{RestorePoint, micros};
 use crate::error::{ArmError, ArmResult};
+use crate::resource::documents::Properties;
 
 pub const SECOND: Duration = Duration::from_secs(1);
 pub const YEAR: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -22,7 +23,7 @@ pub fn decode<T: DeserializeOwned>(body: Value) -> ArmResult<T> {
 
 /// The properties of a `PUT`, without those that only the region sets.
 pub fn properties<T: DeserializeOwned>(request: &Request, read_only: &[&str]) -> ArmResult<T> {
-    let mut properties = request.json()?.get_mut("properties").map(Value::take).unwrap_or_default();
+    let mut properties = Value::of_resource_mut(&mut request.json()?).take();
     if let Some(fields) = properties.as_object_mut() {
         fields.retain(|name, _| name != "provisioningState" && !read_only.contains(&name.as_str()));
     }

@@ -118,11 +118,13 @@ pub async fn fork(region: &Arc<Region>, request: &Request, source: &Cluster) -> 
         let message = format!("Managed cluster {} is being created or deleted.", source.name);
         return Err(ArmError::conflict("OperationNotAllowed", message));
     }
+
     let point = body::restore_point(backup, time)?;
     match &point {
         Some(point) => backups::check_point(region, source, point).await?,
         None => check_running(Some(source))?,
     }
+
     let size = source.live_pools().find(|record| record.pool.is_system()).map(|record| &record.pool.vm_size);
     let pools = json!([{"name": "system", "vmSize": size}]);
     let blank = new.record(region, json!({"location": source.location, "properties": {"agentPoolProfiles": pools}}))?;
@@ -152,10 +154,13 @@ fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     if let Some(Value::Object(addons)) = fork.properties.get_mut("addonProfiles") {
         addons.retain(|name, _| !name.eq_ignore_ascii_case("omsagent"));
     }
-    (fork.asked_version, fork.target_version) = (source.asked_version.clone(), source.target_version.clone());
+
+    fork.asked_version.clone_from(&source.asked_version);
+    fork.target_version.clone_from(&source.target_version);
     fork.pools = source.live_pools().cloned().collect();
     for record in &mut fork.pools {
-        (record.operation, record.lost_machines) = (None, Vec::new());
+        record.operation = None;
+        record.lost_machines.clear();
         record.pool.provisioning_state = OperationKind::Create.state().into();
         if record.owner == PoolOwner::Hosted {
             record.owner = PoolOwner::User;
@@ -183,6 +188,7 @@ pub async fn import(region: &Arc<Region>, request: &Request) -> ArmResult<Reply>
     if !region.backup_host()?.has_upload(&id) {
         return Err(ArmError::new(404, "UploadNotFound", format!("The upload {upload} was not found.")));
     }
+
     // The pools follow from the uploaded Nodes. The range of pods only has to differ from that of Services.
     let may_overlap = service_cidr.as_deref().is_some_and(|range| range.starts_with("10.24"));
     let network = json!({"serviceCidr": service_cidr, "podCidr": may_overlap.then_some("100.96.0.0/16")});

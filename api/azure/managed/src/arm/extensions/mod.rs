@@ -7,8 +7,9 @@ mod sleep;
 
 use std::sync::Arc;
 
+use super::changes;
 use super::request::{Reply, Request, no_such_path};
-use crate::error::{ArmError, ArmResult};
+use crate::error::ArmResult;
 use crate::region::Region;
 pub use sleep::list as sleeping_clusters;
 
@@ -20,10 +21,7 @@ pub fn serves(path: &[&str]) -> bool {
 
 /// Responds to a request for such a path. `key` is `group/name` in lower case.
 pub async fn route(region: &Arc<Region>, request: &Request, key: &str, path: &[&str]) -> ArmResult<Reply> {
-    let existing = || {
-        let kind = "Microsoft.ContainerService/managedClusters";
-        region.clusters.get(key).ok_or_else(|| ArmError::no_resource(kind, request.segment(7), request.segment(3)))
-    };
+    let existing = || changes::existing(region, request, key);
     match (request.method.as_str(), path) {
         ("GET", ["backups"]) => backups::list(region, &*existing()?).await,
         ("GET", ["backups", name]) => backups::get(region, &*existing()?, name).await,

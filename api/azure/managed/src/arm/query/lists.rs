@@ -1,5 +1,6 @@
 //! The fields and functions by which each list can be filtered, and whether an item matches.
 
+use kelson_objects::Object;
 use serde_json::Value;
 
 use super::filter::{Comparison, Filter, Term};
@@ -7,6 +8,8 @@ use crate::catalogue::normalize_region;
 use crate::rbac;
 use crate::region::Region;
 use crate::resource::ResourceId;
+use crate::resource::documents::authorization::RoleAssignmentProperties;
+use crate::resource::documents::{Properties, Resource};
 
 /// Where the value of a field is.
 #[derive(Clone, Copy)]
@@ -117,7 +120,7 @@ impl Vocabulary {
                 Term::Call { function, argument } => call(region, scope, function, argument.as_deref(), item),
             })
         };
-        match item["tags"].as_object().filter(|tags| !tags.is_empty()) {
+        match Resource::of(item).tags().as_object().filter(|tags| !tags.is_empty()) {
             Some(tags) => tags.iter().any(|tag| matches_with(Some(tag))),
             None => matches_with(None),
         }
@@ -155,7 +158,7 @@ fn call(region: &Region, scope: &str, function: &str, argument: Option<&str>, it
     match (function, argument) {
         ("atscope", _) => id_of(item).is_some_and(|id| rbac::contains(&id.scope.to_lowercase(), scope)),
         ("assignedto", Some(principal)) => {
-            let assignee = item["properties"]["principalId"].as_str().unwrap_or_default();
+            let assignee = RoleAssignmentProperties::of_resource(item).principal_id();
             let is_assignee = |id: &str| id.eq_ignore_ascii_case(assignee);
             is_assignee(principal) || region.groups_of(principal).iter().any(|group| is_assignee(group))
         }
@@ -165,5 +168,5 @@ fn call(region: &Region, scope: &str, function: &str, argument: Option<&str>, it
 }
 
 fn id_of(item: &Value) -> Option<ResourceId> {
-    item["id"].as_str().and_then(ResourceId::parse)
+    Resource::of(item).id().and_then(ResourceId::parse)
 }

@@ -2,10 +2,7 @@
 
 mod allow_list;
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use kelson_common::shell_words::{self, Operators};
-use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
 use super::changes::check_running;
@@ -14,7 +11,10 @@ use super::request::{Reply, Request};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
-use crate::region::{Region, now};
+use crate::region::Region;
+use crate::region::clock::now_text;
+use crate::resource::documents::Properties;
+use crate::resource::documents::container_service::{CommandResultProperties, RunCommandRequest};
 
 /// Results that a cluster keeps; a new one replaces the oldest.
 const MAX_RESULTS: usize = 100;
@@ -28,12 +28,13 @@ pub async fn run(region: &Region, request: &Request, cluster: &Cluster) -> ArmRe
             "Run command is disabled for this cluster. Set apiServerAccessProfile.disableRunCommand to false.";
         return Err(ArmError::bad("OperationNotAllowed", message));
     }
-    let body = request.json()?;
-    let command = body["command"].as_str().filter(|command| !command.trim().is_empty() && command.len() <= MAX_COMMAND);
+
+    let body = RunCommandRequest::from(request.json()?);
+    let command = Some(body.command()).filter(|command| !command.trim().is_empty() && command.len() <= MAX_COMMAND);
     let command = command.ok_or_else(|| {
         ArmError::parameter("command", format!("The command must not be empty or longer than {MAX_COMMAND} bytes."))
     })?;
-    if !body["context"].is_null() && body["context"] != "" {
+    if !body.context().is_null() && body.context() != "" {
         let message = "Files cannot be attached to a command: use kubectl with the credentials of the cluster.";
         return Err(ArmError::parameter("context", message));
     }
@@ -41,7 +42,8 @@ pub async fn run(region: &Region, request: &Request, cluster: &Cluster) -> ArmRe
     if !region.has_entra(cluster) && !cluster.has_local_accounts() {
         return Err(ArmError::bad("OperationNotAllowed", "The cluster has neither local accounts nor Entra ID login."));
     }
-    let started = now();
+
+    let started = now_text();
     let (exit_code, logs) = match shell_words::split(command, Operators::Refused).as_deref() {
         Ok([program, arguments @ ..]) if program == "kubectl" => {
             let arguments = allow_list::arguments(arguments).map_err(refusal)?;
@@ -51,14 +53,14 @@ pub async fn run(region: &Region, request: &Request, cluster: &Cluster) -> ArmRe
         }
         _ => (127, "only a single kubectl command is supported, without a shell\n".into()),
     };
+
     // Clients take the id from the URL, up to the first character that is no letter or digit.
     let id = random_guid().replace('-', "");
-    let time = |at: u64| timestamp::format(UNIX_EPOCH + Duration::from_millis(at));
     let result = json!({
         "id": id,
         "properties": {
             "provisioningState": "Succeeded", "exitCode": exit_code, "logs": logs,
-            "startedAt": time(started), "finishedAt": time(now()),
+            "startedAt": started, "finishedAt": now_text(),
         },
     });
     let path = format!("{}/commandResults/{id}", cluster.id());
@@ -67,8 +69,8 @@ pub async fn run(region: &Region, request: &Request, cluster: &Cluster) -> ArmRe
 }
 
 /// On a cluster with Entra ID login a command has the rights of the user of `clusterToken`.
-fn as_caller(region: &Region, body: &Value, arguments: Vec<String>) -> ArmResult<Vec<String>> {
-    let user = user_of(region, body["clusterToken"].as_str().unwrap_or_default()).ok_or_else(|| {
+fn as_caller(region: &Region, body: &RunCommandRequest, arguments: Vec<String>) -> ArmResult<Vec<String>> {
+    let user = user_of(region, body.cluster_token()).ok_or_else(|| {
         ArmError::parameter("clusterToken", "A cluster with Entra ID login needs a valid clusterToken for a command.")
     })?;
     if arguments.iter().any(|argument| argument.split(['=', '-']).nth(2) == Some("as") && argument.starts_with("--")) {
@@ -88,7 +90,7 @@ fn refusal(why: String) -> ArmError {
 
 async fn store(region: &Region, cluster: &Cluster, path: &str, result: Value) -> ArmResult<()> {
     let mut earlier = region.resources.list(&format!("{}/commandresults/", cluster.id().to_lowercase()));
-    earlier.sort_by_cached_key(|(_, result)| result["properties"]["finishedAt"].to_string());
+    earlier.sort_by_cached_key(|(_, result)| CommandResultProperties::of_resource(result).finished_at().to_string());
     for (key, _) in earlier.iter().rev().skip(MAX_RESULTS - 1) {
         region.resources.delete(key).await?;
     }

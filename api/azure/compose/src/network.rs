@@ -34,7 +34,10 @@ impl Converter<'_> {
                 spec.ports_mut().push(new);
             }
         }
-        let headless = |called: &str| json!({"apiVersion": "v1", "kind": "Service", "metadata": self.metadata(called, Some(name)), "spec": spec});
+        let headless = |called: &str| {
+            let metadata = self.metadata(called, Some(name));
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
+        };
         let mut services = vec![headless(name)];
         services.extend(self.aliases(service)?.iter().filter(|alias| *alias != name).map(|alias| headless(alias)));
 

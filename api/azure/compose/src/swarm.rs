@@ -171,7 +171,9 @@ fn convert(spec: &ServiceSpec, stack: &str, file: &mut StackFile) -> Json {
 
     let volumes: Json = items(container.mounts()).iter().map(|item| mount(&Mount(item), stack, file)).collect();
     let ports = items(spec.endpoint_spec().ports()).iter().map(PortConfig).map(|port| {
-        json!({"target": port.target(), "published": port.published(), "protocol": port.protocol(), "mode": port.mode()})
+        json!({
+            "target": port.target(), "published": port.published(), "protocol": port.protocol(), "mode": port.mode(),
+        })
     });
     let service = json!({
         // An image is pinned by its digest: `nginx:1.27@sha256:...`.

@@ -80,9 +80,8 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
             let response = if request.kind().kind() == "Node" {
                 admit_node(region, &cluster, request)?
             } else {
-                let patch =
-                    workload_identity::patch(region, &kubernetes()?, request.namespace(), Pod::of(request.object()))
-                        .await?;
+                let pod = Pod::of(request.object());
+                let patch = workload_identity::patch(region, &kubernetes()?, request.namespace(), pod).await?;
                 json!({"uid": request.uid(), "allowed": true, "patchType": "JSONPatch", "patch": patch})
             };
             json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})

@@ -148,13 +148,10 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
         ["providers", "microsoft.containerservice", "locations", _, rest @ ..] if is_get => {
             locations::get(region, rest)
         }
-        ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters"] => {
-            if is_get {
-                clusters::list(region, Some(group))
-            } else {
-                Err(no_such_path(request))
-            }
-        }
+        ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters"] => match is_get {
+            true => clusters::list(region, Some(group)),
+            false => Err(no_such_path(request)),
+        },
         ["resourcegroups", group, "providers", "microsoft.containerservice", "managedclusters", name, rest @ ..] => {
             let key = format!("{group}/{name}");
             match rest {

@@ -1,8 +1,9 @@
 //! The maps of a Compose file and their keys, named as in the Compose specification.
 
 use crate::field::Field;
+use crate::sections::sections;
 
-crate::sections! {
+sections! {
     Field, Field::member;
 
     ComposeFile { version, name, services, networks, volumes, configs, secrets, include }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use kelson_objects::{Map, Object, json_object};
 use serde_json::{Value as Json, json};
 
+use crate::sections::sections;
+
 /// Label that `docker stack deploy` gives to a stack's services.
 const STACK: &str = "com.docker.stack.namespace";
 
@@ -15,7 +17,7 @@ fn member<'n>(parent: Member<'n>, key: &str) -> Member<'n> {
     &parent[key]
 }
 
-crate::sections! {
+sections! {
     Member, member;
 
     Service { spec = "Spec": ServiceSpec }

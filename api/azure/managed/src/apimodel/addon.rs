@@ -6,7 +6,6 @@ use super::error::ModelError;
 use super::field::Field;
 use super::network::Network;
 use super::pool::Pool;
-use super::profiles::{AddonContainer, AddonPool, AddonPoolConfig, KubernetesAddon};
 
 /// Keys of an entry, for the schema.
 pub const ADDON_KEYS: &str = "name enabled mode~ containers* config* pools* data";
@@ -69,7 +68,7 @@ pub struct AutoscalerPool {
 }
 
 pub fn read(
-    written: &Field,
+    config: Option<&Field>,
     pools: &[Pool],
     network: &Network,
     notes: &mut Vec<String>,
@@ -84,8 +83,9 @@ pub fn read(
         pools: Vec::new(),
     };
     let mut addons: Vec<Addon> = ADDONS.iter().map(default).collect();
-    for field in written.items()?.into_iter().map(KubernetesAddon) {
-        let name = field.name().required()?.text()?;
+    let written = config.and_then(|config| config.get("addons"));
+    for field in written.map_or(Ok(Vec::new()), |addons| addons.items())? {
+        let name = field.required("name")?.text()?;
         let Some(at) = addons.iter().position(|addon| addon.name == name) else {
             let near = kelson_common::text::closest(name, ADDONS.iter().map(|(name, _)| *name));
             let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
@@ -102,40 +102,45 @@ pub fn read(
         }
         addons[at] = addon;
     }
-
     let is_on = |name: &str| addons.iter().any(|addon| addon.name == name && addon.is_enabled);
     for (one, other) in [("kube-dns", "coredns"), ("keyvault-flexvolume", "csi-secrets-store")] {
         if is_on(one) && is_on(other) {
-            return Err(written.error(format!("{one} and {other} exclude each other")));
+            let path = written_path(config);
+            return Err(ModelError { path, why: format!("{one} and {other} exclude each other") });
         }
     }
     if is_on("cluster-autoscaler") && pools.iter().any(|pool| pool.is_availability_set) {
-        return Err(written.error("cluster-autoscaler needs pools with availabilityProfile VirtualMachineScaleSets"));
+        let why = "cluster-autoscaler needs pools with availabilityProfile VirtualMachineScaleSets".into();
+        return Err(ModelError { path: written_path(config), why });
     }
     Ok(addons)
 }
 
-fn read_addon(field: &KubernetesAddon, pools: &[Pool], mut addon: Addon) -> Result<Addon, ModelError> {
-    addon.is_enabled = field.enabled().flag_or(addon.is_enabled)?;
-    let has_settings = field.config().present().or(field.containers().present()).is_some();
-    if let Some(data) = field.data().present().filter(|_| has_settings) {
+fn written_path(config: Option<&Field>) -> String {
+    config.map_or_else(String::new, |config| format!("{}.addons", config.path))
+}
+
+fn read_addon(field: &Field, pools: &[Pool], mut addon: Addon) -> Result<Addon, ModelError> {
+    if let Some(enabled) = field.get("enabled") {
+        addon.is_enabled = enabled.flag()?;
+    }
+    if let Some(data) = field.get("data").filter(|_| field.get("config").or_else(|| field.get("containers")).is_some())
+    {
         return Err(data.error("excludes config and containers"));
     }
-    addon.config = field.config().texts()?;
-
-    let text = |field: Field| field.text_or("").map(str::to_owned);
-    for container in field.containers().items()?.into_iter().map(AddonContainer) {
-        addon.limits.push((text(container.name())?, text(container.cpu_limits())?, text(container.memory_limits())?));
+    addon.config = field.get("config").map_or(Ok(BTreeMap::new()), |config| config.texts())?;
+    for container in field.get("containers").map_or(Ok(Vec::new()), |containers| containers.items())? {
+        let text = |key: &str| container.get(key).map_or(Ok(""), |field| field.text()).map(str::to_owned);
+        addon.limits.push((text("name")?, text("cpuLimits")?, text("memoryLimits")?));
     }
-
-    for pool in field.pools().items()?.into_iter().map(AddonPool) {
-        let name = pool.name().required()?;
+    for pool in field.get("pools").map_or(Ok(Vec::new()), |pools| pools.items())? {
+        let name = pool.required("name")?;
         if !pools.iter().any(|known| Ok(known.name.as_str()) == name.text()) {
             return Err(name.error(format!("there is no pool {}", name.text()?)));
         }
-        let config = AddonPoolConfig(pool.config().required()?);
-        let least = config.min_nodes().required()?.number()?;
-        let most = config.max_nodes().required()?;
+        let config = pool.required("config")?;
+        let least = config.required("min-nodes")?.number()?;
+        let most = config.required("max-nodes")?;
         if most.number()? < least {
             return Err(most.error("is below min-nodes"));
         }

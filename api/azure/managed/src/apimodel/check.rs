@@ -6,9 +6,9 @@ use kelson_common::duration::GoDuration;
 
 use super::description::ControlPlane;
 use super::error::ModelError;
+use super::field::Field;
 use super::network::Network;
 use super::pool::Pool;
-use super::profiles::{KubernetesConfig, NodeProfile, Properties};
 use crate::catalogue::Os;
 
 /// Flags that aks-engine sets itself, whatever the model says.
@@ -45,8 +45,8 @@ const COMPONENTS: &[(&str, &str)] = &[
 ];
 
 /// The prefix of the model, or that of the command line where the model has none.
-pub fn dns_prefix(profile: &NodeProfile, from_command: Option<&str>) -> Result<String, ModelError> {
-    let written = profile.dns_prefix().present();
+pub fn dns_prefix(profile: &Field, from_command: Option<&str>) -> Result<String, ModelError> {
+    let written = profile.get("dnsPrefix");
     let prefix = match (&written, from_command) {
         (Some(field), Some(_)) => return Err(field.error("is set already; leave out --dns-prefix")),
         (Some(field), None) => field.text()?,
@@ -62,28 +62,27 @@ pub fn dns_prefix(profile: &NodeProfile, from_command: Option<&str>) -> Result<S
     if is_right { Ok(prefix.into()) } else { Err(profile.error(format!("{prefix:?}: {rule}"))) }
 }
 
-pub fn control_plane(profile: &NodeProfile) -> Result<ControlPlane, ModelError> {
-    let count = profile.count().required()?;
+pub fn control_plane(profile: &Field) -> Result<ControlPlane, ModelError> {
+    let count = profile.required("count")?;
     if ![1, 3, 5].contains(&count.number()?) {
         return Err(count.error("must be 1, 3 or 5"));
     }
-    let vm_size = profile.vm_size().required()?.text()?.to_owned();
+    let vm_size = profile.required("vmSize")?.text()?.to_owned();
     Ok(ControlPlane { count: count.number()?, vm_size, zones: super::pool::zones(profile)? })
 }
 
 /// A Linux user always, a Windows one with a Windows pool. Keys and passwords are checked and not kept.
-pub fn users(properties: &Properties, pools: &[Pool]) -> Result<(), ModelError> {
-    if properties.linux().present().is_some() {
-        properties.linux().admin_username().required()?;
+pub fn users(properties: &Field, pools: &[Pool]) -> Result<(), ModelError> {
+    if let Some(linux) = properties.get("linuxProfile") {
+        linux.required("adminUsername")?;
     }
     if !pools.iter().any(|pool| pool.os == Os::Windows) {
         return Ok(());
     }
-
-    let windows = properties.windows();
-    windows.present().ok_or_else(|| properties.error("windowsProfile is missing, and there is a Windows pool"))?;
-    windows.admin_username().required()?;
-    let password = windows.admin_password().required()?;
+    let windows = properties.get("windowsProfile");
+    let windows = windows.ok_or_else(|| properties.error("windowsProfile is missing, and there is a Windows pool"))?;
+    windows.required("adminUsername")?;
+    let password = windows.required("adminPassword")?;
     let text = password.text()?;
     let kinds: [fn(char) -> bool; 4] = [
         |letter| letter.is_ascii_lowercase(),
@@ -126,12 +125,12 @@ pub fn zones(
 
 /// The flags of all components: those of the model, fixed ones, and defaults.
 pub fn flags(
-    config: &KubernetesConfig,
+    config: Option<&Field>,
     notes: &mut Vec<String>,
 ) -> Result<BTreeMap<&'static str, BTreeMap<String, String>>, ModelError> {
     let mut all: BTreeMap<&'static str, BTreeMap<String, String>> = BTreeMap::new();
     for (key, component) in COMPONENTS {
-        let Some(field) = config.member(key).present() else { continue };
+        let Some(field) = config.and_then(|config| config.get(key)) else { continue };
         let mut flags = field.texts()?;
         if let Some(name) = flags.keys().find(|name| !name.starts_with("--")) {
             return Err(field.error(format!("{name} is no flag: it begins with two dashes")));
@@ -151,7 +150,6 @@ pub fn flags(
     for (component, flag, value) in DEFAULTS {
         all.entry(component).or_default().entry((*flag).into()).or_insert_with(|| (*value).into());
     }
-
     let seconds = |component: &str, flag: &str| {
         let text = all.get(component).and_then(|flags| flags.get(flag)).map_or("", String::as_str);
         let why = format!("{flag} {text:?} is no duration such as 40s or 5m0s");

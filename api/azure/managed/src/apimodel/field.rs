@@ -9,7 +9,6 @@ use super::error::ModelError;
 /// Most items that an index of `--set` may name.
 const MAX_INDEX: usize = 1000;
 
-/// A value and its path. An absent one is null, and reads as an empty list or map.
 #[derive(Clone)]
 pub struct Field<'j> {
     pub json: &'j Json,
@@ -25,30 +24,15 @@ impl<'j> Field<'j> {
         ModelError { path: self.path.clone(), why: why.into() }
     }
 
-    /// The value of a key. An empty text counts as null, as in Go.
-    pub fn member(&self, key: &str) -> Field<'j> {
-        let json = self.json.get(key).filter(|json| *json != "").unwrap_or(&Json::Null);
+    /// The value of a key that has one: null and an empty text are none, as in Go.
+    pub fn get(&self, key: &str) -> Option<Field<'j>> {
+        let json = self.json.get(key).filter(|json| !json.is_null() && *json != "")?;
         let dot = if self.path.is_empty() { "" } else { "." };
-        Field { json, path: format!("{}{dot}{key}", self.path) }
+        Some(Field { json, path: format!("{}{dot}{key}", self.path) })
     }
 
-    /// This value, unless it is null.
-    pub fn present(&self) -> Option<Field<'j>> {
-        (!self.json.is_null()).then(|| self.clone())
-    }
-
-    /// The same, or an error of the map that lacks it.
-    pub fn required(&self) -> Result<Field<'j>, ModelError> {
-        let (parent, key) = self.path.rsplit_once('.').unwrap_or(("", &self.path));
-        self.present().ok_or_else(|| ModelError { path: parent.into(), why: format!("{key} is missing") })
-    }
-
-    pub fn text_or(&self, default: &'j str) -> Result<&'j str, ModelError> {
-        if self.json.is_null() { Ok(default) } else { self.text() }
-    }
-
-    pub fn number_or(&self, default: u32) -> Result<u32, ModelError> {
-        if self.json.is_null() { Ok(default) } else { self.number() }
+    pub fn required(&self, key: &str) -> Result<Field<'j>, ModelError> {
+        self.get(key).ok_or_else(|| self.error(format!("{key} is missing")))
     }
 
     pub fn text(&self) -> Result<&'j str, ModelError> {
@@ -63,16 +47,13 @@ impl<'j> Field<'j> {
         number.ok_or_else(|| self.error(format!("{} is no whole number from 0", self.json)))
     }
 
-    pub fn flag_or(&self, default: bool) -> Result<bool, ModelError> {
+    pub fn flag(&self) -> Result<bool, ModelError> {
         let text = self.json.as_str().map(str::to_ascii_lowercase);
-        let flag = self.json.as_bool().or_else(|| text?.parse().ok()).or(self.json.is_null().then_some(default));
+        let flag = self.json.as_bool().or_else(|| text?.parse().ok());
         flag.ok_or_else(|| self.error(format!("{} is neither true nor false", self.json)))
     }
 
     pub fn items(&self) -> Result<Vec<Field<'j>>, ModelError> {
-        if self.json.is_null() {
-            return Ok(Vec::new());
-        }
         let items = self.json.as_array().ok_or_else(|| self.error("must be a list"))?;
         let field = |(at, json)| Field { json, path: format!("{}[{at}]", self.path) };
         Ok(items.iter().enumerate().map(field).collect())
@@ -80,9 +61,6 @@ impl<'j> Field<'j> {
 
     /// A map of texts; numbers and switches are taken as they are written.
     pub fn texts(&self) -> Result<BTreeMap<String, String>, ModelError> {
-        if self.json.is_null() {
-            return Ok(BTreeMap::new());
-        }
         let fields = self.json.as_object().ok_or_else(|| self.error("must be a map"))?;
         let text = |(key, value): (&String, &Json)| match value {
             Json::String(text) => Ok((key.clone(), text.clone())),

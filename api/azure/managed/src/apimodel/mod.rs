@@ -12,15 +12,15 @@ mod error;
 mod field;
 mod network;
 mod pool;
-mod profiles;
 mod restrictions;
 mod schema;
 mod servers;
 
+use std::collections::BTreeMap;
+
 use serde_json::Value as Json;
 
 use field::Field;
-use profiles::{Model, NodeProfile};
 
 pub use addon::{Addon, AutoscalerPool};
 pub use description::{ControlPlane, Description};
@@ -71,59 +71,63 @@ fn read_for(content: &[u8], overrides: &Overrides, is_self_managed: bool) -> Res
         };
         fail(format!("this is no JSON: {error}{hint}"))
     })?;
-
     field::set(&mut json, &overrides.set)?;
     let mut notes = Vec::new();
     if is_self_managed {
         servers::remove_encryption_switch(&mut json);
     }
     let mut json = schema::normalize(&json, &mut notes)?;
-    let description = describe(&Model(Field::new(&json, "")), overrides, notes)?;
+    let description = describe(&Field::new(&json, ""), overrides, notes)?;
     let api_flags = json.pointer_mut("/properties/orchestratorProfile/kubernetesConfig/apiServerConfig");
     if let Some(flags) = api_flags.filter(|_| is_self_managed) {
         // The servers apply or refuse them.
         *flags = Json::Object(serde_json::Map::new());
     }
-    check_restrictions(&Model(Field::new(&json, "")))?;
+    check_restrictions(&Field::new(&json, ""))?;
     Ok(description)
 }
 
-fn check_restrictions(model: &Model) -> Result<(), ModelError> {
-    let properties = model.properties();
-    for pool in properties.agent_pools().items()? {
-        restrictions::check(&NodeProfile(pool).config())?;
+fn check_restrictions(model: &Field) -> Result<(), ModelError> {
+    let properties = model.required("properties")?;
+    let pools = properties.required("agentPoolProfiles")?.items()?;
+    let others = ["orchestratorProfile", "masterProfile"].into_iter().filter_map(|key| properties.get(key));
+    for profile in pools.into_iter().chain(others) {
+        profile.get("kubernetesConfig").as_ref().map_or(Ok(()), restrictions::check)?;
     }
-    restrictions::check(&properties.orchestrator().config())?;
-    restrictions::check(&properties.master().config())
+    Ok(())
 }
 
-fn describe(model: &Model, overrides: &Overrides, mut notes: Vec<String>) -> Result<Description, ModelError> {
-    if !model.api_version().text_or("vlabs").is_ok_and(|text| text.trim().eq_ignore_ascii_case("vlabs")) {
-        return Err(model.api_version().error("is not \"vlabs\", the only version of an aks-engine model"));
+fn is_vlabs(version: &Field) -> bool {
+    version.text().is_ok_and(|text| text.trim().eq_ignore_ascii_case("vlabs"))
+}
+
+fn describe(model: &Field, overrides: &Overrides, mut notes: Vec<String>) -> Result<Description, ModelError> {
+    if let Some(version) = model.get("apiVersion").filter(|version| !is_vlabs(version)) {
+        return Err(version.error("is not \"vlabs\", the only version of an aks-engine model"));
     }
-    let properties = model.properties();
-    properties.required()?;
-
-    let orchestrator = properties.orchestrator();
-    if !orchestrator.kind().text_or("Kubernetes")?.eq_ignore_ascii_case("Kubernetes") {
-        return Err(orchestrator.kind().error("is not Kubernetes"));
+    let properties = model.required("properties")?;
+    let orchestrator = properties.get("orchestratorProfile");
+    let config = orchestrator.as_ref().and_then(|profile| profile.get("kubernetesConfig"));
+    if let Some(kind) = orchestrator.as_ref().and_then(|profile| profile.get("orchestratorType"))
+        && !kind.text()?.eq_ignore_ascii_case("Kubernetes")
+    {
+        return Err(kind.error("is not Kubernetes"));
     }
-    let version = orchestrator.version().present().unwrap_or_else(|| orchestrator.release());
-    let version = version.text_or(DEFAULT_RELEASE)?.to_owned();
-
-    let master = NodeProfile(properties.master().required()?);
-    let dns_prefix = check::dns_prefix(&master, overrides.dns_prefix.as_deref())?;
-    let control_plane = check::control_plane(&master)?;
-
-    let config = orchestrator.config();
-    let network = network::read(&config)?;
-    let pools = pool::read(&properties, &network, &mut notes)?;
+    let version = orchestrator
+        .as_ref()
+        .and_then(|profile| profile.get("orchestratorVersion").or_else(|| profile.get("orchestratorRelease")));
+    let version = version.map_or(Ok(DEFAULT_RELEASE), |version| version.text())?.to_owned();
+    let control_plane = properties.required("masterProfile")?;
+    let dns_prefix = check::dns_prefix(&control_plane, overrides.dns_prefix.as_deref())?;
+    let control_plane = check::control_plane(&control_plane)?;
+    let network = network::read(config.as_ref())?;
+    let pools = pool::read(&properties, config.as_ref(), &network, &mut notes)?;
     check::users(&properties, &pools)?;
     check::zones(&control_plane, &pools, &network, &mut notes)?;
-    let flags = check::flags(&config, &mut notes)?;
-    let addons = addon::read(&config.addons(), &pools, &network, &mut notes)?;
-    let location = model.location().present().map(|location| location.text().map(str::to_owned)).transpose()?;
-    let tags = model.tags().texts()?;
+    let flags = check::flags(config.as_ref(), &mut notes)?;
+    let addons = addon::read(config.as_ref(), &pools, &network, &mut notes)?;
+    let location = model.get("location").map(|location| location.text().map(str::to_owned)).transpose()?;
+    let tags = model.get("tags").map_or(Ok(BTreeMap::new()), |tags| tags.texts())?;
     Ok(Description { dns_prefix, location, version, control_plane, pools, network, flags, addons, tags, notes })
 }
 

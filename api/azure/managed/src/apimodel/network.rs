@@ -6,7 +6,6 @@ use kelson_common::cidr::Ipv4Net;
 
 use super::error::ModelError;
 use super::field::Field;
-use super::profiles::KubernetesConfig;
 use crate::ipv4_range;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -33,53 +32,55 @@ const POLICIES: &[(&str, &[&str])] = &[
     ("antrea", &["", "antrea"]),
 ];
 
-/// One of the known values, in aks-engine's spelling.
-fn choice(field: &Field, default: &str, known: &[&str]) -> Result<String, ModelError> {
-    let text = field.text_or(default)?;
-    let found = known.iter().find(|known| known.eq_ignore_ascii_case(text));
-    let names = || known.iter().filter(|name| !name.is_empty()).copied().collect::<Vec<_>>().join(", ");
-    found.map(|found| (*found).to_owned()).ok_or_else(|| field.error(format!("{text:?} is none of {}", names())))
-}
-
-pub fn read(config: &KubernetesConfig) -> Result<Network, ModelError> {
-    let policy = choice(&config.network_policy(), "", &["", "none", "azure", "calico", "cilium", "antrea"])?;
+pub fn read(config: Option<&Field>) -> Result<Network, ModelError> {
+    let get = |key: &str| config.and_then(|config| config.get(key));
+    // One of the known values, in aks-engine's spelling.
+    let choice = |key: &str, default: &str, known: &[&str]| -> Result<String, ModelError> {
+        let Some(field) = get(key) else { return Ok(default.into()) };
+        let text = field.text()?;
+        let found = known.iter().find(|known| known.eq_ignore_ascii_case(text));
+        let names = || known.iter().filter(|name| !name.is_empty()).copied().collect::<Vec<_>>().join(", ");
+        found.map(|found| (*found).to_owned()).ok_or_else(|| field.error(format!("{text:?} is none of {}", names())))
+    };
+    let policy = choice("networkPolicy", "", &["", "none", "azure", "calico", "cilium", "antrea"])?;
     let policy = if policy == "none" { String::new() } else { policy };
     // A policy that is a plugin, too, chooses it.
     let default = if ["cilium", "antrea"].contains(&policy.as_str()) { &policy } else { "azure" };
-    let plugin = choice(&config.network_plugin(), default, &["azure", "kubenet", "cilium", "antrea"])?;
+    let plugin = choice("networkPlugin", default, &["azure", "kubenet", "cilium", "antrea"])?;
     let fitting = POLICIES.iter().find(|(name, _)| *name == plugin).map_or(&[][..], |(_, policies)| policies);
-    if !fitting.contains(&policy.as_str()) {
-        return Err(config.network_policy().error(format!("{policy} does not work with the network plugin {plugin}")));
+    if let Some(field) = get("networkPolicy").filter(|_| !fitting.contains(&policy.as_str())) {
+        return Err(field.error(format!("{policy} does not work with the network plugin {plugin}")));
     }
-
     let is_azure = plugin == "azure";
-    if let Some(field) = config.cluster_subnet().present()
-        && subnet(&field)?.prefix_len() > 23
+    let pod_cidr = get("clusterSubnet");
+    if let Some(field) = &pod_cidr
+        && subnet(field)?.prefix_len() > 23
         && !is_azure
     {
         return Err(field.error("leaves fewer than 9 bits for the addresses of nodes and pods"));
     }
     let default = if is_azure { "10.240.0.0/12" } else { "10.244.0.0/16" };
-    let pod_cidr = config.cluster_subnet().text_or(default)?.to_owned();
-    let (service_cidr, dns_service_ip) = services(config.service_cidr().present(), config.dns_service_ip().present())?;
-
-    let max_pods = config.max_pods().number_or(if is_azure { 30 } else { 110 })?;
-    let max_pods = config.kubelet().max_pods().number_or(max_pods)?;
+    let pod_cidr = pod_cidr.map_or(Ok(default), |field| field.text())?.to_owned();
+    let (service_cidr, dns_service_ip) = services(get("serviceCidr"), get("dnsServiceIP"))?;
+    let max_pods = get("maxPods").map(|field| field.number()).transpose()?;
+    let flag = get("kubeletConfig").and_then(|flags| flags.get("--max-pods"));
+    let max_pods = flag.map(|flag| flag.number()).transpose()?.or(max_pods).unwrap_or(if is_azure { 30 } else { 110 });
     if max_pods < 5 {
-        return Err(config.error(format!("{max_pods} pods on a node are too few: at least 5")));
+        let path = "properties.orchestratorProfile.kubernetesConfig".into();
+        return Err(ModelError { path, why: format!("{max_pods} pods on a node are too few: at least 5") });
     }
-
-    let load_balancer_sku = choice(&config.load_balancer_sku(), "Standard", &["Standard", "Basic"])?;
-    if load_balancer_sku == "Standard" && !config.exclude_master().flag_or(true)? {
-        return Err(config.exclude_master().error("must be true with a Standard load balancer"));
+    let load_balancer_sku = choice("loadBalancerSku", "Standard", &["Standard", "Basic"])?;
+    if let Some(field) = get("excludeMasterFromStandardLB").filter(|_| load_balancer_sku == "Standard")
+        && !field.flag()?
+    {
+        return Err(field.error("must be true with a Standard load balancer"));
     }
-    if let Some(aggregated) = config.enable_aggregated_apis().present()
-        && !config.enable_rbac().flag_or(true)?
-        && aggregated.flag_or(false)?
+    if let (Some(rbac), Some(aggregated)) = (get("enableRbac"), get("enableAggregatedAPIs"))
+        && !rbac.flag()?
+        && aggregated.flag()?
     {
         return Err(aggregated.error("needs enableRbac"));
     }
-
     Ok(Network {
         plugin,
         policy,
@@ -88,8 +89,8 @@ pub fn read(config: &KubernetesConfig) -> Result<Network, ModelError> {
         dns_service_ip,
         load_balancer_sku,
         max_pods,
-        proxy_mode: choice(&config.kube_proxy_mode(), "iptables", &["iptables", "ipvs"])?,
-        container_runtime: choice(&config.container_runtime(), "docker", &["docker", "containerd"])?,
+        proxy_mode: choice("kubeProxyMode", "iptables", &["iptables", "ipvs"])?,
+        container_runtime: choice("containerRuntime", "docker", &["docker", "containerd"])?,
     })
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::error::ModelError;
+use super::field::Field;
 use super::network::Network;
-use super::profiles::{Extension, NodeProfile, Properties};
 use crate::catalogue::Os;
 
 /// Names of images that aks-engine no longer takes, and what it names instead.
@@ -42,10 +42,15 @@ pub struct Pool {
     pub extensions: Vec<String>,
 }
 
-pub fn read(properties: &Properties, network: &Network, notes: &mut Vec<String>) -> Result<Vec<Pool>, ModelError> {
-    let profiles = properties.agent_pools().required()?;
+pub fn read(
+    properties: &Field,
+    config: Option<&Field>,
+    network: &Network,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Pool>, ModelError> {
+    let profiles = properties.required("agentPoolProfiles")?;
     let mut pools: Vec<Pool> = Vec::new();
-    for profile in profiles.items()?.into_iter().map(NodeProfile) {
+    for profile in profiles.items()? {
         let pool = read_pool(&profile, network, notes)?;
         if pools.iter().any(|other| other.name == pool.name) {
             return Err(profile.error(format!("the name {} is there twice", pool.name)));
@@ -57,33 +62,32 @@ pub fn read(properties: &Properties, network: &Network, notes: &mut Vec<String>)
     }
     let has_windows = pools.iter().any(|pool| pool.os == Os::Windows);
     if has_windows && !["", "calico"].contains(&network.policy.as_str()) {
-        let policy = properties.orchestrator().config().network_policy();
-        return Err(policy.error(format!("{} does not work with Windows pools", network.policy)));
+        let path = config.map_or_else(String::new, |config| format!("{}.networkPolicy", config.path));
+        return Err(ModelError { path, why: format!("{} does not work with Windows pools", network.policy) });
     }
     if pools.is_empty() { Err(profiles.error("is empty: a cluster needs a pool")) } else { Ok(pools) }
 }
 
-fn read_pool(profile: &NodeProfile, network: &Network, notes: &mut Vec<String>) -> Result<Pool, ModelError> {
-    let name = profile.name().required()?;
+fn read_pool(profile: &Field, network: &Network, notes: &mut Vec<String>) -> Result<Pool, ModelError> {
+    let name = profile.required("name")?;
     let text = name.text()?;
     let is_inner = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
     if text.len() > 12 || !text.chars().all(is_inner) || !text.starts_with(|first: char| first.is_ascii_lowercase()) {
         return Err(name.error(format!("{text:?}: at most 12 lower-case letters and digits, a letter first")));
     }
-    let count = profile.count().required()?;
+    let count = profile.required("count")?;
     if !(1..=1000).contains(&count.number()?) {
         return Err(count.error("must be 1 to 1000"));
     }
-
-    let os = Os::parse(profile.os_type().text_or("Linux")?);
+    let os = profile.get("osType").map_or(Ok(Some(Os::Linux)), |os| os.text().map(Os::parse))?;
     let os = os.ok_or_else(|| profile.error("osType is neither Linux nor Windows"))?;
-    let os_disk_gib = profile.os_disk_size().number_or(0)?;
-    if os_disk_gib > 2048 {
-        return Err(profile.os_disk_size().error("must be 0 to 2048"));
+    let disk = profile.get("osDiskSizeGB");
+    let os_disk_gib = disk.as_ref().map_or(Ok(0), |disk| disk.number())?;
+    if let Some(disk) = disk.filter(|_| os_disk_gib > 2048) {
+        return Err(disk.error("must be 0 to 2048"));
     }
     check_distro(profile, notes)?;
-
-    let availability = profile.availability().text_or("VirtualMachineScaleSets")?;
+    let availability = profile.get("availabilityProfile").map_or(Ok("VirtualMachineScaleSets"), |one| one.text())?;
     let is_availability_set = availability.eq_ignore_ascii_case("AvailabilitySet");
     if !is_availability_set && !availability.eq_ignore_ascii_case("VirtualMachineScaleSets") {
         return Err(profile.error(format!(
@@ -97,27 +101,31 @@ fn read_pool(profile: &NodeProfile, network: &Network, notes: &mut Vec<String>) 
     for extension in &extensions {
         notes.push(format!("{}.extensions: the script {extension} is not run", profile.path));
     }
-
-    let max_pods = profile.config().kubelet().max_pods().number_or(network.max_pods)?;
+    let is = |key: &str, wanted: &[&str]| {
+        let text = profile.get(key).map_or(Ok(""), |field| field.text())?;
+        Ok::<_, ModelError>(wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(text)))
+    };
+    let own = profile.get("kubernetesConfig").and_then(|config| config.get("kubeletConfig"));
+    let max_pods = own.and_then(|flags| flags.get("--max-pods")).map_or(Ok(network.max_pods), |pods| pods.number())?;
     Ok(Pool {
         name: text.into(),
         count: count.number()?,
-        vm_size: profile.vm_size().required()?.text()?.into(),
+        vm_size: profile.required("vmSize")?.text()?.into(),
         os,
         os_disk_gib,
         is_availability_set,
-        is_spot: matches!(profile.priority().text_or("")?.to_ascii_lowercase().as_str(), "spot" | "low"),
-        is_ephemeral: profile.storage().text_or("")?.eq_ignore_ascii_case("Ephemeral"),
+        is_spot: is("scaleSetPriority", &["Spot", "Low"])?,
+        is_ephemeral: is("storageProfile", &["Ephemeral"])?,
         zones: zones(profile)?,
-        labels: profile.labels().texts()?,
-        tags: profile.tags().texts()?,
+        labels: profile.get("customNodeLabels").map_or(Ok(BTreeMap::new()), |labels| labels.texts())?,
+        tags: profile.get("customVMTags").map_or(Ok(BTreeMap::new()), |tags| tags.texts())?,
         max_pods,
         extensions,
     })
 }
 
-fn check_distro(profile: &NodeProfile, notes: &mut Vec<String>) -> Result<(), ModelError> {
-    let Some(distro) = profile.distro().present() else { return Ok(()) };
+fn check_distro(profile: &Field, notes: &mut Vec<String>) -> Result<(), ModelError> {
+    let Some(distro) = profile.get("distro") else { return Ok(()) };
     let text = distro.text()?;
     if let Some((_, new)) = OLD_DISTROS.iter().find(|(old, _)| *old == text) {
         return Err(distro.error(format!("{text} is no longer an image; write {new}")));
@@ -130,12 +138,17 @@ fn check_distro(profile: &NodeProfile, notes: &mut Vec<String>) -> Result<(), Mo
 }
 
 /// Scripts of a pool by name, those before the installation included.
-fn extensions(profile: &NodeProfile) -> Result<Vec<String>, ModelError> {
-    let all = profile.extensions().items()?.into_iter().chain(profile.pre_provision_extension().present());
-    all.map(|extension| Ok(Extension(extension).name().required()?.text()?.to_owned())).collect()
+fn extensions(profile: &Field) -> Result<Vec<String>, ModelError> {
+    let mut names = Vec::new();
+    let list = profile.get("extensions").map_or(Ok(Vec::new()), |extensions| extensions.items())?;
+    for extension in list.into_iter().chain(profile.get("preProvisionExtension")) {
+        names.push(extension.required("name")?.text()?.to_owned());
+    }
+    Ok(names)
 }
 
 /// `availabilityZones`, written as texts or numbers.
-pub fn zones(profile: &NodeProfile) -> Result<Vec<String>, ModelError> {
-    profile.zones().items()?.iter().map(|zone| zone.number().map(|zone| zone.to_string())).collect()
+pub fn zones(profile: &Field) -> Result<Vec<String>, ModelError> {
+    let Some(zones) = profile.get("availabilityZones") else { return Ok(Vec::new()) };
+    zones.items()?.iter().map(|zone| zone.number().map(|zone| zone.to_string())).collect()
 }

@@ -1,7 +1,7 @@
 //! Add-ons and flags of a model that restrict access. Managed clusters cannot enforce them, so they are refused.
 
 use super::error::ModelError;
-use super::profiles::{KubernetesAddon, KubernetesConfig};
+use super::field::Field;
 
 /// End of the message for all of them, also for the properties that the schema marks.
 pub const REFUSAL: &str = "restricts access and cannot be enforced here; remove it to create the cluster without it";
@@ -36,18 +36,20 @@ const HOLDING: &[(&str, &str, &str)] = &[
 ];
 
 /// Checks a `kubernetesConfig`.
-pub fn check(config: &KubernetesConfig) -> Result<(), ModelError> {
-    if !config.enable_rbac().flag_or(true)? {
-        return Err(config.enable_rbac().error("RBAC is always on; remove the property"));
+pub fn check(config: &Field) -> Result<(), ModelError> {
+    if let Some(rbac) = config.get("enableRbac")
+        && !rbac.flag()?
+    {
+        return Err(rbac.error("RBAC is always on; remove the property"));
     }
-    for addon in config.addons().items()?.into_iter().map(KubernetesAddon) {
-        let name = addon.name().required()?.text()?;
-        if ADDONS.contains(&name) && addon.enabled().flag_or(true)? {
+    for addon in config.get("addons").map_or(Ok(Vec::new()), |addons| addons.items())? {
+        let name = addon.required("name")?.text()?;
+        if ADDONS.contains(&name) && addon.get("enabled").map_or(Ok(true), |enabled| enabled.flag())? {
             return Err(addon.error(format!("{name} {REFUSAL}")));
         }
     }
     for key in ["kubeletConfig", "apiServerConfig"] {
-        let flags = config.member(key);
+        let Some(flags) = config.get(key) else { continue };
         for (flag, value) in flags.texts()? {
             let holds = HOLDING.contains(&(key, flag.as_str(), value.as_str()));
             if !holds && FLAGS.iter().any(|start| flag.starts_with(start)) {

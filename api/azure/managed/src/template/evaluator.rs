@@ -9,7 +9,6 @@ use super::context::Context;
 use super::expression::{self, Expression};
 use super::fault::{Budget, Fault, Lookup, Outcome, field, invalid, property};
 use super::functions::{self, COMPUTED, Call, index};
-use super::schema::{CopyLoop, Declaration, Function, Namespace, Source, Variables};
 
 /// Most rounds of a `copy` loop, as in Azure.
 pub(super) const MAX_COPIES: i64 = 800;
@@ -82,7 +81,7 @@ fn widest(value: &Value, levels: usize) -> usize {
 
 /// The keys that a look-up of a parameter, a variable, a function or a resource may read beyond [`FREE_KEYS`].
 fn scan_cost(source: &Value) -> usize {
-    let loops = Variables(Source(source).variables()).copy().as_array().into_iter().flatten();
+    let loops = field(field(source, "variables"), "copy").as_array().into_iter().flatten();
     let loops = loops.map(|copy| widest(copy, 0).max(1)).sum();
     let sections = [("parameters", 1), ("resources", 1), ("functions", 5)];
     let costs = sections.into_iter().map(|(name, levels)| widest(field(source, name), levels));
@@ -138,9 +137,8 @@ impl Template {
             match value.as_array().filter(|_| key.eq_ignore_ascii_case("copy")) {
                 Some(loops) => {
                     for copy in loops {
-                        let name = self.text(CopyLoop(copy).name(), "the name of a copy")?;
-                        let items =
-                            self.copies(copy, &name, false, |this| this.partial(CopyLoop(copy).input(), is_open));
+                        let name = self.text(field(copy, "name"), "the name of a copy")?;
+                        let items = self.copies(copy, &name, false, |this| this.partial(field(copy, "input"), is_open));
                         object.insert(name, items?.into());
                     }
                 }
@@ -169,7 +167,7 @@ impl Template {
         is_outer: bool,
         mut each: impl FnMut(&mut Template) -> Outcome<T>,
     ) -> Outcome<Vec<T>> {
-        let count = self.value(CopyLoop(copy).count())?.as_i64().filter(|count| (0..=MAX_COPIES).contains(count));
+        let count = self.value(field(copy, "count"))?.as_i64().filter(|count| (0..=MAX_COPIES).contains(count));
         let Some(count) = count else { return invalid(format!("the count of a copy must be from 0 to {MAX_COPIES}")) };
         let rounds = (0..count).map(|index| {
             self.locals.rounds.push(Round { name: name.into(), index, is_outer });
@@ -288,7 +286,7 @@ impl Template {
         }
         let source = self.source.clone();
         self.memoized("parameter", name, |this| {
-            let Some(declaration) = property(Source(&source).parameters(), name) else {
+            let Some(declaration) = property(field(&source, "parameters"), name) else {
                 return invalid("it is not declared");
             };
             let value = match (this.arguments.get(&name.to_lowercase()), property(declaration, "defaultValue")) {
@@ -303,14 +301,14 @@ impl Template {
 
     fn variable(&mut self, name: &str) -> Outcome {
         let source = self.source.clone();
-        let variables = Source(&source).variables();
+        let variables = field(&source, "variables");
         self.memoized("variable", name, |this| {
-            let mut loops = Variables(variables).copy().as_array().into_iter().flatten();
+            let mut loops = field(variables, "copy").as_array().into_iter().flatten();
             let copy =
-                loops.find(|copy| CopyLoop(copy).name().as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
+                loops.find(|copy| field(copy, "name").as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
             match (copy, property(variables, name)) {
                 (Some(copy), _) => {
-                    this.copies(copy, name, false, |this| this.value(CopyLoop(copy).input())).map(Value::from)
+                    this.copies(copy, name, false, |this| this.value(field(copy, "input"))).map(Value::from)
                 }
                 (None, Some(value)) => this.value(value),
                 (None, None) => invalid("it is not declared"),
@@ -333,20 +331,20 @@ impl Template {
         let source = self.source.clone();
         let (namespace, member) = call.name.rsplit_once('.').unwrap_or_default();
         let is_it =
-            |one: &&Value| Namespace(one).namespace().as_str().is_some_and(|own| own.eq_ignore_ascii_case(namespace));
-        self.budget.spend(Source(&source).functions().as_array().map_or(0, Vec::len) * 16)?;
-        let mut spaces = Source(&source).functions().as_array().into_iter().flatten().filter(is_it);
-        let Some(function) = spaces.find_map(|space| property(Namespace(space).members(), member)) else {
+            |one: &&Value| field(one, "namespace").as_str().is_some_and(|own| own.eq_ignore_ascii_case(namespace));
+        self.budget.spend(field(&source, "functions").as_array().map_or(0, Vec::len) * 16)?;
+        let mut spaces = field(&source, "functions").as_array().into_iter().flatten().filter(is_it);
+        let Some(function) = spaces.find_map(|space| property(field(space, "members"), member)) else {
             return invalid(format!("the template function '{}' is not valid", call.name));
         };
-        let declared = Function(function).parameters().as_array().map(Vec::as_slice).unwrap_or_default();
+        let declared = field(function, "parameters").as_array().map(Vec::as_slice).unwrap_or_default();
         if declared.len() != call.arguments.len() {
             return call.wrong(&format!("{} arguments", declared.len()));
         }
-        let names = declared.iter().map(|one| Declaration(one).name().as_str().unwrap_or_default().to_lowercase());
+        let names = declared.iter().map(|one| field(one, "name").as_str().unwrap_or_default().to_lowercase());
         let locals =
             Locals { function: Some(names.zip(call.arguments.iter().cloned()).collect()), ..Locals::default() };
-        self.with(locals, |this| this.value(Function(function).output().value()))
+        self.with(locals, |this| this.value(field(field(function, "output"), "value")))
     }
 
     /// The id that a look-up means: its argument, or that of the only resource of the template with this name.

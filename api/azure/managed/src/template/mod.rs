@@ -12,13 +12,11 @@ pub(crate) mod jsonc;
 mod lambdas;
 mod parameters;
 mod resources;
-mod schema;
 
 pub(crate) use context::Context;
 pub(crate) use evaluator::{Arguments, Template};
 pub(crate) use fault::{Budget, Fault, Lookup, field};
 pub(crate) use resources::{Body, Instance, NestedDeployment, argument};
-pub(crate) use schema::{Definition, DeploymentSettings};
 
 /// Evaluates a template that needs no parameters, with every look-up of a resource left open. Returns the bodies of its
 /// resources by id, and its outputs.

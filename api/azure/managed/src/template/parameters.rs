@@ -4,7 +4,6 @@ use serde_json::{Map, Value, json};
 
 use super::evaluator::Template;
 use super::fault::{Fault, Outcome, field, invalid, property};
-use super::schema::{Declaration, Source};
 
 /// Most parameters of a template, as in Azure.
 const MAX_PARAMETERS: usize = 256;
@@ -12,7 +11,7 @@ const MAX_PARAMETERS: usize = 256;
 const MAX_DEPTH: usize = 64;
 
 fn kind_of(declaration: &Value) -> String {
-    Declaration(declaration).kind().as_str().unwrap_or_default().to_lowercase()
+    field(declaration, "type").as_str().unwrap_or_default().to_lowercase()
 }
 
 /// The name of a declared type in the documents of a deployment. A type of `definitions` may contain secure values.
@@ -30,7 +29,7 @@ pub(super) fn type_name(declaration: &Value) -> &'static str {
 
 impl Template {
     fn declarations(&self) -> Map<String, Value> {
-        Source(&self.source).parameters().as_object().cloned().unwrap_or_default()
+        field(&self.source, "parameters").as_object().cloned().unwrap_or_default()
     }
 
     pub(super) fn check_parameters(&mut self) -> Outcome<()> {
@@ -68,16 +67,15 @@ impl Template {
         if depth > MAX_DEPTH {
             return invalid(format!("a type is nested more than {MAX_DEPTH} times"));
         }
-        if value.is_null() && *Declaration(declaration).nullable() == true {
+        if value.is_null() && *field(declaration, "nullable") == true {
             return Ok(());
         }
-        if let Some(path) = Declaration(declaration).reference().as_str() {
+        if let Some(path) = field(declaration, "$ref").as_str() {
             let Some(target) = self.source.pointer(path.trim_start_matches('#')) else {
                 return invalid(format!("the type '{path}' is not defined"));
             };
             self.check_type(target, value, depth + 1)?;
         }
-
         let fits = match kind_of(declaration).as_str() {
             _ if value.is_null() && property(declaration, "$ref").is_none() => {
                 // A default of null is how templates of the first language version make a parameter optional.
@@ -103,7 +101,7 @@ impl Template {
     }
 
     fn check_constraints(&self, declaration: &Value, value: &Value) -> Outcome<()> {
-        if let Some(allowed) = Declaration(declaration).allowed_values().as_array() {
+        if let Some(allowed) = field(declaration, "allowedValues").as_array() {
             let items = value.as_array().map(Vec::as_slice);
             self.budget.spend(allowed.len().saturating_mul(items.map_or(1, <[Value]>::len)))?;
             if !allowed.contains(value) && !items.is_some_and(|items| items.iter().all(|item| allowed.contains(item))) {
@@ -135,24 +133,21 @@ impl Template {
             };
             result.map_err(|fault| fault.at(name))
         };
-        let parts = Declaration(declaration);
         for (at, item) in value.as_array().into_iter().flatten().enumerate() {
-            check(parts.prefix_items().get(at).unwrap_or(parts.items()), item, &at)?;
+            check(field(declaration, "prefixItems").get(at).unwrap_or(field(declaration, "items")), item, &at)?;
         }
-
         let Some(fields) = value.as_object() else { return Ok(()) };
-        let declared = parts.properties();
+        let declared = field(declaration, "properties");
         self.budget.spend(fields.len().saturating_mul(declared.as_object().map_or(0, Map::len)))?;
         for (name, part) in declared.as_object().into_iter().flatten() {
             check(part, field(value, name), name)?;
         }
         for (name, part) in fields.iter().filter(|(name, _)| property(declared, name).is_none()) {
-            check(parts.additional_properties(), part, name)?;
+            check(field(declaration, "additionalProperties"), part, name)?;
         }
-
-        let discriminator = parts.discriminator();
-        let Some(name) = discriminator.property_name().as_str() else { return Ok(()) };
-        let variant = field(value, name).as_str().and_then(|tag| property(discriminator.mapping(), tag));
+        let discriminator = field(declaration, "discriminator");
+        let Some(name) = field(discriminator, "propertyName").as_str() else { return Ok(()) };
+        let variant = field(value, name).as_str().and_then(|tag| property(field(discriminator, "mapping"), tag));
         check(variant.unwrap_or(&Value::Bool(false)), value, &name)
     }
 }

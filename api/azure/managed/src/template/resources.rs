@@ -9,9 +9,8 @@ use serde_json::{Map, Value, json};
 use super::context::typed_path;
 use super::evaluator::{Arguments, Locals, Round, Template};
 use super::expression::is_bracketed;
-use super::fault::{Fault, Outcome, invalid, property};
+use super::fault::{Fault, Outcome, field, invalid, property};
 use super::parameters::type_name;
-use super::schema::{CopyLoop, Declaration, Definition, Source};
 use crate::resource::deployment;
 
 /// Most resources of a template, copies included, as in Azure.
@@ -57,12 +56,12 @@ struct Parent {
 impl Instance {
     /// Whether it is a nested deployment.
     pub fn is_nested(&self) -> bool {
-        Definition(&self.definition).kind().as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(deployment::KIND))
+        field(&self.definition, "type").as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(deployment::KIND))
     }
 
     /// The API version that the template names.
     pub fn api_version(&self) -> &Value {
-        Definition(&self.definition).api_version()
+        field(&self.definition, "apiVersion")
     }
 
     fn locals(&self) -> Locals {
@@ -74,7 +73,7 @@ impl Template {
     /// All resources with their dependencies, in the order of the template.
     pub fn instances(&mut self) -> Outcome<Vec<Instance>> {
         let source = self.source.clone();
-        let definitions: Vec<(Option<&str>, &Value)> = match Source(&source).resources() {
+        let definitions: Vec<(Option<&str>, &Value)> = match field(&source, "resources") {
             Value::Array(all) => all.iter().map(|definition| (None, definition)).collect(),
             Value::Object(all) => all.iter().map(|(symbol, definition)| (Some(symbol.as_str()), definition)).collect(),
             _ => return invalid("the required property 'resources' is missing"),
@@ -91,7 +90,6 @@ impl Template {
                 places.entry(group.to_lowercase()).or_default().extend(own);
             }
         }
-
         let mut deployed = BTreeSet::new();
         for (at, instance) in all.iter().enumerate() {
             if instance.is_deployed && !deployed.insert(instance.id.to_lowercase()) {
@@ -101,12 +99,11 @@ impl Template {
                 let known = places.entry(alias.clone()).or_default();
                 self.budget.spend(self.scan_cost)?;
                 // A symbolic name hides the name of another resource.
-                if !known.contains(&at) && property(Source(&source).resources(), alias).is_none() {
+                if !known.contains(&at) && property(field(&source, "resources"), alias).is_none() {
                     known.push(at);
                 }
             }
         }
-
         for at in (0..all.len()).filter(|at| all[*at].is_deployed).collect::<Vec<_>>() {
             let needed = self.dependencies(&all[at], &places).map_err(|fault| fault.at(&all[at].id))?;
             all[at].depends_on = needed.into_iter().filter(|other| *other != at).collect();
@@ -126,7 +123,7 @@ impl Template {
         let mut groups: Vec<String> = symbol.map(String::from).into_iter().collect();
         match property(definition, "copy") {
             Some(copy) => {
-                let name = self.text(CopyLoop(copy).name(), "the name of a copy")?;
+                let name = self.text(field(copy, "name"), "the name of a copy")?;
                 self.copies(copy, &name, true, |this| this.add(symbol, &shared, None, all))?;
                 groups.push(name);
             }
@@ -161,12 +158,11 @@ impl Template {
             let last = own.name.rsplit('/').next().unwrap_or_default();
             aliases.extend([id.as_str(), typed, &own.name, last].map(String::from));
         }
-
         // Each instance keeps its own copy of these texts.
         let kept = aliases.iter().map(String::len).chain(rounds.iter().map(|round| round.name.len()));
         self.budget.spend(id.len() + kept.sum::<usize>())?;
         let aliases = aliases.iter().map(|alias| alias.to_lowercase()).collect();
-        let is_deployed = is_wanted && *Definition(definition).existing() != true;
+        let is_deployed = is_wanted && *field(definition, "existing") != true;
         all.push(Instance {
             id,
             is_deployed,
@@ -175,7 +171,7 @@ impl Template {
             rounds,
             aliases,
         });
-        for child in Definition(definition).resources().as_array().into_iter().flatten().filter(|_| own.is_some()) {
+        for child in field(definition, "resources").as_array().into_iter().flatten().filter(|_| own.is_some()) {
             if property(child, "copy").is_some() {
                 return invalid("a child resource cannot have a copy loop: define it at the top level");
             }
@@ -195,13 +191,12 @@ impl Template {
     }
 
     fn identify(&mut self, definition: &Value, parent: Option<&Parent>) -> Outcome<(String, Parent)> {
-        let mut kind = self.text(Definition(definition).kind(), "the type")?;
-        let mut name = self.text(Definition(definition).name(), "the name")?;
+        let mut kind = self.text(field(definition, "type"), "the type")?;
+        let mut name = self.text(field(definition, "name"), "the name")?;
         if let Some(parent) = parent.filter(|_| !kind.contains('.')) {
             kind = format!("{}/{kind}", parent.kind);
             name = format!("{}/{name}", parent.name);
         }
-
         let subscription = self.optional_text(definition, "subscriptionId")?;
         let group = self.optional_text(definition, "resourceGroup")?;
         let base = match (&subscription, &group) {
@@ -221,7 +216,7 @@ impl Template {
     }
 
     fn dependencies(&mut self, instance: &Instance, places: &HashMap<String, Vec<usize>>) -> Outcome<Vec<usize>> {
-        let names = self.with(instance.locals(), |this| this.value(Definition(&instance.definition).depends_on()))?;
+        let names = self.with(instance.locals(), |this| this.value(field(&instance.definition, "dependsOn")))?;
         let mut needed = Vec::new();
         for name in names.as_array().into_iter().flatten() {
             let Some(found) = name.as_str().and_then(|name| places.get(&name.to_lowercase())) else {
@@ -249,16 +244,16 @@ impl Template {
     }
 
     fn nested_here(&mut self, definition: &Value) -> Outcome<NestedDeployment> {
-        let properties = Definition(definition).properties();
-        let Some(template) = property(properties.0, "template") else {
+        let properties = field(definition, "properties");
+        let Some(template) = property(properties, "template") else {
             return invalid("a nested deployment needs its template inline: a region follows no templateLink");
         };
-        if self.optional_text(properties.0, "mode")?.is_some_and(|mode| !mode.eq_ignore_ascii_case("Incremental")) {
+        if self.optional_text(properties, "mode")?.is_some_and(|mode| !mode.eq_ignore_ascii_case("Incremental")) {
             return invalid("the mode of a nested deployment must be Incremental");
         }
-        let scope = self.optional_text(properties.evaluation(), "scope")?;
+        let scope = self.optional_text(field(properties, "expressionEvaluationOptions"), "scope")?;
         let is_inner =
-            scope.map_or(Source(&self.source).resources().is_object(), |one| one.eq_ignore_ascii_case("inner"));
+            scope.map_or(field(&self.source, "resources").is_object(), |one| one.eq_ignore_ascii_case("inner"));
         let mut arguments = Arguments::new();
         let location = self.optional_text(definition, "location")?;
         if !is_inner {
@@ -267,8 +262,7 @@ impl Template {
             escape(&mut template);
             return Ok(NestedDeployment { template, arguments, location });
         }
-
-        let mut given = properties.parameters().clone();
+        let mut given = field(properties, "parameters").clone();
         if !given.is_object() {
             given = self.value(&given)?;
             escape(&mut given);
@@ -289,16 +283,16 @@ impl Template {
         let source = self.source.clone();
         let is_open = Cell::new(false);
         let mut outputs = Map::new();
-        for (name, output) in Source(&source).outputs().as_object().into_iter().flatten() {
+        for (name, output) in field(&source, "outputs").as_object().into_iter().flatten() {
             let evaluate = |this: &mut Template| {
                 if !this.is_wanted(output)? {
                     return Ok(None);
                 }
                 let value = match property(output, "copy") {
-                    Some(copy) => this
-                        .copies(copy, name, true, |this| this.partial(CopyLoop(copy).input(), Some(&is_open)))?
-                        .into(),
-                    None => this.partial(Declaration(output).value(), Some(&is_open))?,
+                    Some(copy) => {
+                        this.copies(copy, name, true, |this| this.partial(field(copy, "input"), Some(&is_open)))?.into()
+                    }
+                    None => this.partial(field(output, "value"), Some(&is_open))?,
                 };
                 if !is_open.get() && !value.is_null() {
                     this.check_type(output, &value, 0)?;
@@ -312,8 +306,7 @@ impl Template {
     }
 
     fn output_type(&self, output: &Value) -> &'static str {
-        let target =
-            Declaration(output).reference().as_str().and_then(|path| self.source.pointer(path.trim_start_matches('#')));
+        let target = field(output, "$ref").as_str().and_then(|path| self.source.pointer(path.trim_start_matches('#')));
         let mut declaration = target.unwrap_or(output).as_object().cloned().unwrap_or_default();
         declaration.retain(|key, _| !key.eq_ignore_ascii_case("value") && !key.eq_ignore_ascii_case("copy"));
         type_name(&declaration.into())

@@ -20,7 +20,7 @@ use crate::region::Region;
 use crate::resource::documents::resources::DeploymentProperties;
 use crate::resource::documents::{Properties, Resource, ResourceList};
 use crate::resource::{ResourceId, deployment};
-use crate::template::{Arguments, Definition, argument, field, jsonc};
+use crate::template::{Arguments, argument, field, jsonc};
 use record::Record;
 use run::{Deployment, Run, invalid_template};
 
@@ -96,28 +96,27 @@ fn read(request: &Request, id: ResourceId) -> ArmResult<(Deployment, Value)> {
         let message = format!("The request content was invalid and could not be deserialized: '{fault}'.");
         ArmError::bad("InvalidRequestContent", message)
     })?;
-    let body = Definition(&body);
-    let properties = body.properties();
+    let properties = field(&body, "properties");
     if let Some(name) =
-        ["templateLink", "parametersLink", "onErrorDeployment"].iter().find(|name| !field(properties.0, name).is_null())
+        ["templateLink", "parametersLink", "onErrorDeployment"].iter().find(|name| !field(properties, name).is_null())
     {
         let message = format!("{name} is not supported: send the template and its parameters in the request.");
         return Err(ArmError::parameter(name, message));
     }
-    let is_complete = match properties.mode().as_str().unwrap_or("Incremental").to_lowercase().as_str() {
+    let is_complete = match field(properties, "mode").as_str().unwrap_or("Incremental").to_lowercase().as_str() {
         "incremental" => false,
         "complete" if id.group.is_some() => true,
         _ => return Err(ArmError::parameter("mode", "The mode must be Incremental, or in a resource group Complete.")),
     };
 
     let mut arguments = Arguments::new();
-    for (name, parameter) in properties.parameters().as_object().into_iter().flatten() {
+    for (name, parameter) in field(properties, "parameters").as_object().into_iter().flatten() {
         arguments.insert(name.to_lowercase(), Some(argument(name, parameter).map_err(invalid_template)?));
     }
-    let template = properties.template().clone();
-    let location = body.location().as_str().map(String::from);
-    let deployment = Deployment { id, template, arguments, location, is_complete, tags: body.tags().clone() };
-    Ok((deployment, properties.0.clone()))
+    let template = field(properties, "template").clone();
+    let location = field(&body, "location").as_str().map(String::from);
+    let deployment = Deployment { id, template, arguments, location, is_complete, tags: field(&body, "tags").clone() };
+    Ok((deployment, properties.clone()))
 }
 
 /// Validates a template, and deploys it in the background.

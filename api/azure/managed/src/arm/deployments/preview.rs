@@ -16,7 +16,7 @@ use crate::resource::documents::container_service::{CLUSTERS, POOLS};
 use crate::resource::documents::resources::WhatIfChange;
 use crate::resource::documents::{Properties, Resource};
 use crate::secrets;
-use crate::template::{Body, Definition, DeploymentSettings, Instance};
+use crate::template::{Body, Instance, field};
 
 const GROUPS: &str = "Microsoft.Resources/subscriptions/resourceGroups";
 /// Fields that change with each request.
@@ -126,11 +126,10 @@ impl Preview {
         let stored = region.clusters.get(&key).filter(|_| before.is_some() || is_in_group(id, POOLS));
         if id.is(GROUPS) {
             let mut after = before.cloned().unwrap_or_else(|| json!({"id": id.text, "name": group, "tags": {}}));
-            let requested = Definition(body);
-            let location = normalize_region(requested.location().as_str().unwrap_or_default());
+            let location = normalize_region(field(body, "location").as_str().unwrap_or_default());
             Resource::of_mut(&mut after).set_location(location);
-            if requested.tags().is_object() {
-                *Resource::of_mut(&mut after).tags_mut() = requested.tags().clone();
+            if let tags @ Value::Object(_) = field(body, "tags") {
+                *Resource::of_mut(&mut after).tags_mut() = tags.clone();
             }
             return Ok(Some(after));
         }
@@ -204,7 +203,7 @@ pub fn what_if_document(preview: Preview, properties: &Value, result: ArmResult<
         return json!({"status": "Failed", "error": error.detail()});
     }
     let mut changes = preview.changes;
-    if DeploymentSettings(properties).what_if_settings().result_format() == "ResourceIdOnly" {
+    if field(field(properties, "whatIfSettings"), "resultFormat") == "ResourceIdOnly" {
         for change in &mut changes {
             let full = WhatIfChange::of(change);
             let kind = if matches!(full.change_type(), "Modify" | "NoChange") { "Deploy" } else { full.change_type() };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use kelson_objects::authentication::TokenReview;
-use kelson_objects::core::{LocalObjectReference, Pod, ServiceAccount};
+use kelson_objects::core::{Pod, ServiceAccount};
 use kelson_objects::{Object, json_object};
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
@@ -36,6 +36,12 @@ const FOLDER: &str = "/var/run/secrets/azure/tokens";
 struct Claims {
     iss: Value,
     sub: Value,
+}
+
+/// An item of a list in a pod. Admission comes before validation, so the name can be absent.
+#[json_object]
+struct Named {
+    name: Option<String>,
 }
 
 /// The token service's response to a `client_assertion`. Only tokens of the region's own clusters are accepted, and
@@ -92,7 +98,7 @@ async fn is_valid(region: &Region, credential: &FederatedIdentityCredentialPrope
     Some(status.authenticated() && has_audience && credential.subject() == status.user().username())
 }
 
-/// The name of a pod's service account.
+/// The name of a pod's service account. An empty one means `default`, as in Kubernetes.
 pub fn service_account(pod: &Pod) -> &str {
     Some(pod.spec().service_account_name()).filter(|name| !name.is_empty()).unwrap_or("default")
 }
@@ -100,7 +106,7 @@ pub fn service_account(pod: &Pod) -> &str {
 /// A list with the items of `more` whose names it lacks.
 fn with(list: &Value, more: &[Value]) -> Vec<Value> {
     let own = list.as_array().map(Vec::as_slice).unwrap_or_default();
-    let name = |item| LocalObjectReference::of(item).name();
+    let name = |item| Named::of(item).name();
     let new = more.iter().filter(|new| own.iter().all(|old| name(old) != name(new)));
     own.iter().chain(new).cloned().collect()
 }
@@ -132,8 +138,9 @@ pub async fn patch(region: &Region, kubernetes: &Kubernetes, namespace: &str, po
     let set = |path: String, value: Vec<Value>| json!({"op": "add", "path": path, "value": value});
     let mut patch = vec![set("/spec/volumes".into(), with(spec.volumes().json(), &[volume]))];
     let skipped: Vec<&str> = annotation("skip-containers").unwrap_or_default().split(';').map(str::trim).collect();
+    let is_skipped = |container: &Value| Named::of(container).name().is_some_and(|name| skipped.contains(&name));
     for (list, containers) in [("initContainers", spec.init_containers()), ("containers", spec.containers())] {
-        for (at, container) in containers.iter().enumerate().filter(|(_, one)| !skipped.contains(&one.name())) {
+        for (at, container) in containers.iter().enumerate().filter(|(_, one)| !is_skipped(one.json())) {
             patch.push(set(format!("/spec/{list}/{at}/env"), with(container.env().json(), &variables)));
             patch.push(set(format!("/spec/{list}/{at}/volumeMounts"), with(container.volume_mounts().json(), &mounts)));
         }

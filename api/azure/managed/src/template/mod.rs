@@ -16,7 +16,7 @@ mod resources;
 pub(crate) use context::Context;
 pub(crate) use evaluator::{Arguments, Template};
 pub(crate) use fault::{Budget, Fault, Lookup, field};
-pub(crate) use resources::{Body, Instance, argument};
+pub(crate) use resources::{Body, Instance, NestedDeployment, argument};
 
 /// Evaluates a template that needs no parameters, with every look-up of a resource left open. Returns the bodies of its
 /// resources by id, and its outputs.

@@ -51,10 +51,10 @@ impl Template {
     /// The parameters as a deployment shows them: with their types, and without secure values.
     pub fn shown_parameters(&mut self) -> Value {
         let shown = self.declarations().into_iter().map(|(name, declaration)| {
-            let mut shown = json!({"type": type_name(&declaration)});
-            if !type_name(&declaration).starts_with("Secure") {
-                shown["value"] = self.parameter(&name).unwrap_or_default();
-            }
+            let shown = match type_name(&declaration) {
+                kind if kind.starts_with("Secure") => json!({"type": kind}),
+                kind => json!({"type": kind, "value": self.parameter(&name).unwrap_or_default()}),
+            };
             (name, shown)
         });
         shown.collect()

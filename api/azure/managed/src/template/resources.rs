@@ -11,10 +11,10 @@ use super::evaluator::{Arguments, Locals, Round, Template};
 use super::expression::is_bracketed;
 use super::fault::{Fault, Outcome, field, invalid, property};
 use super::parameters::type_name;
+use crate::resource::deployment;
 
 /// Most resources of a template, copies included, as in Azure.
 const MAX_RESOURCES: usize = 800;
-const DEPLOYMENTS: &str = "Microsoft.Resources/deployments";
 /// Keys of a resource that are no part of its request, in lower case.
 const DIRECTIVES: &str = "type name apiversion dependson copy condition scope comments resources resourcegroup subscriptionid existing metadata";
 
@@ -56,7 +56,7 @@ struct Parent {
 impl Instance {
     /// Whether it is a nested deployment.
     pub fn is_nested(&self) -> bool {
-        field(&self.definition, "type").as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(DEPLOYMENTS))
+        field(&self.definition, "type").as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(deployment::KIND))
     }
 
     /// The API version that the template names.
@@ -194,7 +194,8 @@ impl Template {
         let mut kind = self.text(field(definition, "type"), "the type")?;
         let mut name = self.text(field(definition, "name"), "the name")?;
         if let Some(parent) = parent.filter(|_| !kind.contains('.')) {
-            (kind, name) = (format!("{}/{kind}", parent.kind), format!("{}/{name}", parent.name));
+            kind = format!("{}/{kind}", parent.kind);
+            name = format!("{}/{name}", parent.name);
         }
         let subscription = self.optional_text(definition, "subscriptionId")?;
         let group = self.optional_text(definition, "resourceGroup")?;

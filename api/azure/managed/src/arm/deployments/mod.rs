@@ -9,6 +9,7 @@ mod run;
 use std::sync::Arc;
 
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
@@ -16,6 +17,8 @@ use super::request::{Reply, Request, no_such_path};
 use super::{dispatch, generic};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
+use crate::resource::documents::resources::DeploymentProperties;
+use crate::resource::documents::{Properties, Resource, ResourceList};
 use crate::resource::{ResourceId, deployment};
 use crate::template::{Arguments, argument, field, jsonc};
 use record::Record;
@@ -51,15 +54,16 @@ async fn respond(region: &Arc<Region>, request: &Request, id: ResourceId) -> Arm
     match (&request.method, part.as_deref(), id.names.len()) {
         (&Method::GET, None, 1) => existing().map(Reply::ok),
         (&Method::GET, None, 0) => {
-            let all = generic::get(region, request)?.into_document();
+            let all = ResourceList::from(generic::get(region, request)?.into_document());
             let prefix = id.text.to_lowercase();
-            let is_here = |one: &&Value| one["id"].as_str().is_some_and(|id| id.to_lowercase().starts_with(&prefix));
-            Ok(Reply::list(all["value"].as_array().into_iter().flatten().filter(is_here).cloned().collect()))
+            let is_here = |one: &&Resource| one.id().is_some_and(|id| id.to_lowercase().starts_with(&prefix));
+            Ok(Reply::list(all.value().iter().filter(is_here).map(|one| one.json().clone()).collect()))
         }
         (&Method::GET | &Method::HEAD, None | Some("operations"), _) => generic::one(region, request).await,
         (&Method::GET, Some("operationstatuses"), 2) => {
-            let properties = &existing()?["properties"];
-            let status = json!({"status": properties["provisioningState"], "error": properties["error"]});
+            let stored = existing()?;
+            let properties = DeploymentProperties::of_resource(&stored);
+            let status = json!({"status": properties.provisioning_state(), "error": properties.error()});
             Ok(Reply::ok(status).with_retry())
         }
         (&Method::PUT, None, 1) => create(region, request, own).await,
@@ -104,6 +108,7 @@ fn read(request: &Request, id: ResourceId) -> ArmResult<(Deployment, Value)> {
         "complete" if id.group.is_some() => true,
         _ => return Err(ArmError::parameter("mode", "The mode must be Incremental, or in a resource group Complete.")),
     };
+
     let mut arguments = Arguments::new();
     for (name, parameter) in field(properties, "parameters").as_object().into_iter().flatten() {
         arguments.insert(name.to_lowercase(), Some(argument(name, parameter).map_err(invalid_template)?));
@@ -123,6 +128,7 @@ async fn create(region: &Arc<Region>, request: &Request, id: ResourceId) -> ArmR
     let (record, document) = Record::begin(region, deployment.document(previewed.parameters)).await?;
     let polled = format!("{}/operationStatuses/{}", deployment.id.text, record.correlation);
     let reply = Reply::json(status, document).polled_at(region, &polled);
+
     let region = region.clone();
     let caller = request.caller.clone();
     tokio::spawn(async move {

@@ -12,16 +12,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::BodyExt;
+use kelson_objects::Object;
+use kelson_objects::core::Service;
 use kelson_wire::kube::{Gvr, ListParams, PatchKind};
-use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::cluster::kubernetes::{Kubernetes, failed};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
+use crate::region::documents::{PublicIpAddressProperties, Resource, properties};
 use crate::resource::ResourceId;
-use service::{annotation, present_address, requested_address, text};
+use service::{annotation, present_address, requested_address};
 
 /// Time between two checks for new clusters, and the pause after a failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -37,20 +39,7 @@ const COMPONENT: &str = "cloud-controller-manager";
 
 /// Serves all clusters for as long as the region runs.
 pub async fn run(region: Arc<Region>) {
-    // The controllers end with this set.
-    let mut controllers = JoinSet::new();
-    let mut served = HashSet::new();
-    loop {
-        for (key, cluster) in region.clusters.list("") {
-            if is_running(&cluster) && served.insert(key.clone()) {
-                controllers.spawn(serve(region.clone(), key));
-            }
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        while let Some(Ok(ended)) = controllers.try_join_next() {
-            served.remove(&ended);
-        }
-    }
+    region.serve_clusters(POLL_INTERVAL, is_running, serve).await;
 }
 
 fn is_running(cluster: &Cluster) -> bool {
@@ -75,9 +64,9 @@ async fn serve(region: Arc<Region>, key: String) -> String {
 /// Brings all addresses up to date, and returns when a Service has changed since.
 async fn sync_and_wait(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
     let mut params = ListParams { field_selector: "spec.type=LoadBalancer".into(), ..ListParams::default() };
-    let mut list = kubernetes.client.list::<Value>(&Gvr::SERVICES, "", &params).await.map_err(failed)?;
+    let mut list = kubernetes.client.list::<Service>(&Gvr::SERVICES, "", &params).await.map_err(failed)?;
     // Another controller serves these.
-    list.items.retain(|service| service["spec"]["loadBalancerClass"].is_null());
+    list.items.retain(|service| service.spec().load_balancer_class().is_none());
     let is_complete = sync(region, cluster, kubernetes, &list.items).await?;
     params.resource_version = list.metadata.resource_version;
     let mut events =
@@ -96,23 +85,19 @@ async fn sync_and_wait(region: &Region, cluster: &Cluster, kubernetes: &Kubernet
 }
 
 /// Returns whether every Service has its address.
-async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, services: &[Value]) -> ArmResult<bool> {
-    let folder = format!(
-        "/subscriptions/{}/resourceGroups/{}/providers/{KIND}/",
-        cluster.subscription,
-        cluster.node_resource_group()
-    );
+async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, services: &[Service]) -> ArmResult<bool> {
+    let folder = cluster.network_resource("publicIPAddresses", "");
     let mut taken: HashSet<String> = services.iter().map(|service| present_address(service).to_owned()).collect();
     let mut needed = HashSet::new();
     let mut is_complete = true;
     for service in services {
-        let namespace = text(&service["metadata"]["namespace"]);
-        let name = text(&service["metadata"]["name"]);
+        let namespace = service.metadata().namespace();
+        let name = service.metadata().name();
         // With the id of the user's subnet or public address that the load balancer joins.
         let (address, joined) = if internal::is_internal(service) {
             (internal::address(region, cluster, service, &taken), internal::other_subnet(cluster, service))
         } else if requested_address(service).is_empty() && annotation(service, "pip-name").is_empty() {
-            let id = format!("{folder}kubernetes-a{}", text(&service["metadata"]["uid"]).replace('-', ""));
+            let id = format!("{folder}kubernetes-a{}", service.metadata().uid().replace('-', ""));
             needed.insert(id.to_lowercase());
             (own_address(region, cluster, &id, service).await?, None)
         } else {
@@ -141,7 +126,7 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
         }
     }
     for (key, address) in region.resources.list(&folder.to_lowercase()) {
-        if address["tags"][TAG].is_string() && !needed.contains(&key) {
+        if Resource::of(&address).has_tag(TAG) && !needed.contains(&key) {
             region.resources.delete(&key).await?;
         }
     }
@@ -161,10 +146,11 @@ fn join_refusal(region: &Region, cluster: &Cluster, id: &str) -> Option<String> 
 }
 
 /// The address that is created for a Service.
-async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Value) -> ArmResult<Option<String>> {
+async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Service) -> ArmResult<Option<String>> {
     let label = Some(annotation(service, "dns-label-name")).filter(|label| !label.is_empty());
-    let found =
-        region.resource(id).filter(|found| found["properties"]["dnsSettings"]["domainNameLabel"].as_str() == label);
+    let found = region.resource(id);
+    let found = found
+        .filter(|found| properties::<PublicIpAddressProperties>(found).dns_settings().domain_name_label() == label);
     let resource = match (found, ResourceId::parse(id)) {
         (Some(found), _) => found,
         // A deletion of the cluster has removed its group meanwhile.
@@ -172,26 +158,26 @@ async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Val
         (None, None) => return Ok(None),
         (None, Some(id)) => {
             region.complete_node_group(cluster).await?;
-            let owner = format!("{}/{}", text(&service["metadata"]["namespace"]), text(&service["metadata"]["name"]));
+            let owner = service::key(service);
             let mut body = json!({"location": cluster.location, "sku": {"name": "Standard"}, "tags": {TAG: owner}});
             if label.is_some() {
-                body["properties"]["dnsSettings"]["domainNameLabel"] = label.into();
+                *Resource::of_mut(&mut body).properties_mut() = json!({"dnsSettings": {"domainNameLabel": label}});
             }
             region.put_resource(&id, |_| Ok(body)).await?.1
         }
     };
-    Ok(resource["properties"]["ipAddress"].as_str().map(String::from))
+    Ok(properties::<PublicIpAddressProperties>(&resource).ip_address().map(String::from))
 }
 
 /// The address that a Service names, in the node resource group or in the group that it names, and its id.
-fn users_address(region: &Region, cluster: &Cluster, service: &Value) -> Option<(String, String)> {
+fn users_address(region: &Region, cluster: &Cluster, service: &Service) -> Option<(String, String)> {
     let group = Some(annotation(service, "load-balancer-resource-group")).filter(|group| !group.is_empty());
     let group = group.unwrap_or(cluster.node_resource_group());
     let folder = format!("/subscriptions/{}/resourceGroups/{group}/providers/{KIND}/", cluster.subscription);
     let found = region.children(&folder.to_lowercase()).into_iter().find(|(_, address)| {
-        address["properties"]["ipAddress"] == requested_address(service)
-            || text(&address["name"]).eq_ignore_ascii_case(annotation(service, "pip-name"))
+        properties::<PublicIpAddressProperties>(address).ip_address() == Some(requested_address(service))
+            || Resource::of(address).name().eq_ignore_ascii_case(annotation(service, "pip-name"))
     });
     let (id, resource) = found?;
-    Some((resource["properties"]["ipAddress"].as_str()?.to_owned(), id))
+    Some((properties::<PublicIpAddressProperties>(&resource).ip_address()?.to_owned(), id))
 }

@@ -1,12 +1,15 @@
 //! The background work of a region: recovery after a start, operations, the autoscaler, load balancers, sleep
 //! and automatic upgrades.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::cluster::Cluster;
 use crate::region::{Begun, Operation, OperationKind, OperationStatus, Region, Target, now};
 
 /// Pause before a cluster that does not start is started again.
@@ -14,39 +17,70 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 impl Region {
     /// Starts the clusters, goes on with operations that an earlier process left, and drives new ones until `shutdown`.
-    pub async fn run(self: Arc<Region>, mut begun: Begun, shutdown: CancellationToken) {
-        // All work ends with this set.
-        let mut work = JoinSet::new();
-        work.spawn(self.clone().follow_clock());
-        for (key, cluster) in self.clusters.list("") {
-            if cluster.operation.is_none() && !cluster.stopped {
-                work.spawn(self.clone().revive(key));
-            }
-        }
-        for (id, operation) in self.operations.list("") {
-            if operation.status == OperationStatus::InProgress {
-                match self.orphaned(&id, &operation) {
-                    None => drop(work.spawn(self.clone().drive(id))),
-                    Some(status) => self.close(&id, status).await,
+    pub async fn run(self: Arc<Region>, begun: Begun, shutdown: CancellationToken) {
+        self.run_boxed(begun, shutdown).await;
+    }
+
+    #[inline(never)]
+    fn run_boxed(self: Arc<Region>, mut begun: Begun, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // All work ends with this set.
+            let mut work = JoinSet::new();
+            work.spawn(self.clone().follow_clock());
+            for (key, cluster) in self.clusters.list("") {
+                if cluster.operation.is_none() && !cluster.stopped {
+                    work.spawn(self.clone().revive(key));
                 }
             }
-        }
-        work.spawn(self.clone().run_sleep());
-        work.spawn(crate::autoscaler::run(self.clone()));
-        work.spawn(crate::load_balancer::run(self.clone()));
-        work.spawn(crate::upgrade::automatic::run(self.clone()));
-        loop {
-            tokio::select! {
-                Some(id) = begun.0.recv() => drop(work.spawn(self.clone().drive(id))),
-                Some(ended) = work.join_next() => {
-                    if let Err(error) = ended {
-                        tracing::error!(%error, "an operation ended early; it goes on after the next start");
+            for (id, operation) in self.operations.list("") {
+                if operation.status == OperationStatus::InProgress {
+                    match self.orphaned(&id, &operation) {
+                        None => drop(work.spawn(self.clone().drive(id))),
+                        Some(status) => self.close(&id, status).await,
                     }
                 }
-                () = shutdown.cancelled() => break,
+            }
+            work.spawn(self.clone().run_sleep());
+            work.spawn(crate::autoscaler::run(self.clone()));
+            work.spawn(crate::load_balancer::run(self.clone()));
+            work.spawn(crate::upgrade::automatic::run(self.clone()));
+            loop {
+                tokio::select! {
+                    Some(id) = begun.0.recv() => drop(work.spawn(self.clone().drive(id))),
+                    Some(ended) = work.join_next() => {
+                        if let Err(error) = ended {
+                            tracing::error!(%error, "an operation ended early; it goes on after the next start");
+                        }
+                    }
+                    () = shutdown.cancelled() => break,
+                }
+            }
+            work.shutdown().await;
+        })
+    }
+
+    /// Runs `serve` for each cluster that `is_wanted` chooses, and checks for new ones at every `interval`. A task gets
+    /// the key of its cluster, and returns it at its end.
+    pub(crate) async fn serve_clusters<F: Future<Output = String> + Send + 'static>(
+        self: Arc<Region>,
+        interval: Duration,
+        is_wanted: fn(&Cluster) -> bool,
+        serve: fn(Arc<Region>, String) -> F,
+    ) {
+        // The tasks end with this set.
+        let mut tasks = JoinSet::new();
+        let mut served = HashSet::new();
+        loop {
+            for (key, cluster) in self.clusters.list("") {
+                if is_wanted(&cluster) && served.insert(key.clone()) {
+                    tasks.spawn(serve(self.clone(), key));
+                }
+            }
+            tokio::time::sleep(interval).await;
+            while let Some(Ok(ended)) = tasks.try_join_next() {
+                served.remove(&ended);
             }
         }
-        work.shutdown().await;
     }
 
     /// How an operation ended that its cluster no longer knows: the process died between two records.
@@ -63,11 +97,9 @@ impl Region {
     }
 
     async fn close(&self, id: &str, status: OperationStatus) {
-        let closed = self.operations.change(id, |operation| {
-            if let Some(operation) = operation {
-                (operation.status, operation.ended) = (status, Some(now()));
-            }
-            Ok(())
+        let closed = self.operations.update(id, |operation| {
+            operation.status = status;
+            operation.ended = Some(now());
         });
         if let Err(error) = closed.await {
             tracing::warn!(%error, "an operation of an earlier process stays open");

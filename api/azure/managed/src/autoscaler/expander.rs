@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use kelson_common::regexp::Regexp;
 use kelson_common::yaml;
+use kelson_objects::core::ConfigMap;
 use kelson_wire::kube::{Client, Gvr};
-use serde::Deserialize;
 
 use super::profile::Expander;
 use crate::cluster::addons::NAMESPACE;
@@ -16,18 +16,6 @@ const CONFIG_MAP: &str = "cluster-autoscaler-priority-expander";
 /// Most bytes of its rules. The region compiles them in each scan.
 const MAX_RULES: usize = 8 * 1024;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ConfigMap {
-    data: Rules,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Rules {
-    priorities: String,
-}
-
 /// The rules of the expander `priority`: YAML with lists of patterns for names of node groups, by priority.
 #[derive(Default)]
 pub struct Priorities(String);
@@ -36,7 +24,7 @@ impl Priorities {
     pub async fn read(client: &Client) -> ArmResult<Priorities> {
         match client.get::<ConfigMap>(&Gvr::CONFIG_MAPS, NAMESPACE, CONFIG_MAP).await {
             Err(error) if error.is_not_found() => Ok(Priorities::default()),
-            map => Ok(Priorities(map.map_err(failed)?.data.priorities)),
+            map => Ok(Priorities(map.map_err(failed)?.data().get("priorities").unwrap_or_default().into())),
         }
     }
 

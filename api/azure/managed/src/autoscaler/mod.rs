@@ -29,11 +29,8 @@ mod template;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
 use crate::region::Region;
@@ -47,20 +44,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Scales the pools of all clusters for as long as the region runs.
 pub async fn run(region: Arc<Region>) {
-    // The scalers end with this set.
-    let mut scalers = JoinSet::new();
-    let mut scaled = HashSet::new();
-    loop {
-        for (key, cluster) in region.clusters.list("") {
-            if is_scaled(&cluster) && scaled.insert(key.clone()) {
-                scalers.spawn(scale(region.clone(), key));
-            }
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        while let Some(Ok(ended)) = scalers.try_join_next() {
-            scaled.remove(&ended);
-        }
-    }
+    region.serve_clusters(POLL_INTERVAL, is_scaled, scale).await;
 }
 
 fn is_scaled(cluster: &Cluster) -> bool {

@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{Object, apps, core};
 use kelson_scheduler::DEFAULT_SCHEDULER;
 use kelson_scheduler::simulation::{self, NodeSpec, SimulatedPod};
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Client, Gvr, LabelSelector, ListParams, ObjectMeta, timestamp};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use crate::cluster::kubernetes::{self, failed};
+use crate::cluster::power::SHUTDOWN_TAINT;
 use crate::error::{ArmError, ArmResult};
 
 /// Name of the resource that counts GPUs.
@@ -22,8 +24,6 @@ pub const GPU: &str = "nvidia.com/gpu";
 const EXPENDABLE_BELOW: i32 = -10;
 /// Annotation of pods that belong to their node although their controller is no DaemonSet.
 const DAEMON_POD: &str = "cluster-autoscaler.kubernetes.io/daemonset-pod";
-/// Taint of the node of a deallocated VM.
-const SHUTDOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
 /// A node is not ready while it has one of these, whatever its condition `Ready` says.
 const UNREADY_TAINTS: [&str; 3] =
     ["node.kubernetes.io/not-ready", "node.kubernetes.io/disk-pressure", "node.kubernetes.io/network-unavailable"];
@@ -218,8 +218,8 @@ impl Node {
         let scheduling = simulation::decode_node(text)?;
         let mut node = Node { metadata: node.metadata, is_ready, kubelet_version: String::new(), scheduling };
         if node.is_deallocated() {
-            let whole: Value = serde_json::from_str(text)?;
-            node.kubelet_version = whole["status"]["nodeInfo"]["kubeletVersion"].as_str().unwrap_or_default().into();
+            let whole: core::Node = serde_json::from_str(text)?;
+            node.kubelet_version = whole.status().node_info().kubelet_version().into();
         }
         Ok(node)
     }
@@ -229,7 +229,7 @@ impl Node {
     }
 
     pub fn is_deallocated(&self) -> bool {
-        self.has_taint(SHUTDOWN)
+        self.has_taint(SHUTDOWN_TAINT)
     }
 }
 
@@ -245,32 +245,13 @@ pub struct DaemonSet {
     pub pod: SimulatedPod,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct DaemonSetFields {
-    metadata: ObjectMeta,
-    spec: DaemonSetSpec,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct DaemonSetSpec {
-    template: PodTemplate,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PodTemplate {
-    #[serde(deserialize_with = "null_default")]
-    metadata: ObjectMeta,
-    spec: Value,
-}
-
 impl DaemonSet {
     pub fn decode(text: &str) -> serde_json::Result<DaemonSet> {
-        let DaemonSetFields { metadata, spec } = serde_json::from_str(text)?;
-        let PodTemplate { metadata: of_pod, spec } = spec.template;
-        let pod = json!({"metadata": {"namespace": &*metadata.namespace, "labels": of_pod.labels}, "spec": spec});
+        let set: apps::DaemonSet = serde_json::from_str(text)?;
+        let metadata = ObjectMeta::deserialize(set.metadata().json())?;
+        let template = set.spec().template();
+        let labels: BTreeMap<&str, &str> = template.metadata().labels().iter().collect();
+        let pod = json!({"metadata": {"namespace": &*metadata.namespace, "labels": labels}, "spec": template.spec()});
         Ok(DaemonSet { metadata, pod: serde_json::from_str(&pod.to_string())? })
     }
 }

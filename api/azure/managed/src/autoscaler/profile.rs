@@ -6,6 +6,7 @@ use kelson_common::duration::GoDuration;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
+use crate::cluster::documents::ManagedClusterProperties;
 
 /// Which pool grows when several could.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub fn duration(text: &str) -> Option<Duration> {
 impl AutoscalerProfile {
     /// The settings of a cluster.
     pub fn of_cluster(cluster: &Cluster) -> AutoscalerProfile {
-        AutoscalerProfile::of(cluster.property(&["autoScalerProfile"]))
+        AutoscalerProfile::of(cluster.properties.auto_scaler_profile())
     }
 
     /// Reads the settings; what is missing or cannot be read has its default.

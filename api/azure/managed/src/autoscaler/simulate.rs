@@ -13,8 +13,7 @@ use super::observation::Observation;
 use super::scale_up::{self, Growth};
 use super::snapshot::Snapshot;
 use super::template::NodeTemplate;
-use crate::billing::{Amount, Lifetime, Owner, Period, Resource, invoice};
-use crate::catalogue::{Os, OsDisk};
+use crate::billing::{Amount, Lifetime, Owner, Period, invoice};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::PoolRecord;
@@ -206,16 +205,7 @@ fn report(
 
 /// What the VMs and disks of a pool cost in a month.
 fn monthly(region: &Region, cluster: &Cluster, record: &PoolRecord, count: usize) -> Amount {
-    let pool = &record.pool;
-    let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
-    let mut resources = vec![Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() }];
-    let disk = region.catalogue.size(&pool.vm_size).and_then(|size| {
-        let ephemeral = Some(pool.os_disk_type == "Ephemeral");
-        size.os_disk(region.catalogue, &cluster.location, pool.os_disk_size_gb, ephemeral)
-    });
-    if let Some(OsDisk::Managed { kind, gib, .. }) = disk {
-        resources.push(Resource::Disk { kind, gib });
-    }
+    let (machine, disk) = region.billed_resources(cluster, &record.pool);
     let lifetime = |(at, resource)| Lifetime {
         id: format!("{at}"),
         region: cluster.location.clone(),
@@ -224,7 +214,7 @@ fn monthly(region: &Region, cluster: &Cluster, record: &PoolRecord, count: usize
         begin: 0,
         end: None,
     };
-    let one: Vec<Lifetime> = resources.into_iter().enumerate().map(lifetime).collect();
+    let one: Vec<Lifetime> = [machine].into_iter().chain(disk).enumerate().map(lifetime).collect();
     let total = invoice(region.catalogue, &one, &[], Period { from: 0, to: MONTH }, MONTH).total();
     std::iter::repeat_n(total, count).sum()
 }

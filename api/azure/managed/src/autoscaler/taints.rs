@@ -2,12 +2,12 @@
 
 use std::time::UNIX_EPOCH;
 
-use kelson_wire::kube::{Client, Gvr, ObjectMeta, PatchKind};
-use serde::Deserialize;
+use kelson_objects::core::{Node, Taint};
+use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::cluster::kubernetes::failed;
+use crate::cluster::kubernetes::{failed, unless_absent};
 use crate::error::ArmResult;
 
 /// Taint of a node that is being drained. The node is cordoned for as long as it has it.
@@ -17,48 +17,34 @@ pub const DELETION_CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler";
 /// Most attempts to change a node that others change at the same time.
 const MAX_ATTEMPTS: usize = 5;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Tainted {
-    metadata: ObjectMeta,
-    spec: Taints,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Taints {
-    /// The taints of others are written back with all their fields.
-    taints: Vec<Value>,
-}
-
 /// Adds or removes one of the two taints. A node that is gone is no error.
 pub async fn set(client: &Client, node: &str, key: &str, is_wanted: bool) -> ArmResult<()> {
     let mut attempts = 1;
     loop {
-        let Tainted { metadata, spec: Taints { mut taints } } = match client.get(&Gvr::NODES, "", node).await {
+        let found: Node = match client.get(&Gvr::NODES, "", node).await {
             Err(error) if error.is_not_found() => return Ok(()),
             found => found.map_err(failed)?,
         };
-        if taints.iter().any(|taint| taint["key"] == key) == is_wanted {
+        if found.spec().taints().iter().any(|taint| taint.key() == key) == is_wanted {
             return Ok(());
         }
 
-        taints.retain(|taint| taint["key"] != key);
+        let mut taints: Vec<Taint> = found.spec().taints().iter().filter(|taint| taint.key() != key).cloned().collect();
         if is_wanted {
             let effect = if key == TO_BE_DELETED { "NoSchedule" } else { "PreferNoSchedule" };
             let since = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
-            taints.push(json!({"key": key, "value": since, "effect": effect}));
+            taints.push(json!({"key": key, "value": since, "effect": effect}).into());
         }
-        let mut patch =
-            json!({"metadata": {"resourceVersion": &*metadata.resource_version}, "spec": {"taints": taints}});
+
+        let version = found.metadata().resource_version();
+        let mut patch = Node::from(json!({"metadata": {"resourceVersion": version}, "spec": {"taints": taints}}));
         if key == TO_BE_DELETED {
-            patch["spec"]["unschedulable"] = is_wanted.into();
+            patch.spec_mut().set_unschedulable(is_wanted);
         }
 
         match client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, &patch).await {
             Err(error) if error.is_conflict() && attempts < MAX_ATTEMPTS => attempts += 1,
-            Err(error) if !error.is_not_found() => return Err(failed(error)),
-            _ => return Ok(()),
+            result => return unless_absent(result),
         }
     }
 }

@@ -58,18 +58,9 @@ impl<'a> NodeTemplate<'a> {
     pub fn new_vm(&self, earlier: usize, zone: &str) -> NodeVm {
         let record = self.record;
         let number = record.next_node.saturating_add(u32::try_from(earlier).unwrap_or(u32::MAX));
-        NodeVm {
-            name: pool::node_name(&record.pool, &self.cluster.uid, number),
-            pool: record.pool.name.clone(),
-            zone: zone.into(),
-            version: record.target_version.clone(),
-            image: record.target_image.clone(),
-            surge: false,
-            unneeded: false,
-            phase: NodePhase::Running,
-            created: now(),
-            network_policy: self.cluster.network_policy().into(),
-        }
+        let name = pool::node_name(&record.pool, &self.cluster.uid, number);
+        let vm = NodeVm::new(name, record, zone.into(), now());
+        NodeVm { network_policy: self.cluster.network_policy().into(), ..vm }
     }
 
     /// The deallocated VM of a node, once it starts again. One that has missed an upgrade is reimaged.

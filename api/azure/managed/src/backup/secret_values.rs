@@ -1,5 +1,7 @@
 //! Takes the values of Secrets out of objects that leave their cluster. Names, types and keys stay, so pods start.
 
+use kelson_objects::Object;
+use kelson_objects::core::{ConfigMap, Secret};
 use serde_json::Value;
 
 /// The only annotations that stay on a Secret. Tools keep whole copies of an object in others.
@@ -17,9 +19,10 @@ const PLACEHOLDERS: [(&str, &str); 3] =
 /// Empties a Secret, the Secrets that an object embeds, and a release of Helm, which has the Secrets of its chart.
 /// Removes the annotations that can hold a copy of any of them.
 pub fn remove_secret_values(object: &mut Value) {
-    if object["kind"] == "ConfigMap" && object["metadata"]["labels"]["owner"] == "helm" {
-        if let Some(release) = object.pointer_mut("/data/release") {
-            *release = "".into();
+    let map = ConfigMap::of_mut(object);
+    if map.kind() == "ConfigMap" && map.metadata().labels().get("owner") == Some("helm") {
+        if map.data().contains_key("release") {
+            map.data_mut().insert("release", "");
         }
         keep_harmless_annotations(object);
     }
@@ -32,7 +35,11 @@ pub fn remove_secret_values(object: &mut Value) {
 /// Returns whether there was a Secret in `value`. The JSON parser bounds the depth.
 fn empty_secrets(value: &mut Value) -> bool {
     // A reference to a Secret has its kind, too.
-    if value["kind"] == "Secret" && ["metadata", "data", "stringData"].iter().any(|field| value[field].is_object()) {
+    let secret = Secret::of(value);
+    let has_fields = || {
+        [secret.metadata().json(), secret.data().json(), secret.string_data().json()].into_iter().any(Value::is_object)
+    };
+    if secret.kind() == "Secret" && has_fields() {
         for field in ["data", "stringData"] {
             for (key, text) in value.get_mut(field).and_then(Value::as_object_mut).into_iter().flatten() {
                 let placeholder = PLACEHOLDERS.iter().find(|(name, _)| field == "data" && name == key);

@@ -6,12 +6,10 @@ use kelson_common::cidr::Ipv4Net;
 use serde_json::Value;
 
 use super::Cluster;
+use super::documents::{ApiServerAccessProfile, ManagedClusterProperties};
 use crate::error::{ArmError, ArmResult};
 use crate::ipv4_range;
 
-const PROFILE: &str = "apiServerAccessProfile";
-const RANGES: &str = "authorizedIPRanges";
-const DISABLE_RUN_COMMAND: &str = "disableRunCommand";
 /// Most ranges of a cluster, as in the public service.
 const MAX_RANGES: usize = 200;
 
@@ -39,9 +37,15 @@ fn parse_range(range: &Value) -> Option<Ipv4Net> {
     text.parse::<Ipv4Addr>().map(Ipv4Net::from).ok().or_else(|| ipv4_range::parse(text))
 }
 
+/// An error about one setting of the profile.
+pub(crate) fn invalid_access(name: &str, why: &str) -> ArmError {
+    let target = format!("apiServerAccessProfile.{name}");
+    ArmError::parameter(&target, format!("The value of parameter {target} is invalid: {why}."))
+}
+
 impl Cluster {
-    fn access(&self, name: &str) -> &Value {
-        self.properties.get(PROFILE).map_or(&Value::Null, |profile| &profile[name])
+    pub(super) fn access(&self) -> &ApiServerAccessProfile {
+        self.properties.api_server_access_profile()
     }
 
     /// The clients outside of its virtual network that may connect: none without public access.
@@ -51,7 +55,7 @@ impl Cluster {
 
     /// The ranges of its profile. A malformed one, which an earlier release may have stored, allows no address.
     pub(crate) fn configured_ranges(&self) -> AuthorizedRanges {
-        AuthorizedRanges(match self.access(RANGES) {
+        AuthorizedRanges(match self.access().authorized_ip_ranges() {
             Value::Null => None,
             Value::Array(ranges) if ranges.is_empty() => None,
             Value::Array(ranges) => Some(ranges.iter().filter_map(parse_range).collect()),
@@ -61,24 +65,22 @@ impl Cluster {
 
     /// Whether `runCommand` is allowed.
     pub fn allows_run_command(&self) -> bool {
-        matches!(self.access(DISABLE_RUN_COMMAND), Value::Null | Value::Bool(false))
+        matches!(self.access().disable_run_command(), Value::Null | Value::Bool(false))
     }
 
     /// Checks the settings that a request has changed.
     pub(super) fn check_access(&self, before: Option<&Cluster>) -> ArmResult<()> {
-        let changed = |name: &str| {
-            Some(self.access(name)).filter(|new| !new.is_null() && before.is_none_or(|old| old.access(name) != *new))
-        };
-        let invalid = |name: &str, why: String| {
-            let target = format!("{PROFILE}.{name}");
-            Err(ArmError::parameter(&target, format!("The value of parameter {target} is invalid: {why}.")))
-        };
-        let Some(ranges) = changed(RANGES) else { return Ok(()) };
+        let ranges = self.access().authorized_ip_ranges();
+        if ranges.is_null() || before.is_some_and(|before| before.access().authorized_ip_ranges() == ranges) {
+            return Ok(());
+        }
+
+        let invalid = |why: String| Err(invalid_access("authorizedIPRanges", &why));
         let Some(ranges) = ranges.as_array().filter(|ranges| ranges.len() <= MAX_RANGES) else {
-            return invalid(RANGES, format!("it must be a list of at most {MAX_RANGES} ranges"));
+            return invalid(format!("it must be a list of at most {MAX_RANGES} ranges"));
         };
         match ranges.iter().find(|range| parse_range(range).is_none()) {
-            Some(range) => invalid(RANGES, format!("{range} is no IPv4 address or range such as 192.0.2.0/24")),
+            Some(range) => invalid(format!("{range} is no IPv4 address or range such as 192.0.2.0/24")),
             None => Ok(()),
         }
     }

@@ -1,9 +1,14 @@
 //! The objects that a cluster of AKS has from its start: system pods and storage classes.
 
+use kelson_objects::core::ServiceSpec;
+use kelson_objects::json_object;
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::storage::StorageClass;
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
 use super::Cluster;
+use super::documents::ManagedClusterProperties;
 
 /// The CSI drivers of AKS. The simulated driver of a cluster serves their storage classes.
 pub const PROVISIONERS: [&str; 3] = ["disk.csi.azure.com", "file.csi.azure.com", "blob.csi.azure.com"];
@@ -20,36 +25,51 @@ pub const WEBHOOK: &str = "azure-wi-webhook-mutating-webhook-configuration";
 pub const STORAGE_CLASSES: Gvr = cluster_scoped("storage.k8s.io", "storageclasses", "StorageClass");
 pub const WEBHOOKS: Gvr =
     cluster_scoped("admissionregistration.k8s.io", "mutatingwebhookconfigurations", "MutatingWebhookConfiguration");
+pub const BUDGETS: Gvr = namespaced("policy", "poddisruptionbudgets", "PodDisruptionBudget");
 
-pub(super) const fn cluster_scoped(group: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
+pub const fn namespaced(group: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
+    Gvr { group, version: "v1", resource, kind, namespaced: true }
+}
+
+pub const fn cluster_scoped(group: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
     Gvr { group, version: "v1", resource, kind, namespaced: false }
+}
+
+/// An object of any kind.
+#[json_object]
+pub struct PartialObjectMetadata {
+    api_version: String,
+    kind: String,
+    metadata: ObjectMeta,
 }
 
 /// One object that the region keeps in a cluster.
 pub struct SystemObject {
     pub gvr: Gvr,
-    pub body: Value,
+    pub body: PartialObjectMetadata,
     /// Whether an existing object is brought back to `body`. Others are only created where they are absent.
     pub is_reconciled: bool,
 }
 
 impl SystemObject {
     pub fn name(&self) -> &str {
-        self.body["metadata"]["name"].as_str().unwrap_or_default()
+        self.body.metadata().name()
     }
 
     pub fn namespace(&self) -> &str {
-        self.body["metadata"]["namespace"].as_str().unwrap_or(NAMESPACE)
+        Some(self.body.metadata().namespace()).filter(|own| !own.is_empty()).unwrap_or(NAMESPACE)
     }
 }
 
-pub(super) fn object(gvr: Gvr, name: &str, is_reconciled: bool, mut body: Value) -> SystemObject {
-    body["apiVersion"] = gvr.api_version().into();
-    body["kind"] = gvr.kind.into();
-    body["metadata"]["name"] = name.into();
-    let labels = &mut body["metadata"]["labels"];
-    labels[MANAGED_LABEL] = if is_reconciled { "Reconcile" } else { "EnsureExists" }.into();
-    labels["kubernetes.io/cluster-service"] = "true".into();
+pub(super) fn object(gvr: Gvr, name: &str, is_reconciled: bool, body: Value) -> SystemObject {
+    let mut body = PartialObjectMetadata::from(body);
+    body.set_api_version(gvr.api_version());
+    body.set_kind(gvr.kind);
+    body.metadata_mut().set_name(name);
+
+    let labels = body.metadata_mut().labels_mut();
+    labels.insert(MANAGED_LABEL, if is_reconciled { "Reconcile" } else { "EnsureExists" });
+    labels.insert("kubernetes.io/cluster-service", "true");
     SystemObject { gvr, body, is_reconciled }
 }
 
@@ -58,13 +78,14 @@ pub fn objects(cluster: &Cluster) -> Vec<SystemObject> {
     let dns_ports = json!([
         {"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53, "protocol": "TCP"},
     ]);
-    let service = |name: &str, mut spec: Value| {
-        spec["selector"] = json!({"k8s-app": name});
+    let service = |name: &str, spec: Value| {
+        let mut spec = ServiceSpec::from(spec);
+        spec.selector_mut().insert("k8s-app", name);
         object(Gvr::SERVICES, name, false, json!({"metadata": {"labels": {"k8s-app": name}}, "spec": spec}))
     };
     let mut objects = vec![
         deployment("coredns", "kube-dns", "coredns:v1.13.1", "70Mi"),
-        service("kube-dns", json!({"clusterIP": cluster.dns_address(), "ports": dns_ports})),
+        service("kube-dns", json!({"clusterIP": cluster.network().dns_service_ip(), "ports": dns_ports})),
         deployment("metrics-server", "metrics-server", "metrics-server:v0.8.0", "130Mi"),
         service("metrics-server", json!({"ports": [{"port": 443, "targetPort": 4443}]})),
         kube_proxy(&cluster.target_version),
@@ -75,28 +96,28 @@ pub fn objects(cluster: &Cluster) -> Vec<SystemObject> {
 
 /// The storage classes of the drivers that `storageProfile` has on, or of those that it has off.
 pub fn storage_classes(cluster: &Cluster, are_on: bool) -> Vec<SystemObject> {
-    let [disks, files, blobs] = PROVISIONERS;
-    let is_on = |provisioner: &str| {
-        let driver = format!("{}CSIDriver", provisioner.split('.').next().unwrap_or_default());
-        cluster.property(&["storageProfile", &driver, "enabled"]).as_bool().unwrap_or(provisioner != blobs)
-    };
+    let profile = cluster.properties.storage_profile();
+    let disks = (PROVISIONERS[0], profile.disk_csi_driver().enabled().unwrap_or(true));
+    let files = (PROVISIONERS[1], profile.file_csi_driver().enabled().unwrap_or(true));
+    let blobs = (PROVISIONERS[2], profile.blob_csi_driver().enabled().unwrap_or(false));
+
     let mut objects = Vec::new();
-    for (names, provisioner, sku) in [
+    for (names, (provisioner, is_on), sku) in [
         (&["default", "managed", "managed-csi"][..], disks, "StandardSSD_LRS"),
         (&["managed-premium", "managed-csi-premium"], disks, "Premium_LRS"),
         (&["azurefile", "azurefile-csi"], files, "Standard_LRS"),
         (&["azurefile-premium", "azurefile-csi-premium"], files, "Premium_LRS"),
         (&["azureblob-fuse-premium", "azureblob-nfs-premium"], blobs, "Premium_LRS"),
     ] {
-        for name in names.iter().filter(|_| is_on(provisioner) == are_on) {
-            let mut class = json!({
+        for name in names.iter().filter(|_| is_on == are_on) {
+            let mut class = StorageClass::from(json!({
                 "provisioner": provisioner, "parameters": {"skuName": sku}, "allowVolumeExpansion": true,
-                "volumeBindingMode": if provisioner == disks { "WaitForFirstConsumer" } else { "Immediate" },
-            });
+                "volumeBindingMode": if provisioner == disks.0 { "WaitForFirstConsumer" } else { "Immediate" },
+            }));
             if *name == "default" {
-                class["metadata"]["annotations"][DEFAULT_CLASS] = "true".into();
+                class.metadata_mut().annotations_mut().insert(DEFAULT_CLASS, "true");
             }
-            objects.push(object(STORAGE_CLASSES, name, false, class));
+            objects.push(object(STORAGE_CLASSES, name, false, class.into()));
         }
     }
     objects

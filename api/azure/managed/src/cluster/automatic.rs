@@ -1,8 +1,10 @@
 //! The SKU Automatic: its preset properties, and the pools that the service keeps for a cluster.
 
+use kelson_objects::Object;
 use serde_json::{Map, Value, json};
 
 use super::Cluster;
+use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties};
 use crate::catalogue::Catalogue;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{PoolOwner, PoolRecord};
@@ -43,6 +45,13 @@ fn set_default(fields: &mut Map<String, Value>, path: &str, value: Value) {
     }
 }
 
+/// A property by the path that messages name; null if it is not set.
+fn value<'a>(cluster: &'a Cluster, path: &str) -> &'a Value {
+    let mut keys = path.split('.');
+    let first = keys.next().and_then(|key| cluster.properties.get(key));
+    keys.fold(first.unwrap_or(&Value::Null), |value, key| &value[key])
+}
+
 /// Completes the checked properties of the request that creates an Automatic cluster.
 pub(super) fn complete_request(properties: &mut Map<String, Value>) {
     for (path, value) in presets().into_iter().chain(defaults()) {
@@ -52,7 +61,7 @@ pub(super) fn complete_request(properties: &mut Map<String, Value>) {
 
 impl Cluster {
     pub(super) fn has_automatic_sku(&self) -> bool {
-        self.envelope.get("sku").is_some_and(|sku| sku["name"] == "Automatic")
+        self.envelope.sku().name() == "Automatic"
     }
 
     /// Whether it has the presets of the SKU. An earlier release stored the name without them.
@@ -62,12 +71,12 @@ impl Cluster {
 
     /// Whether pending pods get nodes of a size that the service chooses.
     pub(crate) fn is_autoprovisioned(&self) -> bool {
-        *self.property(&["nodeProvisioningProfile", "mode"]) == "Auto"
+        self.properties.node_provisioning_profile().mode() == "Auto"
     }
 
     /// Whether clients cannot change the resources in its node resource group.
     pub(crate) fn is_node_group_locked(&self) -> bool {
-        *self.property(&["nodeResourceGroupProfile", "restrictionLevel"]) == "ReadOnly"
+        self.properties.node_resource_group_profile().restriction_level() == "ReadOnly"
     }
 
     /// The pools that clients see and change.
@@ -87,9 +96,8 @@ impl Cluster {
     pub(super) fn take_sku(&mut self, before: Option<&Cluster>, catalogue: &Catalogue, now: u64) -> ArmResult<()> {
         let refused =
             |target: &str, why: &str| Err(ArmError::parameter(target, format!("The parameter {target} {why}.")));
-        let value = |cluster: &Cluster, path: &str| cluster.property(&Vec::from_iter(path.split('.'))).clone();
         let is_new = |path: &str, wanted: Value| {
-            value(self, path) == wanted && before.is_none_or(|before| value(before, path) != wanted)
+            *value(self, path) == wanted && before.is_none_or(|before| *value(before, path) != wanted)
         };
         if self.is_autoprovisioned() && is_new("nodeProvisioningProfile.defaultNodePools", "None".into()) {
             return refused("nodeProvisioningProfile.defaultNodePools", "must be Auto: there are no other NodePools");
@@ -107,7 +115,7 @@ impl Cluster {
             let path = "hostedSystemProfile.enabled";
             return if is_new(path, true.into()) { refused(path, "needs the SKU Automatic") } else { Ok(()) };
         }
-        if let Some((path, preset)) = presets().into_iter().find(|(path, preset)| value(self, path) != *preset) {
+        if let Some((path, preset)) = presets().into_iter().find(|(path, preset)| value(self, path) != preset) {
             return refused(path, &format!("must be {preset} with the SKU Automatic"));
         }
         if self.tier() == "Free" {
@@ -131,7 +139,7 @@ impl Cluster {
         catalogue: &Catalogue,
         now: u64,
     ) -> ArmResult<()> {
-        request["orchestratorVersion"] = self.target_version.as_str().into();
+        AgentPoolProfile::of_mut(&mut request).set_orchestrator_version(&self.target_version);
         self.put_pool(name, &request.as_object().cloned().unwrap_or_default(), catalogue, now)?;
         self.pool_mut(name).into_iter().for_each(|record| record.owner = owner);
         Ok(())

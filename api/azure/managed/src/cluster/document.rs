@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Cluster;
+use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties, PoolUpgradeProfile};
 use super::version::Version;
 use crate::guid::guid;
 use crate::pool::{NodeVm, Pool, PoolRecord};
@@ -28,13 +29,13 @@ impl Cluster {
 
     /// Group of the VMs, disks and networks behind the cluster.
     pub fn node_resource_group(&self) -> &str {
-        self.properties.get("nodeResourceGroup").and_then(Value::as_str).unwrap_or_default()
+        self.properties.node_resource_group().as_str().unwrap_or_default()
     }
 
     /// The resource, as `GET` returns it.
     pub fn document(&self) -> Value {
         let mut properties = self.properties.clone();
-        let pools: Vec<Value> = self.user_pools().map(|record| self.pool_properties(record, true)).collect();
+        let pools: Vec<_> = self.user_pools().map(|record| self.pool_profile(record)).collect();
         let version = if self.version.is_empty() { &self.target_version } else { &self.version };
         let own = json!({
             "provisioningState": self.provisioning_state,
@@ -52,13 +53,21 @@ impl Cluster {
             .entry("identityProfile")
             .or_insert_with(|| json!({"kubeletidentity": self.default_kubelet_identity()}));
         for (addon, identity) in self.addon_identities() {
-            properties["addonProfiles"][addon]["identity"] = identity;
+            *properties.addon_profiles_mut().entry_mut(addon).identity_mut() = identity;
         }
         if let Some(identity) = self.app_routing_identity() {
-            properties["ingressProfile"]["webAppRouting"]["identity"] = identity;
+            *properties.ingress_profile_mut().web_app_routing_mut().identity_mut() = identity;
         }
         self.show_outbound_addresses(&mut properties);
         self.show_private_names(&mut properties);
+
+        let mut envelope = self.envelope.clone();
+        if let Some(principal) = self.principal() {
+            let tenant = if self.tenant.is_empty() { guid("tenant") } else { self.tenant.clone() };
+            envelope.identity_mut().set_principal_id(principal);
+            envelope.identity_mut().set_tenant_id(tenant);
+        }
+
         let mut document = json!({
             "id": self.id(),
             "name": self.name,
@@ -68,13 +77,8 @@ impl Cluster {
             "sku": {"name": "Base", "tier": "Free"},
             "properties": properties,
         });
-        for (name, value) in &self.envelope {
-            document[name] = value.clone();
-        }
-        if let Some(principal) = self.principal() {
-            let tenant = if self.tenant.is_empty() { guid("tenant") } else { self.tenant.clone() };
-            document["identity"]["principalId"] = principal.into();
-            document["identity"]["tenantId"] = tenant.into();
+        for (name, value) in envelope {
+            document[name] = value;
         }
         document
     }
@@ -84,48 +88,47 @@ impl Cluster {
         guid(&format!("{}/{}/{}", self.etag(), record.pool.name, record.revision))
     }
 
-    fn pool_properties(&self, record: &PoolRecord, named: bool) -> Value {
+    fn pool_profile(&self, record: &PoolRecord) -> AgentPoolProfile {
         let pool = &record.pool;
-        let mut value = json!(pool);
-        value["eTag"] = self.pool_etag(record).into();
+        let mut profile = AgentPoolProfile::from(json!(pool));
+        profile.set_e_tag(self.pool_etag(record));
         if self.stopped {
-            value["powerState"]["code"] = "Stopped".into();
+            profile.power_state_mut().set_code("Stopped");
         }
         if pool.r#type == "VirtualMachines" {
             let machines = json!([{"size": pool.vm_size, "count": pool.count}]);
-            value["virtualMachinesProfile"] = json!({"scale": {"manual": machines}});
-            value["virtualMachineNodesStatus"] = machines;
+            *profile.virtual_machines_profile_mut() = json!({"scale": {"manual": machines}});
+            *profile.virtual_machine_nodes_status_mut() = machines;
         }
         // Terraform takes a returned default for a change that it has to undo.
-        if let Some(settings) = value["upgradeSettings"].as_object_mut() {
+        if let Some(settings) = profile.upgrade_settings_mut().as_object_mut() {
             settings.retain(|name, _| !record.unset_settings.contains(name));
         }
-        if let Some(properties) = value.as_object_mut().filter(|_| !named) {
-            properties.remove("name");
-        }
-        value
+        profile
     }
 
     /// A pool as a resource of its own.
     pub fn pool_document(&self, record: &PoolRecord) -> Value {
         let name = &record.pool.name;
+        let mut properties = self.pool_profile(record);
+        properties.set_name(None::<&str>);
         json!({
             "id": format!("{}/agentPools/{name}", self.id()),
             "name": name,
             "type": "Microsoft.ContainerService/managedClusters/agentPools",
-            "properties": self.pool_properties(record, false),
+            "properties": properties,
         })
     }
 
     /// `upgradeProfiles/default` of the cluster.
     pub fn upgrade_profile(&self) -> Value {
         let version = Version::parse(&self.version).unwrap_or_else(|| self.control_plane());
-        let pools: Vec<Value> = self
+        let pools: Vec<_> = self
             .user_pools()
             .filter(|record| !record.deleting)
             .map(|record| {
                 let mut profile = profile(&record.target_version, &record.pool.os_type, self.control_plane());
-                profile["name"] = record.pool.name.clone().into();
+                profile.set_name(&record.pool.name);
                 profile
             })
             .collect();
@@ -146,7 +149,7 @@ impl Cluster {
     /// `upgradeProfiles/default` of one pool. `image`: the newest one.
     pub fn pool_upgrade_profile(&self, record: &PoolRecord, image: &str) -> Value {
         let mut properties = profile(&record.target_version, &record.pool.os_type, self.control_plane());
-        properties["latestNodeImageVersion"] = image.into();
+        properties.set_latest_node_image_version(image);
         json!({
             "id": format!("{}/agentPools/{}/upgradeProfiles/default", self.id(), record.pool.name),
             "name": "default",
@@ -183,8 +186,8 @@ fn upgrade(version: Version) -> Value {
 }
 
 /// A pool's versions: it can go as far as the control plane, one minor version at a time.
-fn profile(current: &str, os_type: &str, control_plane: Version) -> Value {
+fn profile(current: &str, os_type: &str, control_plane: Version) -> PoolUpgradeProfile {
     let upgrades = Version::parse(current).into_iter().flat_map(Version::upgrades);
     let upgrades: Vec<Value> = upgrades.filter(|next| *next <= control_plane).map(upgrade).collect();
-    json!({"kubernetesVersion": current, "osType": os_type, "upgrades": upgrades})
+    json!({"kubernetesVersion": current, "osType": os_type, "upgrades": upgrades}).into()
 }

@@ -1,50 +1,52 @@
 //! The identities around a cluster: Entra ID login, local accounts, the OIDC issuer, and its own managed identities.
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Cluster;
+use super::documents::{Envelope, ManagedClusterProperties, UserAssignedIdentity};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 
 impl Cluster {
     /// Whether users log in with tokens of the region's directory.
     pub(crate) fn has_entra(&self) -> bool {
-        *self.property(&["aadProfile", "managed"]) == true
+        self.properties.aad_profile().managed()
     }
 
     /// Whether role assignments grant access to its objects.
     pub(crate) fn has_azure_rbac(&self) -> bool {
-        self.has_entra() && *self.property(&["aadProfile", "enableAzureRBAC"]) == true
+        self.has_entra() && self.properties.aad_profile().enable_azure_rbac()
     }
 
     /// Ids of the groups whose members may do everything in it.
     pub(crate) fn admin_groups(&self) -> impl Iterator<Item = &str> {
-        self.property(&["aadProfile", "adminGroupObjectIDs"]).as_array().into_iter().flatten().filter_map(Value::as_str)
+        self.properties.aad_profile().admin_group_object_ids().iter()
     }
 
     /// Whether the administrator's certificate is given out.
     pub(crate) fn has_local_accounts(&self) -> bool {
-        matches!(self.property(&["disableLocalAccounts"]), Value::Null | Value::Bool(false))
+        matches!(self.properties.disable_local_accounts(), Value::Null | Value::Bool(false))
     }
 
     /// Whether the region publishes the keys of its service account tokens.
     pub(crate) fn has_issuer(&self) -> bool {
-        *self.property(&["oidcIssuerProfile", "enabled"]) == true
+        self.properties.oidc_issuer_profile().enabled()
     }
 
     /// The issuer of its service account tokens, if the region publishes their keys.
     pub(crate) fn issuer(&self) -> Option<&str> {
-        self.property(&["oidcIssuerProfile", "issuerURL"]).as_str().filter(|_| self.has_issuer())
+        self.properties.oidc_issuer_profile().issuer_url().filter(|_| self.has_issuer())
     }
 
     /// Whether labelled pods get a token that they can exchange for one of a managed identity.
     pub(crate) fn has_workload_identity(&self) -> bool {
-        self.has_issuer() && *self.property(&["securityProfile", "workloadIdentity", "enabled"]) == true
+        self.has_issuer() && self.properties.security_profile().workload_identity().enabled() == Some(true)
     }
 
     /// Object id of its system-assigned identity, if it has one.
     pub(crate) fn principal(&self) -> Option<String> {
-        let kind = self.envelope.get("identity")?["type"].as_str()?;
+        let kind = self.envelope.identity().r#type();
         kind.contains("SystemAssigned").then(|| guid(&format!("{}/identity", self.uid)))
     }
 
@@ -58,65 +60,74 @@ impl Cluster {
     }
 
     /// An identity that the service keeps in the node resource group. `owner` makes its ids differ from the others.
-    fn own_identity(&self, name: &str, owner: &str) -> Value {
+    fn own_identity(&self, name: &str, owner: &str) -> UserAssignedIdentity {
         let subscription = &self.subscription;
         let group = self.node_resource_group();
-        json!({
+        UserAssignedIdentity::from(json!({
             "resourceId": format!(
                 "/subscriptions/{subscription}/resourcegroups/{group}/providers/Microsoft.ManagedIdentity/userAssignedIdentities/{name}"
             ),
             "clientId": guid(&format!("{}/{owner}/client", self.uid)),
             "objectId": guid(&format!("{}/{owner}/object", self.uid)),
-        })
+        }))
     }
 
     /// The identity of its kubelets, unless `identityProfile` names another one.
-    pub(crate) fn default_kubelet_identity(&self) -> Value {
+    pub(super) fn default_kubelet_identity(&self) -> UserAssignedIdentity {
         self.own_identity(&format!("{}-agentpool", self.name), "kubelet")
     }
 
     /// The identities of its enabled add-ons, by the key of the add-on.
-    pub(crate) fn addon_identities(&self) -> Vec<(&str, Value)> {
-        let addons = self.property(&["addonProfiles"]).as_object().into_iter().flatten();
-        let identities = addons.filter_map(|(key, addon)| {
+    pub(super) fn addon_identities(&self) -> Vec<(&str, UserAssignedIdentity)> {
+        let identities = self.properties.addon_profiles().iter().filter_map(|(key, addon)| {
             let name = key.to_lowercase();
-            let has_one = addon["enabled"] == true && ["omsagent", "azurekeyvaultsecretsprovider"].contains(&&*name);
-            has_one.then(|| (key.as_str(), self.own_identity(&format!("{name}-{}", self.name), &name)))
+            let has_one = addon.enabled() && ["omsagent", "azurekeyvaultsecretsprovider"].contains(&&*name);
+            has_one.then(|| (key, self.own_identity(&format!("{name}-{}", self.name), &name)))
         });
         identities.collect()
     }
 
-    /// The identities that its VMs have: that of the kubelets, and those of the add-ons.
-    pub(crate) fn vm_identities(&self) -> Vec<Value> {
-        let chosen = Some(self.property(&["identityProfile", "kubeletidentity"]).clone()).filter(Value::is_object);
-        let kubelet = chosen.unwrap_or_else(|| self.default_kubelet_identity());
+    /// The identities of the add-ons, and that of the kubelets.
+    fn identities(&self, kubelet: UserAssignedIdentity) -> Vec<UserAssignedIdentity> {
         let addons = self.addon_identities().into_iter().map(|(_, identity)| identity);
         addons.chain(self.app_routing_identity()).chain([kubelet]).collect()
     }
 
+    /// The identities that the service keeps in the node resource group.
+    pub(crate) fn own_identities(&self) -> Vec<UserAssignedIdentity> {
+        self.identities(self.default_kubelet_identity())
+    }
+
+    /// The identities that its VMs have.
+    pub(crate) fn vm_identities(&self) -> Vec<Value> {
+        let chosen = self.properties.identity_profile().kubeletidentity();
+        let kubelet = if chosen.json().is_object() { chosen.clone() } else { self.default_kubelet_identity() };
+        self.identities(kubelet).into_iter().map(Value::from).collect()
+    }
+
     /// The identity of the application routing add-on, while that is on.
-    pub(crate) fn app_routing_identity(&self) -> Option<Value> {
+    pub(super) fn app_routing_identity(&self) -> Option<UserAssignedIdentity> {
         let name = format!("webapprouting-{}", self.name);
-        (!self.app_routing().is_null()).then(|| self.own_identity(&name, "webapprouting"))
+        self.app_routing().map(|_| self.own_identity(&name, "webapprouting"))
     }
 
     /// Id of the workspace that gets the logs of its containers and its inventory.
     pub(crate) fn insights_workspace(&self) -> Option<&str> {
-        let addons = self.property(&["addonProfiles"]).as_object().into_iter().flatten();
-        let agents = addons.filter(|(key, addon)| key.eq_ignore_ascii_case("omsagent") && addon["enabled"] == true);
-        let mut settings = agents.filter_map(|(_, addon)| addon["config"].as_object()).flatten();
-        let insights = self.property(&["azureMonitorProfile", "containerInsights"]);
+        let addons = self.properties.addon_profiles().iter();
+        let agents = addons.filter(|(key, addon)| key.eq_ignore_ascii_case("omsagent") && addon.enabled());
+        let mut settings = agents.flat_map(|(_, addon)| addon.config().iter());
+        let insights = self.properties.azure_monitor_profile().container_insights();
         match settings.find(|(key, _)| key.eq_ignore_ascii_case("logAnalyticsWorkspaceResourceID")) {
             Some((_, id)) => id.as_str(),
-            None => insights["logAnalyticsWorkspaceResourceId"].as_str().filter(|_| insights["enabled"] == true),
+            None => insights.log_analytics_workspace_resource_id().filter(|_| insights.enabled()),
         }
     }
 
     /// Checks these settings after a request. Combinations that an earlier release stored may stay.
     pub(super) fn take_identity(&mut self, before: Option<&Cluster>) -> ArmResult<()> {
         // Clients send the default identity back.
-        let kubelet = self.property(&["identityProfile", "kubeletidentity", "resourceId"]);
-        if kubelet.as_str().is_none_or(str::is_empty) || *kubelet == self.default_kubelet_identity()["resourceId"] {
+        let kubelet = self.properties.identity_profile().kubeletidentity().resource_id();
+        if kubelet.is_empty() || kubelet == self.default_kubelet_identity().resource_id() {
             self.properties.remove("identityProfile");
         }
         let stored = before.map(Cluster::missing_prerequisites).unwrap_or_default();
@@ -135,15 +146,14 @@ impl Cluster {
 
     /// Settings that are on, each with the setting that it needs and that is off.
     fn missing_prerequisites(&self) -> Vec<(&'static str, &'static str)> {
-        let is_on = |path: &[&str]| *self.property(path) == true;
         let of_entra = [
             ("disableLocalAccounts", !self.has_local_accounts()),
-            ("aadProfile.enableAzureRBAC", is_on(&["aadProfile", "enableAzureRBAC"])),
+            ("aadProfile.enableAzureRBAC", self.properties.aad_profile().enable_azure_rbac()),
             ("aadProfile.adminGroupObjectIDs", self.admin_groups().next().is_some()),
         ];
         let of_entra = of_entra.into_iter().filter(|(_, is_set)| *is_set && !self.has_entra());
         let mut missing: Vec<_> = of_entra.map(|(name, _)| (name, "aadProfile.managed")).collect();
-        if is_on(&["securityProfile", "workloadIdentity", "enabled"]) && !self.has_issuer() {
+        if self.properties.security_profile().workload_identity().enabled() == Some(true) && !self.has_issuer() {
             missing.push(("securityProfile.workloadIdentity.enabled", "oidcIssuerProfile.enabled"));
         }
         missing

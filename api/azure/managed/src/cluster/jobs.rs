@@ -2,9 +2,8 @@
 
 use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
+use kelson_objects::batch::{CronJob, Job};
 use kelson_wire::kube::{Gvr, ListParams, timestamp};
-use serde::Deserialize;
-use serde_json::Value;
 
 use super::kubernetes::{Kubernetes, failed};
 use crate::error::ArmResult;
@@ -13,47 +12,40 @@ const CRON_JOBS: Gvr = Gvr { group: "batch", version: "v1", resource: "cronjobs"
 /// Time for which a missed run counts as about to start, in seconds. After that its controller has left it out.
 const LATE: i64 = 60;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Job {
-    status: JobStatus,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct JobStatus {
-    active: u32,
-}
-
 impl Kubernetes {
     /// Whether a Job has pods that are not finished.
     pub(crate) async fn has_active_job(&self) -> ArmResult<bool> {
         let jobs = self.client.list::<Job>(&Gvr::JOBS, "", &ListParams::default()).await.map_err(failed)?;
-        Ok(jobs.items.iter().any(|job| job.status.active > 0))
+        Ok(jobs.items.iter().any(|job| job.status().active() > 0))
     }
 
     /// The first run of a CronJob that has not started yet. Times are seconds since 1970.
     pub(crate) async fn next_cron_run(&self, now: i64) -> ArmResult<Option<i64>> {
-        let all = self.client.list::<Value>(&CRON_JOBS, "", &ListParams::default()).await.map_err(failed)?;
+        let all = self.client.list::<CronJob>(&CRON_JOBS, "", &ListParams::default()).await.map_err(failed)?;
         Ok(all.items.iter().filter_map(|cron_job| next_run(cron_job, now)).min())
     }
 }
 
-fn next_run(cron_job: &Value, now: i64) -> Option<i64> {
-    let spec = &cron_job["spec"];
-    let text = spec["schedule"].as_str().filter(|_| spec["suspend"] != true)?.trim();
+fn next_run(cron_job: &CronJob, now: i64) -> Option<i64> {
+    let spec = cron_job.spec();
+    if spec.suspend() == Some(true) {
+        return None;
+    }
+
+    let text = spec.schedule().trim();
     let own_zone = text.strip_prefix("CRON_TZ=").or(text.strip_prefix("TZ=")).and_then(|rest| rest.split_once(' '));
-    let (zone, text) = own_zone.unwrap_or((spec["timeZone"].as_str().unwrap_or("UTC"), text));
+    let (zone, text) = own_zone.unwrap_or((spec.time_zone().unwrap_or("UTC"), text));
     let zone = zone.parse::<Tz>().ok()?;
     let schedule = CronSchedule::parse(text.trim()).ok()?;
-    let last = cron_job["status"]["lastScheduleTime"].as_str().or(cron_job["metadata"]["creationTimestamp"].as_str());
+
+    let last = cron_job.status().last_schedule_time().or(cron_job.metadata().creation_timestamp());
     let last = last.and_then(timestamp::parse).map_or(now, |last| timestamp::to_unix(last).0);
     schedule.next(last, zone).filter(|next| *next >= now - LATE).or_else(|| schedule.next(now - LATE, zone))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -61,7 +53,7 @@ mod tests {
     fn the_next_run_follows_the_last_one_in_the_zone_of_the_cron_job() {
         const HOUR: i64 = 3600;
         let next = |spec: Value, now| {
-            next_run(&json!({"spec": spec, "status": {"lastScheduleTime": "1970-01-01T01:00:00Z"}}), now)
+            next_run(&json!({"spec": spec, "status": {"lastScheduleTime": "1970-01-01T01:00:00Z"}}).into(), now)
         };
         let hourly = json!({"schedule": "0 * * * *"});
         assert_eq!(next(hourly.clone(), HOUR + 1), Some(2 * HOUR), "the last run is done");

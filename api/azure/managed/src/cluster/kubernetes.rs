@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
+use kelson_objects::core::{self, Pod};
+use kelson_objects::meta::OwnerReference;
 use kelson_wire::kube::{
     ApiError, BoxError, Client, Gvr, Https, Kubeconfig, ListParams, ObjectMeta, PatchKind, Transport,
 };
@@ -80,27 +84,21 @@ impl Node {
     }
 }
 
-/// A pod on a node that is about to go.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Pod {
+/// An item of a list of a whole cluster, whose objects could take gigabytes as trees.
+#[derive(Deserialize)]
+pub(crate) struct MetadataOnly {
     pub metadata: ObjectMeta,
-    status: PodStatus,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct PodStatus {
-    phase: String,
+/// Whether a pod keeps its node busy: pods of daemon sets and mirror pods go with the node.
+pub(super) fn must_leave(pod: &Pod) -> bool {
+    let is_daemon = controller(pod).is_some_and(|owner| owner.kind() == "DaemonSet");
+    let is_mirror = pod.metadata().annotations().contains_key("kubernetes.io/config.mirror");
+    !is_daemon && !is_mirror && !["Succeeded", "Failed"].contains(&pod.status().phase())
 }
 
-impl Pod {
-    /// Whether the pod keeps its node busy: pods of daemon sets and mirror pods go with the node.
-    pub fn must_leave(&self) -> bool {
-        let is_daemon = self.metadata.controller().is_some_and(|owner| owner.kind == "DaemonSet");
-        let is_mirror = self.metadata.annotations.contains_key("kubernetes.io/config.mirror");
-        !is_daemon && !is_mirror && !["Succeeded", "Failed"].contains(&self.status.phase.as_str())
-    }
+fn controller(pod: &Pod) -> Option<&OwnerReference> {
+    pod.metadata().owner_references().iter().find(|owner| owner.controller() == Some(true))
 }
 
 /// What remains on a node after a round of evictions.
@@ -118,6 +116,14 @@ pub struct Refused(Arc<Mutex<HashSet<String>>>);
 
 pub(crate) fn failed(error: ApiError) -> ArmError {
     ArmError::internal(format!("the cluster's API server: {error}"))
+}
+
+/// The outcome of a request for an object that may be gone.
+pub(crate) fn unless_absent<T>(result: Result<T, ApiError>) -> ArmResult<()> {
+    match result {
+        Err(error) if !error.is_not_found() => Err(failed(error)),
+        _ => Ok(()),
+    }
 }
 
 impl Kubernetes {
@@ -197,45 +203,36 @@ impl Kubernetes {
 
     /// Sets and removes taints by key and effect. Those that other clients set meanwhile stay, with their times.
     pub(super) async fn change_taints(&self, node: &str, set: &[NodeTaint], removed: &[NodeTaint]) -> ArmResult<()> {
-        let is_named = |taint: &Value| {
-            set.iter().chain(removed).any(|other| taint["key"] == other.key && taint["effect"] == other.effect)
+        let is_named = |taint: &core::Taint| {
+            set.iter().chain(removed).any(|other| taint.key() == other.key && taint.effect() == other.effect)
         };
         for _ in 0..TAINT_ATTEMPTS {
             let changed = async {
-                let found: Value = self.client.get(&Gvr::NODES, "", node).await?;
-                let kept = found["spec"]["taints"].as_array().into_iter().flatten().filter(|taint| !is_named(taint));
-                let taints: Vec<Value> = kept.cloned().chain(set.iter().map(|taint| json!(taint))).collect();
-                let version = &found["metadata"]["resourceVersion"];
+                let found: core::Node = self.client.get(&Gvr::NODES, "", node).await?;
+                let kept = found.spec().taints().iter().filter(|taint| !is_named(taint)).map(|taint| json!(taint));
+                let taints: Vec<Value> = kept.chain(set.iter().map(|taint| json!(taint))).collect();
+                let version = found.metadata().resource_version();
                 let patch = json!({"metadata": {"resourceVersion": version}, "spec": {"taints": taints}});
                 self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, &patch).await
             };
             match changed.await {
                 Err(error) if error.is_conflict() => {}
-                Err(error) if !error.is_not_found() => return Err(failed(error)),
-                _ => return Ok(()),
+                result => return unless_absent(result),
             }
         }
         Err(ArmError::internal(format!("node {node} keeps changing")))
     }
 
     async fn patch(&self, node: &str, patch: &Value) -> ArmResult<()> {
-        let patched = self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, patch).await;
-        match patched {
-            Err(error) if !error.is_not_found() => Err(failed(error)),
-            _ => Ok(()),
-        }
+        unless_absent(self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, patch).await)
     }
 
     /// Does the same on several nodes, [`CONCURRENCY`] at a time.
-    pub(super) async fn on_each<T, F>(
+    pub(super) async fn on_each<T: Send + 'static>(
         &self,
         nodes: &[String],
-        act: impl Fn(Kubernetes, String) -> F + Send,
-    ) -> ArmResult<Vec<(String, T)>>
-    where
-        T: Send + 'static,
-        F: Future<Output = ArmResult<(String, T)>> + Send + 'static,
-    {
+        act: &(dyn Fn(Kubernetes, String) -> BoxFuture<'static, ArmResult<T>> + Sync),
+    ) -> ArmResult<Vec<T>> {
         let mut results = Vec::new();
         for some in nodes.chunks(CONCURRENCY) {
             let mut running = JoinSet::new();
@@ -252,19 +249,16 @@ impl Kubernetes {
     /// Removes the pods and the Node objects of VMs that are gone.
     pub async fn delete_nodes(&self, nodes: &[String]) -> ArmResult<()> {
         let delete = |kubernetes: Kubernetes, node: String| async move {
-            kubernetes.delete_node(&node).await?;
-            Ok((node, ()))
+            kubernetes.delete_pods_on(&node, |_| true).await?;
+            unless_absent(kubernetes.client.delete(&Gvr::NODES, "", &node, &json!({})).await)
         };
-        self.on_each(nodes, delete).await.map(drop)
+        self.on_each(nodes, &|kubernetes, node| delete(kubernetes, node).boxed()).await.map(drop)
     }
 
     /// Cordons several nodes.
     pub async fn cordon_all(&self, nodes: &[String]) -> ArmResult<()> {
-        let cordon = |kubernetes: Kubernetes, node: String| async move {
-            kubernetes.cordon(&node, true).await?;
-            Ok((node, ()))
-        };
-        self.on_each(nodes, cordon).await.map(drop)
+        let cordon = |kubernetes: Kubernetes, node: String| async move { kubernetes.cordon(&node, true).await };
+        self.on_each(nodes, &|kubernetes, node| cordon(kubernetes, node).boxed()).await.map(drop)
     }
 
     /// Evicts the pods of several nodes, as far as disruption budgets allow. `round` counts the calls for these nodes.
@@ -277,29 +271,24 @@ impl Kubernetes {
                 Ok((node, remaining))
             }
         };
-        self.on_each(nodes, evict).await
+        self.on_each(nodes, &|kubernetes, node| evict(kubernetes, node).boxed()).await
     }
 
     /// Deletes a pod without waiting for its kubelet.
-    pub(super) async fn delete_pod(&self, pod: &ObjectMeta) -> ArmResult<()> {
+    pub(super) async fn delete_pod(&self, namespace: &str, name: &str) -> ArmResult<()> {
         let now = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0});
-        match self.client.delete(&Gvr::PODS, &pod.namespace, &pod.name, &now).await {
-            Err(error) if !error.is_not_found() => Err(failed(error)),
-            _ => Ok(()),
-        }
+        unless_absent(self.client.delete(&Gvr::PODS, namespace, name, &now).await)
     }
 
-    async fn delete_node(&self, node: &str) -> ArmResult<()> {
-        for pod in self.pods_on(node).await? {
-            self.delete_pod(&pod.metadata).await?;
+    /// Deletes the pods of a node that `goes` chooses.
+    pub(super) async fn delete_pods_on(&self, node: &str, goes: fn(&Pod) -> bool) -> ArmResult<()> {
+        for pod in self.pods_on(node).await?.into_iter().filter(goes) {
+            self.delete_pod(pod.metadata().namespace(), pod.metadata().name()).await?;
         }
-        match self.client.delete(&Gvr::NODES, "", node, &json!({})).await {
-            Err(error) if !error.is_not_found() => Err(failed(error)),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
-    pub(super) async fn pods_on(&self, node: &str) -> ArmResult<Vec<Pod>> {
+    async fn pods_on(&self, node: &str) -> ArmResult<Vec<Pod>> {
         let params = ListParams { field_selector: format!("spec.nodeName={node}"), ..ListParams::default() };
         Ok(self.client.list::<Pod>(&Gvr::PODS, "", &params).await.map_err(failed)?.items)
     }
@@ -311,31 +300,31 @@ impl Kubernetes {
     /// another pod, because a budget may be for one of them alone.
     pub async fn evict_all(&self, node: &str, round: usize, refused: &Refused) -> ArmResult<Remaining> {
         let mut pods = self.pods_on(node).await?;
-        pods.retain(Pod::must_leave);
+        pods.retain(must_leave);
         let first = round.checked_rem(pods.len()).unwrap_or(0);
         pods.rotate_left(first);
         let mut remaining = Remaining::default();
         for pod in &pods {
-            let namespace = &*pod.metadata.namespace;
-            let name = &*pod.metadata.name;
-            if pod.metadata.is_terminating() {
+            let namespace = pod.metadata().namespace();
+            let name = pod.metadata().name();
+            if pod.metadata().deletion_timestamp().is_some() {
                 remaining.leaving += 1;
                 continue;
             }
-            let owner = pod.metadata.controller().map(|owner| owner.uid.to_string());
+            let owner = controller(pod).map(|owner| owner.uid().to_owned());
             if owner.as_ref().is_some_and(|owner| refused.0.lock().contains(owner)) {
-                remaining.blocked.push(pod.metadata.key());
+                remaining.blocked.push(format!("{namespace}/{name}"));
                 continue;
             }
             let eviction = json!({
                 "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": namespace},
                 // Only the pod that was seen: a new one of the same name may run elsewhere.
-                "deleteOptions": {"preconditions": {"uid": &*pod.metadata.uid}},
+                "deleteOptions": {"preconditions": {"uid": pod.metadata().uid()}},
             });
             match self.client.create_sub::<IgnoredAny>(&Gvr::PODS, namespace, name, "eviction", &eviction).await {
                 Ok(_) => remaining.leaving += 1,
                 Err(ApiError::Status { code: 429, .. }) => {
-                    remaining.blocked.push(pod.metadata.key());
+                    remaining.blocked.push(format!("{namespace}/{name}"));
                     refused.0.lock().extend(owner);
                 }
                 // The namespace controller deletes the pod.

@@ -1,7 +1,9 @@
 //! Applies a request to a cluster: defaults, validation, and the merge with the stored record.
 
+use kelson_objects::Object;
 use serde_json::{Map, Value, json};
 
+use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties};
 use super::version::Version;
 use super::{Cluster, Rotations, automatic};
 use crate::catalogue::{Catalogue, normalize_region};
@@ -53,8 +55,8 @@ impl Cluster {
             Some(before) => before.clone(),
             None => Cluster::new(request, location.as_deref().unwrap_or(request.location))?,
         };
-        if before.is_none() && body.get("sku").is_some_and(|sku| sku["name"] == "Automatic") {
-            cluster.envelope["sku"]["tier"] = "Standard".into();
+        if before.is_none() && body.sku().name() == "Automatic" {
+            cluster.envelope.sku_mut().set_tier("Standard");
             automatic::complete_request(&mut properties);
         }
         cluster.take_envelope(body, location.as_deref())?;
@@ -98,19 +100,17 @@ impl Cluster {
 
     /// The upgrade channel `node-image` sets the channel of the nodes' OS, and keeps requests from changing it.
     fn take_upgrade_channels(&mut self, before: Option<&Cluster>, request: &Map<String, Value>) -> ArmResult<()> {
-        const PROFILE: &str = "autoUpgradeProfile";
-        const OS_CHANNEL: &str = "nodeOSUpgradeChannel";
-        if *self.property(&[PROFILE, "upgradeChannel"]) != "node-image" {
+        if self.properties.auto_upgrade_profile().upgrade_channel() != "node-image" {
             return Ok(());
         }
 
-        let stored = before.and_then(|before| before.property(&[PROFILE, OS_CHANNEL]).as_str());
-        let asked = request.get(PROFILE).and_then(|profile| profile[OS_CHANNEL].as_str());
+        let stored = before.and_then(|before| before.properties.auto_upgrade_profile().node_os_upgrade_channel());
+        let asked = request.auto_upgrade_profile().node_os_upgrade_channel();
         if asked.is_some_and(|asked| asked != "NodeImage" && Some(asked) != stored) {
-            let message = format!("{OS_CHANNEL} must be NodeImage while upgradeChannel is node-image.");
-            return Err(ArmError::parameter(&format!("{PROFILE}.{OS_CHANNEL}"), message));
+            let message = "nodeOSUpgradeChannel must be NodeImage while upgradeChannel is node-image.";
+            return Err(ArmError::parameter("autoUpgradeProfile.nodeOSUpgradeChannel", message));
         }
-        self.properties[PROFILE][OS_CHANNEL] = "NodeImage".into();
+        self.properties.auto_upgrade_profile_mut().set_node_os_upgrade_channel("NodeImage");
         Ok(())
     }
 
@@ -230,12 +230,12 @@ impl Cluster {
     ) -> ArmResult<()> {
         let requested = match requested {
             None | Some(Value::Null) => &[][..],
-            Some(Value::Array(pools)) => pools,
+            Some(Value::Array(pools)) => AgentPoolProfile::of_slice(pools),
             Some(_) => return Err(ArmError::parameter("agentPoolProfiles", "agentPoolProfiles must be a list.")),
         };
         self.check_pool_versions(requested)?;
         for pool in requested {
-            let (Some(properties), Some(name)) = (pool.as_object(), pool["name"].as_str()) else {
+            let (Some(properties), Some(name)) = (pool.json().as_object(), pool.name()) else {
                 return Err(ArmError::parameter("agentPoolProfile.name", "Each agent pool needs a name."));
             };
             self.check_user_pool(name)?;
@@ -254,11 +254,10 @@ impl Cluster {
     }
 
     /// Versions of existing pools are all unchanged, or all those of the control plane.
-    fn check_pool_versions(&self, requested: &[Value]) -> ArmResult<()> {
+    fn check_pool_versions(&self, requested: &[AgentPoolProfile]) -> ArmResult<()> {
         let known = requested.iter().filter_map(|pool| {
-            let record = self.pool(pool["name"].as_str()?)?;
-            let asked = pool["orchestratorVersion"].as_str().unwrap_or_default();
-            Some((Version::parse(&record.target_version)?, asked))
+            let record = self.pool(pool.name()?)?;
+            Some((Version::parse(&record.target_version)?, pool.orchestrator_version()))
         });
         let known: Vec<(Version, &str)> = known.collect();
         let unchanged = known.iter().all(|(current, asked)| current.satisfies(asked));

@@ -1,7 +1,9 @@
 //! Applies a request to one pool of a cluster.
 
+use kelson_objects::Object;
 use serde_json::{Map, Value, json};
 
+use super::documents::VirtualMachinesProfile;
 use super::version::Version;
 use super::{Cluster, restrictions};
 use crate::catalogue::{Catalogue, default_max_pods};
@@ -44,11 +46,11 @@ impl Cluster {
         if let Some(earlier) = earlier {
             pool::check_change(earlier, &pool)?;
         }
-        let text = |name: &str| self.property(&["networkProfile", name]).as_str().unwrap_or_default();
+        let network = self.network();
         let around = Surroundings {
             catalogue,
             location: &self.location,
-            default_max_pods: default_max_pods(text("networkPlugin"), text("networkPluginMode")),
+            default_max_pods: default_max_pods(network.network_plugin(), network.network_plugin_mode()),
             control_plane: self.control_plane(),
         };
         pool::complete(&mut pool, &around)?;
@@ -69,9 +71,12 @@ impl Cluster {
             Some(record) => {
                 // Another version or operating system comes with the newest image.
                 if target_version != record.target_version || newest != pool::latest_image(&record.pool, now) {
-                    (record.target_image, record.paused) = (newest, false);
+                    record.target_image = newest;
+                    record.paused = false;
                 }
-                (record.pool, record.target_version, record.unset_settings) = (pool, target_version, unset_settings);
+                record.pool = pool;
+                record.target_version = target_version;
+                record.unset_settings = unset_settings;
             }
             None if is_full => {
                 let message = format!("A cluster has at most {MAX_POOLS} agent pools.");
@@ -118,20 +123,20 @@ fn take_upgrade_settings(request: &mut Map<String, Value>, before: Option<&PoolR
 /// Turns the profile of a pool of the type `VirtualMachines` into its size and count. A profile that repeats the
 /// present state leaves the decision to `count`.
 fn take_machine_profile(request: &mut Map<String, Value>, before: Option<&Pool>) -> ArmResult<()> {
-    let scale = request.get(PROFILE).map_or(&Value::Null, |profile| &profile["scale"]);
+    let scale = VirtualMachinesProfile::of(request.get(PROFILE).unwrap_or(&Value::Null)).scale();
     // The property table refuses this.
-    if scale["autoscale"].as_array().is_some_and(|profiles| !profiles.is_empty()) {
+    if !scale.autoscale().is_empty() {
         return Ok(());
     }
-    let manual = scale["manual"].as_array().cloned().unwrap_or_default();
+    let manual = scale.manual().clone();
     request.remove(PROFILE);
     let kind = request.get("type").and_then(Value::as_str).or(before.map(|pool| pool.r#type.as_str()));
-    match &manual[..] {
+    match manual.as_slice() {
         [] => Ok(()),
         [one] if kind == Some("VirtualMachines") => {
-            if !before.is_some_and(|pool| one["count"] == pool.count && one["size"] == pool.vm_size.as_str()) {
-                request.insert("vmSize".into(), one["size"].clone());
-                request.extend(one.get("count").map(|count| ("count".into(), count.clone())));
+            if !before.is_some_and(|pool| *one.count() == pool.count && one.size() == pool.vm_size.as_str()) {
+                request.insert("vmSize".into(), one.size().clone());
+                request.extend(one.count().present().map(|count| ("count".into(), count.clone())));
             }
             Ok(())
         }

@@ -7,6 +7,7 @@ pub(crate) mod app_routing;
 mod automatic;
 mod autoscaler_settings;
 mod document;
+pub(crate) mod documents;
 pub(crate) mod events;
 mod extensions;
 mod identity;
@@ -19,7 +20,7 @@ pub mod network;
 mod network_policy;
 pub(crate) mod node_guard;
 mod outbound;
-mod power;
+pub(crate) mod power;
 mod private_access;
 pub(crate) mod real_vms;
 mod restrictions;
@@ -32,16 +33,18 @@ use serde_json::{Map, Value};
 
 use crate::catalogue::Catalogue;
 use crate::pool::{Pool, PoolOwner, PoolRecord};
+use documents::Envelope;
 use version::Version;
 
 pub use crate::guid::guid;
 pub use access::AuthorizedRanges;
+pub(crate) use access::invalid_access;
 pub use addons::PROVISIONERS;
 pub use extensions::{Asleep, Extensions, PrivateAddress};
 pub(crate) use kubeconfig::entra_kubeconfig;
 pub use kubeconfig::kubeconfig;
 pub use merge::ClusterRequest;
-pub(crate) use private_access::{PrivateZone, invalid_access};
+pub(crate) use private_access::PrivateZone;
 pub use secrets_store::SECRETS_STORE_DRIVER;
 
 /// Members of the control plane in the paid tiers: one of them may fail.
@@ -109,12 +112,6 @@ impl Cluster {
         format!("{}/{}", self.group, self.name).to_lowercase()
     }
 
-    /// A property by its keys; null if it is not set.
-    pub(crate) fn property(&self, path: &[&str]) -> &Value {
-        let first = path.first().and_then(|key| self.properties.get(*key)).unwrap_or(&Value::Null);
-        path.iter().skip(1).fold(first, |value, key| &value[*key])
-    }
-
     /// Ids of the operations in progress: its own one, or those of its pools.
     pub(crate) fn operations(&self) -> impl Iterator<Item = &String> {
         self.operation.iter().chain(self.pools.iter().filter_map(|record| record.operation.as_ref()))
@@ -132,7 +129,7 @@ impl Cluster {
 
     /// `Free`, `Standard` or `Premium`.
     pub fn tier(&self) -> &str {
-        self.envelope.get("sku").and_then(|sku| sku["tier"].as_str()).unwrap_or("Free")
+        self.envelope.sku().tier().unwrap_or("Free")
     }
 
     /// Members of the control plane.

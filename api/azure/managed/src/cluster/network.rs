@@ -3,9 +3,11 @@
 use std::net::Ipv4Addr;
 
 use kelson_common::cidr::Ipv4Net;
-use serde_json::json;
+use kelson_objects::Object;
+use serde_json::{Value, json};
 
 use super::Cluster;
+use super::documents::{ManagedClusterProperties, NetworkProfile};
 use crate::error::{ArmError, ArmResult};
 use crate::ipv4_range;
 
@@ -35,28 +37,42 @@ fn invalid(name: &str, given: &str, why: &str) -> ArmError {
 }
 
 impl Cluster {
-    fn network(&self, name: &str) -> &str {
-        self.properties.get(PROFILE).and_then(|profile| profile[name].as_str()).unwrap_or_default()
+    pub(crate) fn network(&self) -> &NetworkProfile {
+        self.properties.network_profile()
+    }
+
+    /// One of the [`FIXED`] settings.
+    fn fixed(&self, name: &str) -> &str {
+        self.network().json()[name].as_str().unwrap_or_default()
+    }
+
+    fn set_fixed(&mut self, name: &str, value: Value) {
+        self.properties.network_profile_mut().json_mut()[name] = value;
+    }
+
+    /// The network plugin and its mode.
+    fn plugin(&self) -> (&str, &str) {
+        (self.network().network_plugin(), self.network().network_plugin_mode())
     }
 
     /// Range of the cluster's Services.
     pub fn service_cidr(&self) -> &str {
-        self.network("serviceCidr")
+        self.network().service_cidr()
     }
 
     /// Range of its pods.
     pub fn pod_cidr(&self) -> &str {
-        Some(self.network("podCidr")).filter(|range| !range.is_empty()).unwrap_or(PODS)
+        Some(self.network().pod_cidr()).filter(|range| !range.is_empty()).unwrap_or(PODS)
     }
 
     /// Whether its nodes come with a network plugin. Otherwise they are not ready until the user installs one.
     pub(crate) fn has_network_plugin(&self) -> bool {
-        self.network("networkPlugin") != "none"
+        self.network().network_plugin() != "none"
     }
 
     /// Refuses more nodes than `podCidr` has ranges for, in the networks that give each node a /24 of it.
     pub(super) fn check_pod_ranges(&self) -> ArmResult<()> {
-        let has_ranges = self.network("networkPlugin") == "kubenet" || self.network("networkPluginMode") == "overlay";
+        let has_ranges = matches!(self.plugin(), ("kubenet", _) | (_, "overlay"));
         let Some(pods) = subnet(self.pod_cidr()).filter(|_| has_ranges) else { return Ok(()) };
 
         let ranges = 1_u32 << 24_u8.saturating_sub(pods.prefix_len());
@@ -73,9 +89,8 @@ impl Cluster {
 
     /// Checks the plugin and its mode if a request has changed them. A cluster can only move to Azure CNI Overlay.
     fn check_plugin(&self, before: Option<&Cluster>) -> ArmResult<()> {
-        let [plugin, mode] = ["networkPlugin", "networkPluginMode"].map(|name| self.network(name));
-        if before.is_some_and(|one| one.network("networkPlugin") == plugin && one.network("networkPluginMode") == mode)
-        {
+        let (plugin, mode) = self.plugin();
+        if before.is_some_and(|before| before.plugin() == (plugin, mode)) {
             return Ok(());
         }
 
@@ -92,34 +107,29 @@ impl Cluster {
         Ok(())
     }
 
-    /// Address of its DNS Service.
-    pub(super) fn dns_address(&self) -> &str {
-        self.network("dnsServiceIP")
-    }
-
     /// Checks the ranges after a request, and completes them.
     pub(super) fn take_network(&mut self, before: Option<&Cluster>) -> ArmResult<()> {
-        if !self.properties[PROFILE].is_object() {
+        if !self.network().json().is_object() {
             return Err(ArmError::parameter(PROFILE, format!("The {PROFILE} is not a JSON object.")));
         }
         // The overlay is the default only together with the plugin.
-        if self.network("networkPlugin").is_empty() {
-            self.properties[PROFILE]["networkPlugin"] = "azure".into();
-            self.properties[PROFILE]["networkPluginMode"] = "overlay".into();
+        if self.network().network_plugin().is_empty() {
+            self.properties.network_profile_mut().set_network_plugin("azure");
+            self.properties.network_profile_mut().set_network_plugin_mode("overlay");
         }
         self.check_plugin(before)?;
-        let is_flat = self.network("networkPlugin") == "azure" && self.network("networkPluginMode").is_empty();
+        let is_flat = self.plugin() == ("azure", "");
         for (name, default) in FIXED {
             self.take_range_list(name, before)?;
             // Pods of a flat network are in the subnet of the nodes: Terraform refuses such a cluster with a podCidr.
             let default = if is_flat && name == "podCidr" { "" } else { default };
-            let value = before.map_or(default, |before| before.network(name));
-            if self.network(name).is_empty() && !value.is_empty() {
-                self.properties[PROFILE][name] = value.into();
+            let value = before.map_or(default, |before| before.fixed(name));
+            if self.fixed(name).is_empty() && !value.is_empty() {
+                self.set_fixed(name, value.into());
             }
         }
         if let Some(before) = before {
-            let changed = FIXED.iter().find(|(name, _)| self.network(name) != before.network(name));
+            let changed = FIXED.iter().find(|(name, _)| self.fixed(name) != before.fixed(name));
             return changed.map_or(Ok(()), |(name, _)| {
                 let message = format!("Changing property '{PROFILE}.{name}' is not allowed.");
                 Err(ArmError {
@@ -142,11 +152,11 @@ impl Cluster {
         if services.contains(&pods) || pods.contains(&services) {
             return Err(invalid("podCidr", self.pod_cidr(), "it overlaps with serviceCidr"));
         }
-        if self.network("dnsServiceIP").is_empty() {
+        if self.network().dns_service_ip().is_empty() {
             let dns = Ipv4Addr::from_bits(services.addr().to_bits() + DNS);
-            self.properties[PROFILE]["dnsServiceIP"] = dns.to_string().into();
+            self.properties.network_profile_mut().set_dns_service_ip(dns.to_string());
         }
-        let dns = self.network("dnsServiceIP");
+        let dns = self.network().dns_service_ip();
         let is_inside =
             |address: &Ipv4Addr| services.contains(address) && address.to_bits() > services.addr().to_bits() + 1;
         if !dns.parse().is_ok_and(|address| is_inside(&address)) {
@@ -157,8 +167,8 @@ impl Cluster {
             ));
         }
         for name in ["serviceCidr", "podCidr"] {
-            if !self.network(name).is_empty() {
-                self.properties[PROFILE][format!("{name}s")] = json!([self.network(name)]);
+            if !self.fixed(name).is_empty() {
+                self.set_fixed(&format!("{name}s"), json!([self.fixed(name)]));
             }
         }
         Ok(())
@@ -167,14 +177,14 @@ impl Cluster {
     /// Takes a range from its list form, such as `serviceCidrs`, if a request has changed that.
     fn take_range_list(&mut self, name: &str, before: Option<&Cluster>) -> ArmResult<()> {
         let plural = format!("{name}s");
-        let list = self.property(&[PROFILE, &plural]).clone();
-        if before.is_some_and(|before| *before.property(&[PROFILE, &plural]) == list) {
+        let list = self.network().json()[&plural].clone();
+        if before.is_some_and(|before| before.network().json()[&plural] == list) {
             return Ok(());
         }
         match list.as_array().map(Vec::as_slice) {
             None | Some([]) => {}
-            Some([one]) if self.network(name).is_empty() || *one == self.network(name) => {
-                self.properties[PROFILE][name] = one.clone();
+            Some([one]) if self.fixed(name).is_empty() || *one == self.fixed(name) => {
+                self.set_fixed(name, one.clone());
             }
             Some(_) => return Err(invalid(&plural, &list.to_string(), &format!("it must hold only the {name}"))),
         }

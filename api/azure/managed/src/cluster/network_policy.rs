@@ -11,8 +11,8 @@ const TARGET: &str = "networkProfile.networkPolicy";
 impl Cluster {
     /// `azure` or `calico`; empty if its nodes filter no traffic.
     pub(crate) fn network_policy(&self) -> &str {
-        let engine = self.property(&["networkProfile", "networkPolicy"]).as_str();
-        engine.filter(|engine| ["azure", "calico"].contains(engine)).unwrap_or_default()
+        let engine = self.network().network_policy();
+        if ["azure", "calico"].contains(&engine) { engine } else { "" }
     }
 
     /// Checks the setting if a request has changed it.
@@ -22,7 +22,7 @@ impl Cluster {
         if old == new {
             return Ok(());
         }
-        let plugin = self.property(&["networkProfile", "networkPlugin"]).as_str().unwrap_or_default();
+        let plugin = self.network().network_plugin();
         let real = before.into_iter().flat_map(Cluster::live_pools).filter(|record| record.is_real);
         let mut tags = real.flat_map(|record| record.pool.tags.keys());
         let why = match (new, plugin) {

@@ -1,8 +1,10 @@
 //! The outbound addresses of a cluster, which users put into the allow lists of other services.
 
+use kelson_objects::Object;
 use serde_json::{Map, Value, json};
 
 use super::Cluster;
+use super::documents::{ManagedOutboundIps, OutboundProfile};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 
@@ -23,9 +25,9 @@ const NAT_GATEWAY: Egress = Egress { profile: "natGatewayProfile", managed: "man
 impl Cluster {
     /// `None` where the way out is a resource of the user.
     fn egress(&self) -> Option<Egress> {
-        match self.property(&[NETWORK, "outboundType"]).as_str() {
-            Some("loadBalancer") => Some(LOAD_BALANCER),
-            Some("managedNATGateway" | "managedNATGatewayV2") => Some(NAT_GATEWAY),
+        match self.network().outbound_type() {
+            "loadBalancer" => Some(LOAD_BALANCER),
+            "managedNATGateway" | "managedNATGatewayV2" => Some(NAT_GATEWAY),
             _ => None,
         }
     }
@@ -46,11 +48,15 @@ impl Cluster {
     /// Ids of the outbound addresses and prefixes that the user has chosen.
     pub(crate) fn chosen_outbound_addresses(&self) -> Vec<&str> {
         let Some(egress) = self.egress() else { return Vec::new() };
-        let profile = self.property(&[NETWORK, egress.profile]);
-        let lists = [&profile["outboundIPs"]["publicIPs"], &profile["outboundIPPrefixes"]["publicIPPrefixes"]];
+        let profile = OutboundProfile::of(&self.network().json()[egress.profile]);
+        let items =
+            profile.outbound_ips().public_ips().iter().chain(profile.outbound_ip_prefixes().public_ip_prefixes());
         // A load balancer has objects here, and a NAT gateway has texts.
-        let items = lists.into_iter().filter_map(Value::as_array).flatten();
-        items.filter_map(|item| item.as_str().or(item["id"].as_str())).collect()
+        items.filter_map(|item| item.json().as_str().or(item.id())).collect()
+    }
+
+    fn managed_count(&self, egress: &Egress) -> &Value {
+        ManagedOutboundIps::of(&self.network().json()[egress.profile][egress.managed]).count()
     }
 
     /// Ids of the outbound addresses that the service keeps for it. A higher count keeps the earlier ones.
@@ -58,7 +64,7 @@ impl Cluster {
         let Some(egress) = self.egress().filter(|_| self.chosen_outbound_addresses().is_empty()) else {
             return Vec::new();
         };
-        let count = self.property(&[NETWORK, egress.profile, egress.managed, "count"]).as_u64().unwrap_or(1);
+        let count = self.managed_count(&egress).as_u64().unwrap_or(1);
         let name = |number: u64| guid(&format!("{}/{}/{number}", self.uid, egress.profile));
         (0..count.clamp(1, egress.limit)).map(|at| self.network_resource("publicIPAddresses", &name(at))).collect()
     }
@@ -87,16 +93,15 @@ impl Cluster {
 
     /// Checks the counts that a request has changed. Terraform sends 0 for a count that is not set.
     pub(super) fn take_outbound(&mut self, before: Option<&Cluster>) -> ArmResult<()> {
-        for Egress { profile, managed, limit } in [LOAD_BALANCER, NAT_GATEWAY] {
+        for egress @ Egress { profile, managed, limit } in [LOAD_BALANCER, NAT_GATEWAY] {
             // A document that comes back has an empty profile where it had only the effective addresses.
             if let Some(Value::Object(network)) = self.properties.get_mut(NETWORK) {
                 network.retain(|key, value| key != profile || *value != json!({}));
             }
-            let path = [NETWORK, profile, managed, "count"];
-            let count = self.property(&path);
+            let count = self.managed_count(&egress);
             let is_valid = count.is_null() || count.as_u64().is_some_and(|count| count <= limit);
-            if !is_valid && before.is_none_or(|before| before.property(&path) != count) {
-                let target = path.join(".");
+            if !is_valid && before.is_none_or(|before| before.managed_count(&egress) != count) {
+                let target = format!("{NETWORK}.{profile}.{managed}.count");
                 let message = format!("The value of parameter {target} is invalid: it must be from 1 to {limit}.");
                 return Err(ArmError::parameter(&target, message));
             }

@@ -2,16 +2,17 @@
 
 use std::time::SystemTime;
 
+use futures_util::FutureExt;
 use kelson_wire::kube::{Gvr, ListParams, PatchKind, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::kubernetes::{Kubernetes, NodeDetails, Pod, failed};
+use super::kubernetes::{Kubernetes, MetadataOnly, NodeDetails, failed, must_leave, unless_absent};
 use crate::error::ArmResult;
 use crate::pool::NodeTaint;
 
 /// Key of the taint that a cloud provider gives the Node of a VM that is off.
-const SHUTDOWN_TAINT: &str = "node.cloudprovider.kubernetes.io/shutdown";
+pub(crate) const SHUTDOWN_TAINT: &str = "node.cloudprovider.kubernetes.io/shutdown";
 
 fn shutdown_taint() -> [NodeTaint; 1] {
     [NodeTaint { key: SHUTDOWN_TAINT.into(), value: String::new(), effect: "NoSchedule".into() }]
@@ -29,15 +30,12 @@ impl Kubernetes {
     pub(crate) async fn mark_shut_down(&self, nodes: &[String]) -> ArmResult<()> {
         let mark = |kubernetes: Kubernetes, node: String| async move {
             kubernetes.cordon(&node, true).await?;
-            for pod in kubernetes.pods_on(&node).await?.into_iter().filter(Pod::must_leave) {
-                kubernetes.delete_pod(&pod.metadata).await?;
-            }
+            kubernetes.delete_pods_on(&node, must_leave).await?;
             kubernetes.mark_unreachable(&node).await?;
             // The taint comes last, because it shows that the other steps are done.
-            kubernetes.change_taints(&node, &shutdown_taint(), &[]).await?;
-            Ok((node, ()))
+            kubernetes.change_taints(&node, &shutdown_taint(), &[]).await
         };
-        self.on_each(nodes, mark).await.map(drop)
+        self.on_each(nodes, &|kubernetes, node| mark(kubernetes, node).boxed()).await.map(drop)
     }
 
     /// Writes what the node controller would write after its grace period.
@@ -48,33 +46,28 @@ impl Kubernetes {
             "lastTransitionTime": timestamp::format(SystemTime::now()),
         });
         let patch = json!({"status": {"conditions": [condition]}});
-        match self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "status", PatchKind::Strategic, &patch).await {
-            Err(error) if !error.is_not_found() => Err(failed(error)),
-            _ => Ok(()),
-        }
+        let patched = self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "status", PatchKind::Strategic, &patch);
+        unless_absent(patched.await)
     }
 
     /// Opens the Nodes of VMs that run again. Their pods are from before the boot, and controllers replace them.
     pub(crate) async fn mark_started(&self, nodes: &[String]) -> ArmResult<()> {
         let mark = |kubernetes: Kubernetes, node: String| async move {
-            for pod in kubernetes.pods_on(&node).await? {
-                kubernetes.delete_pod(&pod.metadata).await?;
-            }
+            kubernetes.delete_pods_on(&node, |_| true).await?;
             kubernetes.cordon(&node, false).await?;
-            kubernetes.change_taints(&node, &[], &shutdown_taint()).await?;
-            Ok((node, ()))
+            kubernetes.change_taints(&node, &[], &shutdown_taint()).await
         };
-        self.on_each(nodes, mark).await.map(drop)
+        self.on_each(nodes, &|kubernetes, node| mark(kubernetes, node).boxed()).await.map(drop)
     }
 
     /// Deletes the pods without a controller, which a stopped cluster does not keep.
     pub(crate) async fn delete_standalone_pods(&self) -> ArmResult<()> {
-        let pods = self.client.list::<Pod>(&Gvr::PODS, "", &ListParams::default()).await.map_err(failed)?;
+        let pods = self.client.list::<MetadataOnly>(&Gvr::PODS, "", &ListParams::default()).await.map_err(failed)?;
 
         // A pod that a policy protects does not keep the others.
         let mut result = Ok(());
         for pod in pods.items.iter().filter(|pod| pod.metadata.controller().is_none()) {
-            result = result.and(self.delete_pod(&pod.metadata).await);
+            result = result.and(self.delete_pod(&pod.metadata.namespace, &pod.metadata.name).await);
         }
         result
     }

@@ -5,10 +5,12 @@
 use serde_json::{Map, Value};
 
 use super::Cluster;
+use super::access::invalid_access;
+use super::documents::ManagedClusterProperties;
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 
-const PROFILE: &str = "apiServerAccessProfile";
+// Names of settings in messages.
 const PRIVATE: &str = "enablePrivateCluster";
 const PUBLIC_NAME: &str = "enablePrivateClusterPublicFQDN";
 const INTEGRATION: &str = "enableVnetIntegration";
@@ -28,54 +30,52 @@ pub(crate) enum PrivateZone<'a> {
     Custom(&'a str),
 }
 
-/// An error about one setting of the profile.
-pub(crate) fn invalid_access(name: &str, why: &str) -> ArmError {
-    let target = format!("{PROFILE}.{name}");
-    ArmError::parameter(&target, format!("The value of parameter {target} is invalid: {why}."))
+fn non_empty(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 fn unchangeable(name: &str, why: &str) -> ArmError {
-    let target = format!("{PROFILE}.{name}");
+    let target = format!("apiServerAccessProfile.{name}");
     let message = format!("Changing property '{target}' is not allowed: {why}.");
     ArmError { target, ..ArmError::bad("PropertyChangeNotAllowed", message) }
 }
 
 impl Cluster {
-    fn text(&self, path: &[&str]) -> Option<&str> {
-        self.property(path).as_str().filter(|text| !text.is_empty())
+    fn subdomain(&self) -> Option<&str> {
+        self.properties.fqdn_subdomain().as_str().and_then(non_empty)
     }
 
     /// Whether its API server is only in its virtual network.
     pub(crate) fn is_private(&self) -> bool {
-        *self.property(&[PROFILE, PRIVATE]) == true
+        self.access().enable_private_cluster()
     }
 
     pub(crate) fn has_vnet_integration(&self) -> bool {
-        *self.property(&[PROFILE, INTEGRATION]) == true
+        self.access().enable_vnet_integration()
     }
 
     /// Whether clients outside of its virtual network may connect.
     pub(crate) fn has_public_access(&self) -> bool {
-        !self.is_private() && *self.property(&["publicNetworkAccess"]) != "Disabled"
+        !self.is_private() && self.properties.public_network_access() != "Disabled"
     }
 
     pub(crate) fn has_public_name(&self) -> bool {
-        !self.is_private() || *self.property(&[PROFILE, PUBLIC_NAME]) != false
+        !self.is_private() || *self.access().enable_private_cluster_public_fqdn() != false
     }
 
     /// Id of the user's subnet for the nodes of its first pool.
     pub(crate) fn node_subnet(&self) -> Option<&str> {
-        let of_pool = self.live_pools().next().and_then(|record| record.pool.rest.get("vnetSubnetID")?.as_str());
-        of_pool.filter(|id| !id.is_empty()).or_else(|| self.text(&["hostedSystemProfile", "nodeSubnetID"]))
+        let of_pool = self.live_pools().next().and_then(|record| non_empty(record.pool.subnet()));
+        of_pool.or_else(|| non_empty(self.properties.hosted_system_profile().node_subnet_id()))
     }
 
     /// Id of the subnet that the user has delegated to the API server.
     pub(crate) fn delegated_subnet(&self) -> Option<&str> {
-        self.text(&[PROFILE, SUBNET]).filter(|_| self.has_vnet_integration())
+        non_empty(self.access().subnet_id()).filter(|_| self.has_vnet_integration())
     }
 
     pub(crate) fn private_zone(&self) -> PrivateZone<'_> {
-        match self.text(&[PROFILE, ZONE]).unwrap_or("system") {
+        match non_empty(self.access().private_dns_zone()).unwrap_or("system") {
             zone if !self.is_private() || zone.eq_ignore_ascii_case("none") => PrivateZone::None,
             zone if zone.eq_ignore_ascii_case("system") => PrivateZone::System,
             id => PrivateZone::Custom(id),
@@ -93,8 +93,8 @@ impl Cluster {
 
     /// The first label of the private name.
     pub(crate) fn private_label(&self) -> String {
-        let prefix = self.text(&["dnsPrefix"]).unwrap_or(&self.name);
-        let label = self.text(&["fqdnSubdomain"]).map_or_else(|| format!("{prefix}-{}", self.uid), String::from);
+        let prefix = self.properties.dns_prefix().as_str().and_then(non_empty).unwrap_or(&self.name);
+        let label = self.subdomain().map_or_else(|| format!("{prefix}-{}", self.uid), String::from);
         label.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
     }
 
@@ -118,37 +118,48 @@ impl Cluster {
             self.check_private_change(before)?;
         }
         let becomes_private = self.is_private() && !before.is_some_and(Cluster::is_private);
-        let is_new = |path: &[&str]| before.is_none_or(|before| before.property(path) != self.property(path));
-        let is_set = |name: &str| is_new(&[PROFILE, name]) && self.text(&[PROFILE, name]).is_some();
-        if is_set(SUBNET) && !self.has_vnet_integration() {
+        let access = self.access();
+        let earlier = before.map(Cluster::access);
+        let zone = access.private_dns_zone();
+        let is_new_zone = earlier.is_none_or(|earlier| earlier.private_dns_zone() != zone);
+        let is_new_subnet = earlier.is_none_or(|earlier| earlier.subnet_id() != access.subnet_id());
+
+        if is_new_subnet && !access.subnet_id().is_empty() && !self.has_vnet_integration() {
             return Err(invalid_access(SUBNET, &format!("it needs {INTEGRATION}")));
         }
         if !self.is_private() {
-            let has_zone = self.text(&[PROFILE, ZONE]).is_some_and(|zone| !zone.eq_ignore_ascii_case("none"));
-            return match is_set(ZONE) && has_zone {
+            let has_zone = !zone.is_empty() && !zone.eq_ignore_ascii_case("none");
+            return match is_new_zone && has_zone {
                 true => Err(invalid_access(ZONE, "a public cluster has no private DNS zone")),
                 false => Ok(()),
             };
         }
+
         let has_ranges = !self.configured_ranges().is_open();
-        if has_ranges && is_new(&[PROFILE, "authorizedIPRanges"]) {
+        if has_ranges && earlier.is_none_or(|earlier| earlier.authorized_ip_ranges() != access.authorized_ip_ranges()) {
             return Err(invalid_access("authorizedIPRanges", "a private cluster has no public address"));
         }
-        if becomes_private && *self.property(&["networkProfile", "loadBalancerSku"]) == "basic" {
+        if becomes_private && self.network().load_balancer_sku() == "basic" {
             return Err(invalid_access(PRIVATE, "a private cluster needs the load balancer SKU standard"));
         }
-        let has_new_names = becomes_private || is_new(&[PROFILE, ZONE]) || is_new(&[PROFILE, PUBLIC_NAME]);
+
+        let public_name = access.enable_private_cluster_public_fqdn();
+        let is_new_name = earlier.is_none_or(|earlier| earlier.enable_private_cluster_public_fqdn() != public_name);
+        let has_new_names = becomes_private || is_new_zone || is_new_name;
         if has_new_names && self.private_zone() == PrivateZone::None && !self.has_public_name() {
             return Err(invalid_access(PUBLIC_NAME, "a cluster without a private DNS zone needs its public name"));
         }
         let has_custom_zone = matches!(self.private_zone(), PrivateZone::Custom(_));
-        if becomes_private && self.text(&["fqdnSubdomain"]).is_some() && !has_custom_zone {
+        if becomes_private && self.subdomain().is_some() && !has_custom_zone {
             return Err(ArmError::parameter("fqdnSubdomain", "The fqdnSubdomain needs a custom private DNS zone."));
         }
-        if self.text(&[PROFILE, ZONE]).is_none() {
-            self.properties[PROFILE][ZONE] = "system".into();
+
+        let has_public_name = self.has_public_name();
+        let access = self.properties.api_server_access_profile_mut();
+        if access.private_dns_zone().is_empty() {
+            access.set_private_dns_zone("system");
         }
-        self.properties[PROFILE][PUBLIC_NAME] = self.has_public_name().into();
+        *access.enable_private_cluster_public_fqdn_mut() = has_public_name.into();
         Ok(())
     }
 

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use kelson_common::cidr::{Ipv4Net, parse_ipv4};
+use kelson_objects::apps::Deployment;
+use kelson_objects::core::{NodeSelector, PodSpec, Toleration};
+use kelson_objects::{List, Object};
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
 use super::Cluster;
-use super::addons::{NAMESPACE, SystemObject, cluster_scoped, object};
+use super::addons::{BUDGETS, NAMESPACE, SystemObject, cluster_scoped, object};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{NODE_SUBNET, REAL_LABEL, parse_taint};
 
@@ -28,8 +31,6 @@ const COREFILE: &str = ".:53 {
 }
 ";
 const RBAC: &str = "rbac.authorization.k8s.io";
-const BUDGETS: Gvr =
-    Gvr { namespaced: true, ..cluster_scoped("policy", "poddisruptionbudgets", "PodDisruptionBudget") };
 
 /// The upper half of a cluster's pod range, and at most a /16 of it. Simulated nodes begin at the lower end.
 fn real_pod_range(pods: Ipv4Net) -> Ipv4Net {
@@ -69,8 +70,8 @@ impl Cluster {
 }
 
 /// A node affinity for real nodes (`Exists`) or simulated ones (`DoesNotExist`).
-fn only_on(operator: &str) -> Value {
-    json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": REAL_LABEL, "operator": operator}]}]})
+fn only_on(operator: &str) -> NodeSelector {
+    json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": REAL_LABEL, "operator": operator}]}]}).into()
 }
 
 /// Makes CoreDNS real, and keeps the other system pods from real nodes: these run kube-proxy outside of a pod, and the
@@ -83,20 +84,24 @@ pub(crate) fn adapt(cluster: &Cluster, mut objects: Vec<SystemObject>) -> Vec<Sy
     let has_real = has_pool(true);
     let has_simulated = has_pool(false);
     for SystemObject { body, is_reconciled, .. } in &mut objects {
-        if body["spec"]["template"].is_null() {
+        // A DaemonSet has its template in the same place.
+        let workload = Deployment::of_mut(body.json_mut());
+        if !workload.spec().template().is_present() {
             continue;
         }
+
         *is_reconciled = true;
-        let name = body["metadata"]["name"].clone();
-        if name == "metrics-server" {
-            body["spec"]["replicas"] = if has_simulated { 2 } else { 0 }.into();
+        if workload.metadata().name() == "metrics-server" {
+            workload.spec_mut().set_replicas(if has_simulated { 2 } else { 0 });
         }
-        let pod = &mut body["spec"]["template"]["spec"];
-        pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-            only_on(if name == "coredns" && has_real { "Exists" } else { "DoesNotExist" });
-        if name == "coredns" {
+
+        let is_dns = workload.metadata().name() == "coredns";
+        let pod = workload.spec_mut().template_mut().spec_mut();
+        *pod.affinity_mut().node_affinity_mut().required_during_scheduling_ignored_during_execution_mut() =
+            only_on(if is_dns && has_real { "Exists" } else { "DoesNotExist" });
+        if is_dns {
             run_coredns(pod);
-            pod["tolerations"] = dns_tolerations(cluster);
+            *pod.tolerations_mut() = dns_tolerations(cluster);
         }
     }
     objects.extend(dns_objects(has_simulated));
@@ -107,7 +112,7 @@ pub(crate) fn adapt(cluster: &Cluster, mut objects: Vec<SystemObject>) -> Vec<Sy
 }
 
 /// Without a real system pool, CoreDNS must run on the other real pools, whatever their taints are.
-fn dns_tolerations(cluster: &Cluster) -> Value {
+fn dns_tolerations(cluster: &Cluster) -> List<Toleration> {
     let real = || cluster.live_pools().filter(|record| record.is_real).map(|record| &record.pool);
     let has_system = real().any(|pool| pool.is_system());
     let taints = real().filter(|_| !has_system).flat_map(|pool| &pool.node_taints);
@@ -115,17 +120,18 @@ fn dns_tolerations(cluster: &Cluster) -> Value {
     keys.collect::<BTreeSet<_>>().into_iter().map(|key| json!({"key": key, "operator": "Exists"})).collect()
 }
 
-fn run_coredns(pod: &mut Value) {
-    pod["serviceAccountName"] = "coredns".into();
+fn run_coredns(pod: &mut PodSpec) {
+    pod.set_service_account_name("coredns");
     // The resolvers of the VM, for names outside the cluster.
-    pod["dnsPolicy"] = "Default".into();
-    pod["volumes"] = json!([{"name": "config", "configMap": {"name": "coredns"}}]);
-    let container = &mut pod["containers"][0];
-    container["image"] = DNS_IMAGE.into();
-    container["args"] = json!(["-conf", "/etc/coredns/Corefile"]);
-    container["readinessProbe"] = json!({"httpGet": {"path": "/ready", "port": 8181}, "periodSeconds": 2});
-    container["volumeMounts"] = json!([{"name": "config", "mountPath": "/etc/coredns", "readOnly": true}]);
-    container["securityContext"] = json!({
+    pod.set_dns_policy("Default");
+    pod.volumes_mut().push(json!({"name": "config", "configMap": {"name": "coredns"}}));
+
+    let Some(container) = pod.containers_mut().iter_mut().next() else { return };
+    container.set_image(DNS_IMAGE);
+    *container.args_mut() = List::from_iter(["-conf", "/etc/coredns/Corefile"]);
+    *container.readiness_probe_mut() = json!({"httpGet": {"path": "/ready", "port": 8181}, "periodSeconds": 2}).into();
+    container.volume_mounts_mut().push(json!({"name": "config", "mountPath": "/etc/coredns", "readOnly": true}));
+    *container.security_context_mut().json_mut() = json!({
         "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
         "capabilities": {"add": ["NET_BIND_SERVICE"], "drop": ["ALL"]},
     });

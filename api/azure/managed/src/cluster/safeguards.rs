@@ -2,8 +2,9 @@
 //!
 //! The rules of `aks-baseline` are the baseline level of Kubernetes' Pod Security Standards.
 
+use kelson_objects::admissionregistration::ValidatingAdmissionPolicySpec as PolicySpec;
 use kelson_wire::kube::Gvr;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::addons::{NAMESPACE, SystemObject, cluster_scoped, object};
 use super::app_routing;
@@ -100,28 +101,28 @@ const PROBES: Rule<'static> = (
 );
 
 /// The requests that a policy looks at.
-fn matching(group: &str, resources: &[&str], operations: &[&str]) -> Value {
+fn matching(group: &str, resources: &[&str], operations: &[&str]) -> PolicySpec {
     let rule = json!({"apiGroups": [group], "apiVersions": ["*"], "resources": resources, "operations": operations});
-    json!({"matchConstraints": {"resourceRules": [rule]}})
+    json!({"matchConstraints": {"resourceRules": [rule]}}).into()
 }
 
 /// Limits a policy to the namespaces of the system (`In`), or to the others (`NotIn`).
-fn in_namespaces(operator: &str, mut spec: Value) -> Value {
+fn in_namespaces(operator: &str, mut spec: PolicySpec) -> PolicySpec {
     let names = [NAMESPACE, app_routing::NAMESPACE];
     let term = json!({"key": "kubernetes.io/metadata.name", "operator": operator, "values": names});
-    spec["matchConstraints"]["namespaceSelector"] = json!({"matchExpressions": [term]});
+    spec.match_constraints_mut().namespace_selector_mut().match_expressions_mut().push(term);
     spec
 }
 
-fn for_customers(mut spec: Value) -> Value {
-    spec["matchConditions"] = json!([{"name": "customer", "expression": IS_CUSTOMER}]);
+fn for_customers(mut spec: PolicySpec) -> PolicySpec {
+    spec.match_conditions_mut().push(json!({"name": "customer", "expression": IS_CUSTOMER}));
     spec
 }
 
 /// A policy with its binding. `action` is `Deny` or `Warn`.
-fn policy(name: &str, action: &str, mut spec: Value, rules: &[Rule<'_>]) -> [SystemObject; 2] {
+fn policy(name: &str, action: &str, mut spec: PolicySpec, rules: &[Rule<'_>]) -> [SystemObject; 2] {
     let validations = rules.iter().map(|(expression, message)| json!({"expression": expression, "message": message}));
-    spec["validations"] = validations.collect();
+    *spec.validations_mut() = validations.collect();
     let binding = json!({"spec": {"policyName": name, "validationActions": [action]}});
     [object(POLICIES, name, true, json!({"spec": spec})), object(BINDINGS, name, true, binding)]
 }
@@ -129,11 +130,12 @@ fn policy(name: &str, action: &str, mut spec: Value, rules: &[Rule<'_>]) -> [Sys
 pub(crate) fn objects() -> Vec<SystemObject> {
     let writes = ["CREATE", "UPDATE"];
     let mut pods = in_namespaces("NotIn", matching("", &["pods", "pods/ephemeralcontainers"], &writes));
-    pods["variables"] = POD_VARIABLES.iter().map(|(name, value)| json!({"name": name, "expression": value})).collect();
+    *pods.variables_mut() =
+        POD_VARIABLES.iter().map(|(name, value)| json!({"name": name, "expression": value})).collect();
     let workloads = in_namespaces("NotIn", matching("apps", &["deployments", "statefulsets", "daemonsets"], &writes));
     let mut system = for_customers(in_namespaces("In", matching("*", &["*/*"], &["*"])));
     // Objects without a namespace match every selector of namespaces.
-    system["matchConstraints"]["resourceRules"][0]["scope"] = "Namespaced".into();
+    system.match_constraints_mut().resource_rules_mut().iter_mut().for_each(|rule| rule.set_scope("Namespaced"));
     let nodes = for_customers(matching("", &["nodes", "nodes/*"], &["*"]));
     let is_other_node = format!("!request.name.startsWith('aks-{HOSTED_POOL}-')");
     let is_elsewhere = format!("!object.spec.?nodeName.orValue('').startsWith('aks-{HOSTED_POOL}-')");

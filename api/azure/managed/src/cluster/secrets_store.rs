@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use kelson_common::duration::GoDuration;
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
 use super::Cluster;
-use super::addons::{SystemObject, cluster_scoped, object};
+use super::addons::{SystemObject, cluster_scoped, namespaced, object};
+use super::documents::{AddonProfile, ManagedClusterProperties};
 
 /// Name of the CSI driver whose volumes hold the secrets of key vaults.
 pub const SECRETS_STORE_DRIVER: &str = "secrets-store.csi.k8s.io";
 const GROUP: &str = "secrets-store.csi.x-k8s.io";
-pub(crate) const CLASSES: Gvr =
-    Gvr { namespaced: true, ..cluster_scoped(GROUP, "secretproviderclasses", "SecretProviderClass") };
+pub(crate) const CLASSES: Gvr = namespaced(GROUP, "secretproviderclasses", "SecretProviderClass");
 pub(crate) const DRIVERS: Gvr = cluster_scoped("storage.k8s.io", "csidrivers", "CSIDriver");
 const DEFINITIONS: Gvr =
     cluster_scoped("apiextensions.k8s.io", "customresourcedefinitions", "CustomResourceDefinition");
@@ -21,20 +22,26 @@ const DEFINITIONS: Gvr =
 const ROTATION: Duration = Duration::from_secs(120);
 const MIN_ROTATION: Duration = Duration::from_secs(1);
 
+/// The `config` of the add-on.
+#[json_object]
+struct Config {
+    enable_secret_rotation: String,
+    rotation_poll_interval: String,
+}
+
 impl Cluster {
     /// The profile of the add-on, while that is on.
-    pub(crate) fn secrets_store(&self) -> Option<&Value> {
-        let mut addons = self.property(&["addonProfiles"]).as_object().into_iter().flatten();
+    pub(crate) fn secrets_store(&self) -> Option<&AddonProfile> {
+        let mut addons = self.properties.addon_profiles().iter();
         let found = addons.find(|(key, _)| key.eq_ignore_ascii_case("azureKeyvaultSecretsProvider"));
-        found.map(|(_, addon)| addon).filter(|addon| addon["enabled"] == true)
+        found.map(|(_, addon)| addon).filter(|addon| addon.enabled())
     }
 
     /// Time after which a mounted volume is read again; `None` without rotation.
     pub(crate) fn secret_rotation(&self) -> Option<Duration> {
-        let config = &self.secrets_store()?["config"];
-        let is_on = config["enableSecretRotation"].as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"));
-        let interval =
-            config["rotationPollInterval"].as_str().and_then(|text| GoDuration::parse(text).ok()?.non_negative());
+        let config = Config::of(self.secrets_store()?.config().json());
+        let is_on = config.enable_secret_rotation().eq_ignore_ascii_case("true");
+        let interval = GoDuration::parse(config.rotation_poll_interval()).ok().and_then(|time| time.non_negative());
         is_on.then(|| interval.unwrap_or(ROTATION).max(MIN_ROTATION))
     }
 }

@@ -4,13 +4,15 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use kelson_common::cidr::Ipv4Net;
-use serde_json::{Value, json};
+use kelson_objects::Object;
+use kelson_objects::core::Service;
+use serde_json::json;
 
-use super::service::{annotation, present_address, requested_address, text};
+use super::service::{self, annotation, present_address, requested_address};
 use crate::cluster::Cluster;
 use crate::error::ArmResult;
-use crate::ipv4_range;
 use crate::region::Region;
+use crate::region::documents::{Resource, SubnetProperties, properties};
 use crate::resource::ResourceId;
 
 /// The subnet of a cluster without a network of the user's.
@@ -21,17 +23,12 @@ const LINKS: &str = "privateLinkServices";
 /// Tag of the Private Link services that were created for a Service, with its namespace and name.
 const OWNER_TAG: &str = "k8s-azure-owner-service";
 
-pub fn is_internal(service: &Value) -> bool {
+pub fn is_internal(service: &Service) -> bool {
     annotation(service, "load-balancer-internal") == "true"
 }
 
 fn range_of(region: &Region, subnet: &str) -> Option<Ipv4Net> {
-    let properties = &region.resource(subnet)?["properties"];
-    let all = properties
-        .get("addressPrefix")
-        .into_iter()
-        .chain(properties["addressPrefixes"].as_array().into_iter().flatten());
-    all.filter_map(Value::as_str).find_map(ipv4_range::parse)
+    properties::<SubnetProperties>(&region.resource(subnet)?).ipv4_range()
 }
 
 /// Ids of the user's subnets that have nodes.
@@ -45,7 +42,7 @@ fn sibling(nodes: &str, name: &str) -> Option<String> {
 }
 
 /// Id of the subnet that a Service names, unless it has nodes: the creator of their pool had the right to join it.
-pub fn other_subnet(cluster: &Cluster, service: &Value) -> Option<String> {
+pub fn other_subnet(cluster: &Cluster, service: &Service) -> Option<String> {
     let name = Some(annotation(service, "load-balancer-internal-subnet")).filter(|name| !name.is_empty())?;
     let id = sibling(node_subnets(cluster).next()?, name)?;
     let has_nodes = node_subnets(cluster).any(|own| own.eq_ignore_ascii_case(&id));
@@ -54,7 +51,7 @@ pub fn other_subnet(cluster: &Cluster, service: &Value) -> Option<String> {
 
 /// The address of a Service: in the subnet that it names, or else in that of the nodes. New ones count down from the
 /// end of the subnet. `None` if the named subnet is missing, is full, or does not contain the requested address.
-pub fn address(region: &Region, cluster: &Cluster, service: &Value, taken: &HashSet<String>) -> Option<String> {
+pub fn address(region: &Region, cluster: &Cluster, service: &Service, taken: &HashSet<String>) -> Option<String> {
     let nodes = node_subnets(cluster).next();
     let subnet = match (nodes, annotation(service, "load-balancer-internal-subnet")) {
         (_, "") => nodes.and_then(|id| range_of(region, id)),
@@ -77,12 +74,11 @@ pub fn address(region: &Region, cluster: &Cluster, service: &Value, taken: &Hash
 }
 
 /// Keeps a Private Link service in the node resource group for each Service that asks for one.
-pub async fn sync_private_links(region: &Region, cluster: &Cluster, services: &[Value]) -> ArmResult<()> {
+pub async fn sync_private_links(region: &Region, cluster: &Cluster, services: &[Service]) -> ArmResult<()> {
     let mut needed = HashSet::new();
     for service in services.iter().filter(|one| is_internal(one) && annotation(one, "pls-create") == "true") {
-        let metadata = &service["metadata"];
         let name = match annotation(service, "pls-name") {
-            "" => format!("pls-a{}", text(&metadata["uid"]).replace('-', "")),
+            "" => format!("pls-a{}", service.metadata().uid().replace('-', "")),
             name if name.len() <= 80 && name.chars().all(|one| one.is_ascii_alphanumeric() || "-_.".contains(one)) => {
                 name.to_owned()
             }
@@ -93,12 +89,12 @@ pub async fn sync_private_links(region: &Region, cluster: &Cluster, services: &[
         // A deletion of the cluster may have removed its group meanwhile.
         if region.resource(&id.text).is_none() && region.clusters.get(&cluster.key()).is_some_and(|now| !now.deleting) {
             region.complete_node_group(cluster).await?;
-            let owner = format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"]));
+            let owner = service::key(service);
             region.put_resource(&id, |_| Ok(json!({"location": cluster.location, "tags": {OWNER_TAG: owner}}))).await?;
         }
     }
     for (key, link) in region.resources.list(&cluster.network_resource(LINKS, "").to_lowercase()) {
-        if link["tags"][OWNER_TAG].is_string() && !needed.contains(&key) {
+        if Resource::of(&link).has_tag(OWNER_TAG) && !needed.contains(&key) {
             region.resources.delete(&key).await?;
         }
     }

@@ -1,21 +1,23 @@
 //! What a Service of the type LoadBalancer asks for, and what it has.
 
-use serde_json::Value;
+use kelson_objects::core::Service;
 
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// `namespace/name`.
+pub fn key(service: &Service) -> String {
+    format!("{}/{}", service.metadata().namespace(), service.metadata().name())
 }
 
-pub fn annotation<'a>(service: &'a Value, name: &str) -> &'a str {
-    text(&service["metadata"]["annotations"][format!("service.beta.kubernetes.io/azure-{name}")])
+pub fn annotation<'a>(service: &'a Service, name: &str) -> &'a str {
+    service.metadata().annotations().get(&format!("service.beta.kubernetes.io/azure-{name}")).unwrap_or_default()
 }
 
-pub fn present_address(service: &Value) -> &str {
-    text(&service["status"]["loadBalancer"]["ingress"][0]["ip"])
+pub fn present_address(service: &Service) -> &str {
+    service.status().load_balancer().ingress()[0].ip()
 }
 
-pub fn requested_address(service: &Value) -> &str {
-    Some(annotation(service, "load-balancer-ipv4"))
-        .filter(|ip| !ip.is_empty())
-        .unwrap_or(text(&service["spec"]["loadBalancerIP"]))
+pub fn requested_address(service: &Service) -> &str {
+    match annotation(service, "load-balancer-ipv4") {
+        "" => service.spec().load_balancer_ip(),
+        address => address,
+    }
 }

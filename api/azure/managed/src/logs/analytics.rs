@@ -72,11 +72,11 @@ pub fn response(answer: &Answer) -> Json {
     };
     let kinds = || answer.columns.iter().map(|column| column.kind);
     let rows: Vec<Json> = answer.rows.iter().map(|row| row.iter().zip(kinds()).map(field).collect()).collect();
-    let mut response = json!({"tables": [{"name": "PrimaryResult", "columns": columns, "rows": rows}]});
-    if let Some(chart) = &answer.chart {
-        response["render"] = json!({"visualization": chart});
+    let tables = json!([{"name": "PrimaryResult", "columns": columns, "rows": rows}]);
+    match &answer.chart {
+        Some(chart) => json!({"tables": tables, "render": {"visualization": chart}}),
+        None => json!({"tables": tables}),
     }
-    response
 }
 
 /// An error as the API gives it.

@@ -11,13 +11,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::future::BoxFuture;
+use kelson_objects::Object;
+use kelson_objects::core::{Event, Node, Pod};
 use kelson_wire::kube::{Cache, Client, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::ingest::{Cluster, ContainerLine, text_of};
+use super::ingest::{AuditEvent, Cluster, ContainerLine};
 use super::inventory::requests;
 use super::{LogStore, Record};
 use kelson_kql::{Ticks, parse_datetime};
@@ -140,7 +143,8 @@ struct EventView {
 impl<'de> Deserialize<'de> for EventView {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<EventView, D::Error> {
         let content = Json::deserialize(deserializer)?;
-        let metadata = ObjectMeta::deserialize(&content["metadata"]).map_err(serde::de::Error::custom)?;
+        let metadata =
+            ObjectMeta::deserialize(Event::of(&content).metadata().json()).map_err(serde::de::Error::custom)?;
         Ok(EventView { metadata, content: Mutex::new(content) })
     }
 }
@@ -159,7 +163,16 @@ pub fn now() -> Ticks {
 
 /// Collects until dropped. `folder` is that of the store.
 pub async fn run(client: Client, store: Arc<LogStore>, folder: &Path, sources: Sources) {
-    let path = folder.join("position");
+    run_boxed(client, store, folder.join("position"), sources).await;
+}
+
+#[inline(never)]
+fn run_boxed(client: Client, store: Arc<LogStore>, path: PathBuf, sources: Sources) -> BoxFuture<'static, ()> {
+    Box::pin(collect(client, store, path, sources))
+}
+
+/// `path` is the file with the position.
+async fn collect(client: Client, store: Arc<LogStore>, path: PathBuf, sources: Sources) {
     let mut position: Position =
         std::fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
     position.files.resize(sources.files.len(), 0);
@@ -244,7 +257,7 @@ fn parse(cluster: &Cluster, content: Content, line: &str) -> Vec<Record> {
         }
         Content::Audit => {
             let Ok(event) = serde_json::from_str::<Json>(line) else { return Vec::new() };
-            let time = event["stageTimestamp"].as_str().and_then(parse_datetime).unwrap_or_else(now);
+            let time = AuditEvent::of(&event).stage_timestamp().and_then(parse_datetime).unwrap_or_else(now);
             cluster.audit(time, &event)
         }
     }
@@ -327,40 +340,41 @@ async fn inventory(client: &Client, cluster: &Cluster, store: &LogStore) -> usiz
     let time = now();
     let mut pods = 0;
     let mut used: HashMap<String, [f64; 2]> = HashMap::new();
-    let pod_rows = |pod: &Json| {
+    let mut pod_rows = |pod: &Json| {
         pods += 1;
-        if pod["status"]["phase"] == "Running" {
-            let sums = used.entry(text_of(&pod["spec"]["nodeName"]).into()).or_default();
-            sums.iter_mut().zip(requests(pod)).for_each(|(sum, request)| *sum += request);
+        let typed = Pod::of(pod);
+        if typed.status().phase() == "Running" {
+            let sums = used.entry(typed.spec().node_name().into()).or_default();
+            sums.iter_mut().zip(requests(typed)).for_each(|(sum, request)| *sum += request);
         }
         let mut rows = cluster.pod(time, pod);
         rows.extend(cluster.pod_counters(time, pod));
         rows.extend(cluster.containers(time, pod));
         rows
     };
-    each(client, Gvr::PODS, store, pod_rows).await;
-    let node_rows = |node: &Json| {
-        let used = used.get(text_of(&node["metadata"]["name"])).copied().unwrap_or_default();
+    each(client, Gvr::PODS, store, &mut pod_rows).await;
+    let mut node_rows = |node: &Json| {
+        let used = used.get(Node::of(node).metadata().name()).copied().unwrap_or_default();
         let mut rows = cluster.node_counters(time, node, used);
         rows.push(cluster.node(time, node));
         rows.extend(cluster.heartbeat(time, node));
         rows
     };
-    each(client, Gvr::NODES, store, node_rows).await;
-    each(client, Gvr::DEPLOYMENTS, store, |deployment| vec![cluster.deployment(time, deployment)]).await;
-    each(client, VOLUMES, store, |volume| vec![cluster.volume(time, volume)]).await;
+    each(client, Gvr::NODES, store, &mut node_rows).await;
+    each(client, Gvr::DEPLOYMENTS, store, &mut |deployment| vec![cluster.deployment(time, deployment)]).await;
+    each(client, VOLUMES, store, &mut |volume| vec![cluster.volume(time, volume)]).await;
     pods
 }
 
 /// Stores the rows of each object of a kind, page by page.
-async fn each(client: &Client, gvr: Gvr, store: &LogStore, mut rows: impl FnMut(&Json) -> Vec<Record> + Send) {
+async fn each(client: &Client, gvr: Gvr, store: &LogStore, rows: &mut (dyn FnMut(&Json) -> Vec<Record> + Send)) {
     let mut params = ListParams { limit: PAGE, ..ListParams::default() };
     loop {
         let page = match client.list::<Json>(&gvr, "", &params).await {
             Ok(page) => page,
             Err(error) => return tracing::warn!("inventory of {}: {error}", gvr.resource),
         };
-        let records: Vec<Record> = page.items.iter().flat_map(&mut rows).collect();
+        let records: Vec<Record> = page.items.iter().flat_map(&mut *rows).collect();
         if let Err(error) = store.append(&records) {
             tracing::warn!("{error}");
         }

@@ -2,11 +2,36 @@
 
 use std::borrow::Cow;
 
+use kelson_objects::core::{ContainerState, ContainerStateTerminated, ContainerStatus, Event, Node, Pod};
+use kelson_objects::{Map, Object, json_object};
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::record::Record;
 use kelson_kql::{TICKS_PER_SECOND, Ticks, Value, parse_datetime};
+
+/// An `Event` of `audit.k8s.io/v1`.
+#[json_object]
+pub(super) struct AuditEvent {
+    verb: String,
+    level: String,
+    stage: String,
+    #[json("auditID")]
+    audit_id: String,
+    #[json("requestURI")]
+    request_uri: String,
+    user_agent: String,
+    user: Json,
+    object_ref: Json,
+    response_status: Json,
+    #[json("sourceIPs")]
+    source_ips: Json,
+    annotations: Json,
+    request_object: Json,
+    response_object: Json,
+    request_received_timestamp: Option<String>,
+    stage_timestamp: Option<String>,
+}
 
 /// The cluster that rows belong to.
 #[derive(Clone, Debug, Default)]
@@ -52,62 +77,61 @@ impl Cluster {
     /// too.
     pub fn audit(&self, time: Ticks, event: &Json) -> Vec<Record> {
         let text = event.to_string();
-        let is_change = !["get", "list", "watch"].contains(&event["verb"].as_str().unwrap_or_default());
+        let event = AuditEvent::of(event);
+        let is_change = !["get", "list", "watch"].contains(&event.verb());
+        let dynamic = |json: &Json| Value::dynamic(json.clone());
+
         let mut records = Vec::new();
         for (table, category) in [("AKSAudit", "kube-audit"), ("AKSAuditAdmin", "kube-audit-admin")] {
             if table == "AKSAuditAdmin" && !is_change {
                 continue;
             }
             records.push(self.diagnostics(time, category, &text).text("pod_s", "kube-apiserver"));
-            let mut record = Record::new(table, time).text("PodName", "kube-apiserver");
-            for (column, field) in [
-                ("Verb", "verb"),
-                ("Level", "level"),
-                ("Stage", "stage"),
-                ("AuditId", "auditID"),
-                ("RequestUri", "requestURI"),
-                ("UserAgent", "userAgent"),
-            ] {
-                record = record.text(column, text_of(&event[field]));
-            }
-            for (column, field) in [
-                ("User", "user"),
-                ("ObjectRef", "objectRef"),
-                ("ResponseStatus", "responseStatus"),
-                ("SourceIps", "sourceIPs"),
-                ("Annotations", "annotations"),
-                ("RequestObject", "requestObject"),
-                ("ResponseObject", "responseObject"),
-            ] {
-                record = record.with(column, Value::dynamic(event[field].clone()));
-            }
-            let received = record.with("RequestReceivedTime", time_of(&event["requestReceivedTimestamp"]));
-            records.push(received.with("StageReceivedTime", time_of(&event["stageTimestamp"])));
+            let record = Record::new(table, time)
+                .text("PodName", "kube-apiserver")
+                .text("Verb", event.verb())
+                .text("Level", event.level())
+                .text("Stage", event.stage())
+                .text("AuditId", event.audit_id())
+                .text("RequestUri", event.request_uri())
+                .text("UserAgent", event.user_agent())
+                .with("User", dynamic(event.user()))
+                .with("ObjectRef", dynamic(event.object_ref()))
+                .with("ResponseStatus", dynamic(event.response_status()))
+                .with("SourceIps", dynamic(event.source_ips()))
+                .with("Annotations", dynamic(event.annotations()))
+                .with("RequestObject", dynamic(event.request_object()))
+                .with("ResponseObject", dynamic(event.response_object()))
+                .with("RequestReceivedTime", time_of(event.request_received_timestamp()))
+                .with("StageReceivedTime", time_of(event.stage_timestamp()));
+            records.push(record);
         }
         records
     }
 
     /// A Kubernetes event (`v1`, `Event`).
     pub fn event(&self, time: Ticks, event: &Json) -> Record {
-        let object = &event["involvedObject"];
-        let source = &event["source"];
-        let component = source["component"].as_str().or(event["reportingComponent"].as_str()).unwrap_or_default();
-        let count = event["count"].as_f64().unwrap_or(1.0);
-        let seen = |field: &str| match time_of(&event[field]) {
-            Value::Null => time_of(&event["eventTime"]),
+        let event = Event::of(event);
+        let object = event.involved_object();
+        let source = event.source();
+        let component = if source.component().is_empty() { event.reporting_component() } else { source.component() };
+        let count = if event.count() == 0 { 1.0 } else { event.count() as f64 };
+        let seen = |stamp: Option<&str>| match time_of(stamp) {
+            Value::Null => time_of(event.event_time()),
             seen => seen,
         };
+
         self.named(Record::new("KubeEvents", time))
-            .text("Reason", text_of(&event["reason"]))
-            .text("Name", text_of(&object["name"]))
-            .text("Namespace", text_of(&object["namespace"]))
-            .text("Message", text_of(&event["message"]))
-            .text("KubeEventType", text_of(&event["type"]))
-            .text("ObjectKind", text_of(&object["kind"]))
+            .text("Reason", event.reason())
+            .text("Name", object.name())
+            .text("Namespace", object.namespace())
+            .text("Message", event.message())
+            .text("KubeEventType", event.r#type())
+            .text("ObjectKind", object.kind())
             .with("Count", Value::Real(count))
-            .with("FirstSeen", seen("firstTimestamp"))
-            .with("LastSeen", seen("lastTimestamp"))
-            .text("Computer", text_of(&source["host"]))
+            .with("FirstSeen", seen(event.first_timestamp()))
+            .with("LastSeen", seen(event.last_timestamp()))
+            .text("Computer", source.host())
             .text("SourceComponent", component)
     }
 
@@ -117,53 +141,53 @@ impl Cluster {
 
     /// The state of a pod (`v1`, `Pod`): one row for each container, at least one.
     pub fn pod(&self, time: Ticks, pod: &Json) -> Vec<Record> {
-        let metadata = &pod["metadata"];
-        let status = &pod["status"];
-        let uid = text_of(&metadata["uid"]);
-        let owner = metadata["ownerReferences"].as_array().and_then(|owners| owners.first()).unwrap_or(&Json::Null);
-        let is_terminating = !metadata["deletionTimestamp"].is_null();
-        let phase = if is_terminating { "Terminating" } else { text_of(&status["phase"]) };
-        let statuses = status["containerStatuses"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let restarts = statuses.iter().filter_map(|status| status["restartCount"].as_i64()).sum();
-        let labels = Json::Array(vec![metadata["labels"].clone()]).to_string();
+        let pod = Pod::of(pod);
+        let metadata = pod.metadata();
+        let status = pod.status();
+        let uid = metadata.uid();
+        let owner = &metadata.owner_references()[0];
+        let phase = if metadata.deletion_timestamp().is_some() { "Terminating" } else { status.phase() };
+        let statuses = status.container_statuses();
+        let restarts = statuses.iter().map(ContainerStatus::restart_count).sum();
+
         let base = self
             .named(Record::new("KubePodInventory", time))
-            .text("Name", text_of(&metadata["name"]))
-            .text("Namespace", text_of(&metadata["namespace"]))
-            .text("Computer", text_of(&pod["spec"]["nodeName"]))
+            .text("Name", metadata.name())
+            .text("Namespace", metadata.namespace())
+            .text("Computer", pod.spec().node_name())
             .text("PodStatus", phase)
             .text("PodUid", uid)
-            .text("ControllerName", text_of(&owner["name"]))
-            .text("ControllerKind", text_of(&owner["kind"]))
+            .text("ControllerName", owner.name())
+            .text("ControllerKind", owner.kind())
             .with("PodRestartCount", Value::Long(restarts))
-            .text("PodLabel", labels)
-            .text("PodIp", text_of(&status["podIP"]))
-            .with("PodStartTime", time_of(&status["startTime"]))
-            .with("PodCreationTimeStamp", time_of(&metadata["creationTimestamp"]));
+            .text("PodLabel", json!([metadata.labels()]).to_string())
+            .text("PodIp", status.pod_ip())
+            .with("PodStartTime", time_of(status.start_time()))
+            .with("PodCreationTimeStamp", time_of(metadata.creation_timestamp()));
         let containers = statuses.iter().map(|container| container_row(base.clone(), uid, container));
         if statuses.is_empty() { vec![base.clone()] } else { containers.collect() }
     }
 
     /// The state of a node (`v1`, `Node`).
     pub fn node(&self, time: Ticks, node: &Json) -> Record {
-        let metadata = &node["metadata"];
-        let info = &node["status"]["nodeInfo"];
-        let conditions = node["status"]["conditions"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let is_true = |condition: &&Json| condition["status"] == "True";
+        let node = Node::of(node);
+        let metadata = node.metadata();
+        let info = node.status().node_info();
+        let conditions = node.status().conditions();
         let status: Vec<&str> =
-            conditions.iter().filter(is_true).map(|condition| text_of(&condition["type"])).collect();
-        let ready = conditions.iter().find(|condition| condition["type"] == "Ready").unwrap_or(&Json::Null);
-        let labels = Json::Array(vec![metadata["labels"].clone()]).to_string();
+            conditions.iter().filter(|one| one.status() == "True").map(|one| one.r#type()).collect();
+        let ready = conditions.iter().find(|condition| condition.r#type() == "Ready");
+
         self.named(Record::new("KubeNodeInventory", time))
-            .text("Computer", text_of(&metadata["name"]))
-            .text("Labels", labels)
+            .text("Computer", metadata.name())
+            .text("Labels", json!([metadata.labels()]).to_string())
             .text("Status", status.join(","))
-            .text("KubeletVersion", text_of(&info["kubeletVersion"]))
-            .text("KubeProxyVersion", text_of(&info["kubeProxyVersion"]))
-            .text("KubernetesProviderID", text_of(&node["spec"]["providerID"]))
-            .text("OperatingSystem", text_of(&info["osImage"]))
-            .with("CreationTimeStamp", time_of(&metadata["creationTimestamp"]))
-            .with("LastTransitionTimeReady", time_of(&ready["lastTransitionTime"]))
+            .text("KubeletVersion", info.kubelet_version())
+            .text("KubeProxyVersion", info.kube_proxy_version())
+            .text("KubernetesProviderID", node.spec().provider_id())
+            .text("OperatingSystem", info.os_image())
+            .with("CreationTimeStamp", time_of(metadata.creation_timestamp()))
+            .with("LastTransitionTimeReady", time_of(ready.and_then(|ready| ready.last_transition_time())))
     }
 
     /// A line that a container wrote, for both generations of the log table.
@@ -225,24 +249,30 @@ pub struct ContainerLine<'l> {
     pub text: Cow<'l, str>,
 }
 
-fn container_row(base: Record, uid: &str, container: &Json) -> Record {
-    let state = container["state"].as_object().and_then(|state| state.iter().next());
-    let (state, details) = state.map_or(("", &Json::Null), |(state, details)| (state.as_str(), details));
-    let last = container["lastState"].as_object().and_then(|state| state.keys().next()).map_or("", String::as_str);
-    let id = text_of(&container["containerID"]);
-    base.text("ContainerName", format!("{uid}/{}", text_of(&container["name"])))
-        .text("ContainerID", id.split_once("://").map_or(id, |(_, id)| id))
-        .with("ContainerRestartCount", container["restartCount"].as_i64().map_or(Value::Null, Value::Long))
+fn container_row(base: Record, uid: &str, container: &ContainerStatus) -> Record {
+    let (state, details) = state_of(container.state());
+    let (last, _) = state_of(container.last_state());
+    base.text("ContainerName", format!("{uid}/{}", container.name()))
+        .text("ContainerID", container_id(container))
+        .with("ContainerRestartCount", Value::Long(container.restart_count()))
         .text("ContainerStatus", state)
-        .text("ContainerStatusReason", text_of(&details["reason"]))
+        .text("ContainerStatusReason", details.reason())
         .text("ContainerLastStatus", last)
-        .with("ContainerStartTime", time_of(&details["startedAt"]))
+        .with("ContainerStartTime", time_of(details.started_at()))
 }
 
-pub(super) fn text_of(json: &Json) -> &str {
-    json.as_str().unwrap_or_default()
+/// The name of a state and its details. The type for a terminated container has the fields of all states.
+pub(super) fn state_of(state: &ContainerState) -> (&str, &ContainerStateTerminated) {
+    let first = Map::<ContainerStateTerminated>::of(state.json()).iter().next();
+    first.unwrap_or(("", state.terminated()))
 }
 
-pub(super) fn time_of(json: &Json) -> Value {
-    json.as_str().and_then(parse_datetime).map_or(Value::Null, Value::Time)
+/// The id of a container without the name of its runtime.
+pub(super) fn container_id(container: &ContainerStatus) -> &str {
+    let id = container.container_id();
+    id.split_once("://").map_or(id, |(_, id)| id)
+}
+
+pub(super) fn time_of(stamp: Option<&str>) -> Value {
+    stamp.and_then(parse_datetime).map_or(Value::Null, Value::Time)
 }

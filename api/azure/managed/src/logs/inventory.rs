@@ -2,9 +2,12 @@
 //!
 //! Names and units are those of Azure's Container insights.
 
+use kelson_objects::Object;
+use kelson_objects::apps::Deployment;
+use kelson_objects::core::{ContainerStatus, Node, PersistentVolume, Pod};
 use serde_json::{Value as Json, json};
 
-use super::ingest::{Cluster, text_of, time_of};
+use super::ingest::{Cluster, container_id, state_of, time_of};
 use super::record::Record;
 use kelson_kql::{Ticks, Value};
 use kelson_wire::kube::quantity;
@@ -14,33 +17,32 @@ use kelson_wire::kube::quantity;
 const RESOURCES: [(&str, [&str; 2], bool); 2] =
     [("cpu", ["cpu", "NanoCores"], true), ("memory", ["memory", "Bytes"], false)];
 
-fn list(json: &Json) -> &[Json] {
-    json.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
 /// An amount in the unit of its counter.
-fn amount(text: &Json, is_cpu: bool) -> Option<f64> {
-    let text = text.as_str()?;
+fn amount(text: Option<&str>, is_cpu: bool) -> Option<f64> {
+    let text = text?;
     if is_cpu { Some(quantity::millis(text)? as f64 * 1e6) } else { quantity::units(text).map(|units| units as f64) }
 }
 
 /// Requests of the containers of a pod, in the units of [`RESOURCES`].
-pub fn requests(pod: &Json) -> [f64; 2] {
-    let containers = list(&pod["spec"]["containers"]);
+pub fn requests(pod: &Pod) -> [f64; 2] {
+    let containers = pod.spec().containers();
     RESOURCES.map(|(resource, _, is_cpu)| {
-        containers.iter().filter_map(|one| amount(&one["resources"]["requests"][resource], is_cpu)).sum()
+        containers.iter().filter_map(|one| amount(one.resources().requests().get(resource), is_cpu)).sum()
     })
 }
 
 impl Cluster {
     /// Size and use of a node. `used` is what its pods use, in billionths of a core and bytes.
     pub fn node_counters(&self, time: Ticks, node: &Json, used: [f64; 2]) -> Vec<Record> {
-        let name = text_of(&node["metadata"]["name"]);
+        let node = Node::of(node);
+        let name = node.metadata().name();
         let mut records = Vec::new();
         let mut add = |counter: String, value: f64| records.push(self.counter(time, name, None, &counter, value));
         for ((resource, [what, unit], is_cpu), used) in RESOURCES.into_iter().zip(used) {
-            for (kind, field) in [("Capacity", "capacity"), ("Allocatable", "allocatable")] {
-                if let Some(value) = amount(&node["status"][field][resource], is_cpu) {
+            for (kind, amounts) in
+                [("Capacity", node.status().capacity()), ("Allocatable", node.status().allocatable())]
+            {
+                if let Some(value) = amount(amounts.get(resource), is_cpu) {
                     add(format!("{what}{kind}{unit}"), value);
                 }
             }
@@ -56,19 +58,20 @@ impl Cluster {
 
     /// Use, requests and limits of the running containers of a pod. A simulated container uses what it requests.
     pub fn pod_counters(&self, time: Ticks, pod: &Json) -> Vec<Record> {
-        let node = text_of(&pod["spec"]["nodeName"]);
-        let uid = text_of(&pod["metadata"]["uid"]);
+        let pod = Pod::of(pod);
+        let node = pod.spec().node_name();
+        let uid = pod.metadata().uid();
         let mut records = Vec::new();
-        if pod["status"]["phase"] != "Running" {
+        if pod.status().phase() != "Running" {
             return records;
         }
-        for container in list(&pod["spec"]["containers"]) {
-            let name = text_of(&container["name"]);
+        for container in pod.spec().containers() {
+            let name = container.name();
             let mut add =
                 |counter: &str, value: f64| records.push(self.counter(time, node, Some((uid, name)), counter, value));
             for (resource, [what, unit], is_cpu) in RESOURCES {
-                let request = amount(&container["resources"]["requests"][resource], is_cpu);
-                let limit = amount(&container["resources"]["limits"][resource], is_cpu);
+                let request = amount(container.resources().requests().get(resource), is_cpu);
+                let limit = amount(container.resources().limits().get(resource), is_cpu);
                 for (kind, value) in [("Request", request), ("Limit", limit)] {
                     if let Some(value) = value {
                         add(&format!("{what}{kind}{unit}"), value);
@@ -88,102 +91,101 @@ impl Cluster {
 
     /// Containers of a pod with their images.
     pub fn containers(&self, time: Ticks, pod: &Json) -> Vec<Record> {
-        let statuses = list(&pod["status"]["containerStatuses"]);
-        let row = |status: &Json| {
-            let image = text_of(&status["image"]);
+        let pod = Pod::of(pod);
+        let statuses = pod.status().container_statuses();
+        let row = |status: &ContainerStatus| {
+            let image = status.image();
             let (repository, tag) = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, ""));
-            let state = status["state"].as_object().and_then(|state| state.iter().next());
-            let (state, details) = state.map_or(("", &Json::Null), |(state, details)| (state.as_str(), details));
-            let state = match (state, details["exitCode"].as_i64()) {
+            let (state, details) = state_of(status.state());
+            let exit_code = (state == "terminated").then(|| details.exit_code());
+            let state = match (state, exit_code) {
                 ("terminated", Some(0)) => "Stopped",
                 ("terminated", _) => "Failed",
                 ("running", _) => "Running",
                 _ => "Waiting",
             };
-            let id = text_of(&status["containerID"]);
             let (registry, repository) = repository.rsplit_once('/').unwrap_or(("", repository));
-            let name = format!("{}/{}", text_of(&pod["metadata"]["uid"]), text_of(&status["name"]));
+            let name = format!("{}/{}", pod.metadata().uid(), status.name());
             Record::new("ContainerInventory", time)
                 .text("Image", repository)
                 .text("ImageTag", tag)
                 .text("Repository", registry)
-                .text("ImageID", text_of(&status["imageID"]))
+                .text("ImageID", status.image_id())
                 .text("ContainerState", state)
                 .text("Name", name)
-                .text("Computer", text_of(&pod["spec"]["nodeName"]))
-                .text("ContainerID", id.split_once("://").map_or(id, |(_, id)| id))
-                .text("ContainerHostname", text_of(&pod["metadata"]["name"]))
-                .with("ExitCode", details["exitCode"].as_i64().map_or(Value::Null, Value::Long))
-                .with("CreatedTime", time_of(&pod["metadata"]["creationTimestamp"]))
-                .with("StartedTime", time_of(&details["startedAt"]))
-                .with("FinishedTime", time_of(&details["finishedAt"]))
+                .text("Computer", pod.spec().node_name())
+                .text("ContainerID", container_id(status))
+                .text("ContainerHostname", pod.metadata().name())
+                .with("ExitCode", exit_code.map_or(Value::Null, Value::Long))
+                .with("CreatedTime", time_of(pod.metadata().creation_timestamp()))
+                .with("StartedTime", time_of(details.started_at()))
+                .with("FinishedTime", time_of(details.finished_at()))
         };
         statuses.iter().map(row).collect()
     }
 
     /// A persistent volume (`v1`, `PersistentVolume`).
     pub fn volume(&self, time: Ticks, volume: &Json) -> Record {
-        let spec = &volume["spec"];
-        let source = spec.as_object().into_iter().flatten().find(|(_, value)| {
-            value.is_object() && {
-                // What else is an object there describes no source.
-                value.get("driver").is_some() || value.get("path").is_some() || value.get("server").is_some()
-            }
-        });
-        let modes: Vec<&str> = list(&spec["accessModes"]).iter().map(text_of).collect();
-        let claim = &spec["claimRef"];
+        let volume = PersistentVolume::of(volume);
+        let spec = volume.spec();
+        // An object without one of these fields describes no source.
+        let is_source = |value: &Json| ["driver", "path", "server"].iter().any(|field| value.get(field).is_some());
+        let source = spec.json().as_object().into_iter().flatten().find(|(_, value)| is_source(value));
+        let modes: Vec<&str> = spec.access_modes().iter().collect();
+        let claim = spec.claim_ref();
         self.named(Record::new("KubePVInventory", time))
-            .text("PVName", text_of(&volume["metadata"]["name"]))
-            .text("PVStatus", text_of(&volume["status"]["phase"]))
-            .text("PVStorageClassName", text_of(&spec["storageClassName"]))
+            .text("PVName", volume.metadata().name())
+            .text("PVStatus", volume.status().phase())
+            .text("PVStorageClassName", spec.storage_class_name())
             .text("PVType", source.map_or("", |(kind, _)| kind))
             .text("PVAccessModes", modes.join(","))
-            .text("PVCName", text_of(&claim["name"]))
-            .text("PVCNamespace", text_of(&claim["namespace"]))
-            .with("PVCapacityBytes", amount(&spec["capacity"]["storage"], false).map_or(Value::Null, Value::Real))
-            .with("PVCreationTimeStamp", time_of(&volume["metadata"]["creationTimestamp"]))
+            .text("PVCName", claim.name())
+            .text("PVCNamespace", claim.namespace())
+            .with("PVCapacityBytes", amount(spec.capacity().get("storage"), false).map_or(Value::Null, Value::Real))
+            .with("PVCreationTimeStamp", time_of(volume.metadata().creation_timestamp()))
             .with("PVTypeInfo", source.map_or(Value::Null, |(_, details)| Value::dynamic(details.clone())))
     }
 
     /// The ready replicas of a deployment (`apps/v1`, `Deployment`), as Container insights reports the state of
     /// workloads.
     pub fn deployment(&self, time: Ticks, deployment: &Json) -> Record {
-        let metadata = &deployment["metadata"];
-        let status = &deployment["status"];
-        let count = |value: &Json| value.as_i64().unwrap_or(0);
+        let deployment = Deployment::of(deployment);
+        let metadata = deployment.metadata();
+        let status = deployment.status();
         let tags = json!({
             "container.azm.ms/clusterId": self.id,
             "container.azm.ms/clusterName": self.name,
-            "deployment": metadata["name"],
-            "k8sNamespace": metadata["namespace"],
-            "creationTime": metadata["creationTimestamp"],
-            "deploymentStrategy": deployment["spec"]["strategy"]["type"],
-            "spec_replicas": count(&deployment["spec"]["replicas"]),
-            "status_replicas": count(&status["replicas"]),
-            "status_replicas_available": count(&status["availableReplicas"]),
-            "status_replicas_updated": count(&status["updatedReplicas"]),
+            "deployment": metadata.name(),
+            "k8sNamespace": metadata.namespace(),
+            "creationTime": metadata.creation_timestamp(),
+            "deploymentStrategy": deployment.spec().strategy().r#type(),
+            "spec_replicas": deployment.spec().replicas().unwrap_or(0),
+            "status_replicas": status.replicas(),
+            "status_replicas_available": status.available_replicas(),
+            "status_replicas_updated": status.updated_replicas(),
         });
         Record::new("InsightsMetrics", time)
             .text("Name", "kube_deployment_status_replicas_ready")
             .text("Namespace", "container.azm.ms/kubestate")
             .text("Origin", "container.azm.ms")
             .text("Tags", tags.to_string())
-            .with("Val", Value::Real(count(&status["readyReplicas"]) as f64))
+            .with("Val", Value::Real(status.ready_replicas() as f64))
     }
 
     /// A sign of life of a Ready node.
     pub fn heartbeat(&self, time: Ticks, node: &Json) -> Option<Record> {
-        let is_ready = |condition: &Json| condition["type"] == "Ready" && condition["status"] == "True";
-        let status = &node["status"];
-        let address = list(&status["addresses"]).iter().find(|address| address["type"] == "InternalIP");
-        list(&status["conditions"]).iter().any(is_ready).then(|| {
-            let os = if status["nodeInfo"]["operatingSystem"] == "windows" { "Windows" } else { "Linux" };
+        let node = Node::of(node);
+        let status = node.status();
+        let address = status.addresses().iter().find(|address| address.r#type() == "InternalIP");
+        let is_ready = status.conditions().iter().any(|one| one.r#type() == "Ready" && one.status() == "True");
+        is_ready.then(|| {
+            let os = if status.node_info().operating_system() == "windows" { "Windows" } else { "Linux" };
             Record::new("Heartbeat", time)
-                .text("Computer", text_of(&node["metadata"]["name"]))
+                .text("Computer", node.metadata().name())
                 .text("OSType", os)
-                .text("Version", text_of(&status["nodeInfo"]["kubeletVersion"]))
+                .text("Version", status.node_info().kubelet_version())
                 .text("Category", "Azure Monitor Agent")
-                .text("ComputerIP", address.map_or("", |address| text_of(&address["address"])))
+                .text("ComputerIP", address.map_or("", |address| address.address()))
         })
     }
 }

@@ -138,7 +138,8 @@ impl Segment {
         let (first, last) = self.times.unwrap_or_default();
         let path = self.path.with_file_name(format!("{}_{first}_{last}.log", self.number));
         std::fs::rename(&self.path, &path)?;
-        (self.path, self.is_full) = (path, true);
+        self.path = path;
+        self.is_full = true;
         Ok(())
     }
 

@@ -256,7 +256,7 @@ impl Pool {
     }
 
     /// Id of the subnet that a request chose for it; empty for none.
-    fn subnet(&self) -> &str {
+    pub(crate) fn subnet(&self) -> &str {
         self.rest.get("vnetSubnetID").and_then(Value::as_str).unwrap_or_default()
     }
 

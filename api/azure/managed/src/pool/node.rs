@@ -46,6 +46,28 @@ pub struct NodeVm {
     pub network_policy: String,
 }
 
+impl NodeVm {
+    /// A running VM with the version and the image of its pool, and without a network policy.
+    pub(crate) fn new(name: String, record: &PoolRecord, zone: String, created: u64) -> NodeVm {
+        NodeVm {
+            name,
+            pool: record.pool.name.clone(),
+            zone,
+            version: record.target_version.clone(),
+            image: record.target_image.clone(),
+            surge: false,
+            unneeded: false,
+            phase: NodePhase::Running,
+            created,
+            network_policy: String::new(),
+        }
+    }
+
+    pub(crate) fn names(vms: &[NodeVm]) -> Vec<String> {
+        vms.iter().map(|vm| vm.name.clone()).collect()
+    }
+}
+
 /// What a VM offers, for the process that runs its agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SizeSpec {

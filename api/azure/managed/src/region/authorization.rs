@@ -2,9 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
+use kelson_objects::{List, Object, json_object};
 use serde_json::Value;
 
 use super::Region;
+use super::documents::{Resource, RoleAssignmentProperties, properties};
 use super::operation::{OperationKind, OperationStatus, Target};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
@@ -13,13 +15,15 @@ use crate::rbac::{self, ASSIGNMENT, Action, Condition};
 /// Prefix of the keys of the directory's groups among the region's resources.
 pub const GROUPS: &str = "/directory/groups/";
 
-pub(super) fn lower(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_lowercase()
+#[json_object]
+struct DirectoryGroup {
+    id: String,
+    members: List<String>,
 }
 
-/// The last segment of the id of an assignment's role.
-pub(super) fn role_of(assignment: &Value) -> String {
-    lower(&assignment["properties"]["roleDefinitionId"]).rsplit('/').next().unwrap_or_default().to_owned()
+/// The last segment of the id of an assignment's role, in lower case.
+pub(super) fn role_of(assignment: &RoleAssignmentProperties) -> String {
+    assignment.role_definition_id().rsplit('/').next().unwrap_or_default().to_lowercase()
 }
 
 /// The role assignments of some principals, for several checks in a row.
@@ -33,15 +37,15 @@ pub(super) struct Grants<'a> {
 impl Grants<'_> {
     /// Whether one of the assignments allows an action on `scope`, which is in lower case.
     pub(super) fn allows(&self, action: Action<'_>, scope: &str) -> bool {
-        let applying = self.assignments.iter().filter(|assignment| {
-            let properties = &assignment["properties"];
+        let assignments = self.assignments.iter().map(|assignment| properties::<RoleAssignmentProperties>(assignment));
+        let applying = assignments.filter(|assignment| {
             // An earlier release stored any condition. One that cannot be evaluated allows nothing.
-            let condition = properties["condition"].as_str().filter(|text| !text.is_empty());
-            rbac::contains(&lower(&properties["scope"]), scope)
-                && condition.is_none_or(|text| Condition::parse(text).is_ok_and(|parsed| parsed.holds(action)))
+            let condition = assignment.condition();
+            rbac::contains(&assignment.scope().to_lowercase(), scope)
+                && (condition.is_empty() || Condition::parse(condition).is_ok_and(|parsed| parsed.holds(action)))
         });
 
-        applying.map(|assignment| role_of(assignment)).any(|id| {
+        applying.map(role_of).any(|id| {
             let roles = self.roles.get_or_init(|| self.region.roles());
             roles.iter().any(|role| rbac::has_id(role, &id) && rbac::allows(role, action))
         })
@@ -51,9 +55,9 @@ impl Grants<'_> {
 impl Region {
     /// Ids of the groups that have this member.
     pub(crate) fn groups_of(&self, object: &str) -> Vec<String> {
-        let groups = self.resources.list(GROUPS).into_iter();
-        let has_it = |group: &Value| group["members"].as_array().is_some_and(|all| all.iter().any(|id| id == object));
-        groups.filter(|(_, group)| has_it(group)).map(|(_, group)| lower(&group["id"])).collect()
+        let all = self.resources.list(GROUPS);
+        let groups = all.iter().map(|(_, group)| DirectoryGroup::of(group));
+        groups.filter(|group| group.members().contains(object)).map(|group| group.id().to_lowercase()).collect()
     }
 
     /// The built-in and custom role definitions.
@@ -71,7 +75,9 @@ impl Region {
 
     pub(super) fn grants(&self, principals: &[String]) -> Grants<'_> {
         let all = self.resources_of(ASSIGNMENT).into_iter().map(|(_, assignment)| assignment);
-        let own = all.filter(|assignment| principals.contains(&lower(&assignment["properties"]["principalId"])));
+        let own = all.filter(|assignment| {
+            principals.contains(&properties::<RoleAssignmentProperties>(assignment).principal_id().to_lowercase())
+        });
         Grants { region: self, assignments: own.collect(), roles: OnceLock::new() }
     }
 
@@ -121,15 +127,18 @@ impl Region {
 
     /// Refuses a role assignment that changes, that exists under another name, or whose name another scope has.
     pub(super) fn check_role_assignment(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
-        if !lower(&resource["type"]).eq_ignore_ascii_case(ASSIGNMENT) {
+        if Resource::of(resource).r#type().to_lowercase() != ASSIGNMENT.to_lowercase() {
             return Ok(());
         }
-        let meaning =
-            |one: &Value| (role_of(one), lower(&one["properties"]["principalId"]), lower(&one["properties"]["scope"]));
+        let name_of = |one: &Value| Resource::of(one).name().to_lowercase();
+        let meaning = |one: &Value| {
+            let assignment: &RoleAssignmentProperties = properties(one);
+            (role_of(assignment), assignment.principal_id().to_lowercase(), assignment.scope().to_lowercase())
+        };
         let wanted = meaning(resource);
         let others = if before.is_none() { self.resources_of(ASSIGNMENT) } else { Vec::new() };
 
-        let is_name_taken = others.iter().any(|(_, other)| lower(&other["name"]) == lower(&resource["name"]));
+        let is_name_taken = others.iter().any(|(_, other)| name_of(other) == name_of(resource));
         if is_name_taken || before.is_some_and(|before| meaning(before) != wanted) {
             let message = "Tenant ID, application ID, principal ID, and scope are not allowed to be updated. Give the \
                            role assignment a new name.";

@@ -96,7 +96,8 @@ impl Region {
             change(cluster)?;
             cluster.provisioning_state = kind.state().into();
             let record = cluster.pool_mut(pool).ok_or_else(gone)?;
-            (record.operation, record.revision) = (Some(id.clone()), id.clone());
+            record.operation = Some(id.clone());
+            record.revision = id.clone();
             if !["Creating", "Deleting"].contains(&record.pool.provisioning_state.as_str()) {
                 record.pool.provisioning_state = kind.state().into();
             }
@@ -131,7 +132,8 @@ impl Region {
             }
             let overridden: Vec<String> = cluster.operations().cloned().collect();
             cluster.pools.iter_mut().for_each(|record| record.operation = None);
-            (cluster.deleting, cluster.operation) = (true, Some(id.clone()));
+            cluster.deleting = true;
+            cluster.operation = Some(id.clone());
             cluster.provisioning_state = OperationKind::Delete.state().into();
             cluster.generation += 1;
             Ok(overridden)
@@ -212,13 +214,7 @@ impl Region {
     /// # Errors
     /// If the store fails.
     pub async fn cancel(&self, id: &str) -> ArmResult<()> {
-        let asked = self.operations.change(id, |operation| {
-            if let Some(operation) = operation {
-                operation.cancel = true;
-            }
-            Ok(())
-        });
-        asked.await
+        self.operations.update(id, |operation| operation.cancel = true).await
     }
 
     /// An operation that succeeds when a canceled one has ended, and all others of its cluster that were canceled.

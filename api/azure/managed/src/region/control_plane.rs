@@ -4,15 +4,18 @@ use std::net::Ipv4Addr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::BoxFuture;
 use kelson_wire::kube::{ApiError, Client, PatchKind};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::Region;
 use super::host::{ControlPlane, HostError, ReviewService};
-use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS};
-use crate::cluster::kubernetes::{Kubernetes, failed};
+use crate::cluster::addons::{
+    self, DEFAULT_CLASS, MANAGED_LABEL, PartialObjectMetadata, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS,
+};
+use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
 use crate::cluster::{Cluster, app_routing, node_guard, real_vms, safeguards, secrets_store};
 use crate::error::{ArmError, ArmResult};
 use crate::login::ClusterKey;
@@ -31,13 +34,7 @@ impl Region {
 
     /// Changes a cluster's record, if it is still there.
     pub(crate) async fn change_cluster(&self, key: &str, change: impl FnOnce(&mut Cluster)) -> ArmResult<()> {
-        let changed = self.clusters.change(key, |record| {
-            if let Some(cluster) = record {
-                change(cluster);
-            }
-            Ok(())
-        });
-        changed.await
+        self.clusters.update(key, change).await
     }
 
     /// Whether a cluster has Entra ID login in effect. An earlier release stored the setting without any.
@@ -71,25 +68,32 @@ impl Region {
     }
 
     /// Runs the control plane with the settings that the record asks for.
-    pub(crate) async fn control_plane(&self, key: &str) -> ArmResult<Kubernetes> {
-        let cluster = self.cluster(key)?;
-        let wanted = self.wanted_control_plane(&cluster)?;
-        let ranges = self.served_clients(&cluster);
-        let is_closed = !ranges.allows(Ipv4Addr::LOCALHOST.into());
-        if is_closed && !cluster.has_public_access() {
-            tracing::warn!("cluster {key} has no public access; use `az aks command invoke` or --connected-network");
-        } else if is_closed {
-            // The Azure CLI refuses 127.0.0.1 itself as a range.
-            tracing::warn!("cluster {key} refuses clients at 127.0.0.1; add 126.0.0.0/7 to its authorized IP ranges");
-        }
-        self.host.set_authorized_ranges(&cluster.uid, ranges).map_err(host_failed)?;
-        let credentials = self.host.start(&wanted).await.map_err(|error| {
-            ArmError::internal(format!("The control plane of {} does not start: {error}", cluster.name))
-        })?;
-        if cluster.version != wanted.version {
-            self.change_cluster(key, |cluster| cluster.version = wanted.version.clone()).await?;
-        }
-        self.host.connect(&credentials).map_err(host_failed)
+    #[inline(never)]
+    pub(crate) fn control_plane<'a>(&'a self, key: &'a str) -> BoxFuture<'a, ArmResult<Kubernetes>> {
+        Box::pin(async move {
+            let cluster = self.cluster(key)?;
+            let wanted = self.wanted_control_plane(&cluster)?;
+            let ranges = self.served_clients(&cluster);
+            let is_closed = !ranges.allows(Ipv4Addr::LOCALHOST.into());
+            if is_closed && !cluster.has_public_access() {
+                tracing::warn!(
+                    "cluster {key} has no public access; use `az aks command invoke` or --connected-network"
+                );
+            } else if is_closed {
+                // The Azure CLI refuses 127.0.0.1 itself as a range.
+                tracing::warn!(
+                    "cluster {key} refuses clients at 127.0.0.1; add 126.0.0.0/7 to its authorized IP ranges"
+                );
+            }
+            self.host.set_authorized_ranges(&cluster.uid, ranges).map_err(host_failed)?;
+            let credentials = self.host.start(&wanted).await.map_err(|error| {
+                ArmError::internal(format!("The control plane of {} does not start: {error}", cluster.name))
+            })?;
+            if cluster.version != wanted.version {
+                self.change_cluster(key, |cluster| cluster.version = wanted.version.clone()).await?;
+            }
+            self.host.connect(&credentials).map_err(host_failed)
+        })
     }
 
     fn review_service(&self, cluster: &Cluster) -> ArmResult<ReviewService> {
@@ -113,18 +117,18 @@ impl Region {
         for object in real_vms::adapt(cluster, objects) {
             let client = kubernetes.client.clone();
             installing.spawn(async move {
-                let is_new = install(&client, &object).await?;
-                if is_new && object.body["metadata"]["annotations"][DEFAULT_CLASS] == "true" {
+                let is_new = install(&client, &object).await.map_err(failed)?;
+                if is_new && object.body.metadata().annotations().get(DEFAULT_CLASS) == Some("true") {
                     // The class of the simulated driver gives way.
                     let patch = json!({"metadata": {"annotations": {DEFAULT_CLASS: "false"}}});
                     let patched =
                         client.patch::<IgnoredAny>(&STORAGE_CLASSES, "", "standard", "", PatchKind::Merge, &patch);
-                    return patched.await.map(drop).or_else(unless_absent);
+                    return unless_absent(patched.await);
                 }
                 Ok(())
             });
         }
-        installing.join_all().await.into_iter().try_for_each(|result| result.map_err(failed))?;
+        installing.join_all().await.into_iter().collect::<ArmResult<()>>()?;
         let mut unwanted = addons::storage_classes(cluster, false);
         if cluster.secrets_store().is_none() {
             unwanted.extend(secrets_store::objects());
@@ -140,7 +144,7 @@ impl Region {
             install(&kubernetes.client, &object).await.map_err(failed)?;
         }
         for object in unwanted {
-            uninstall(&kubernetes.client, &object).await.or_else(unless_absent).map_err(failed)?;
+            unless_absent(uninstall(&kubernetes.client, &object).await)?;
         }
         Ok(())
     }
@@ -174,22 +178,17 @@ impl Region {
             let webhook = addons::workload_identity_webhook(&url, &authority);
             install(&kubernetes.client, &webhook).await.map(drop).map_err(failed)
         } else if cluster.has_issuer() {
-            let deleted = kubernetes.client.delete(&WEBHOOKS, "", WEBHOOK, &json!({})).await;
-            deleted.or_else(unless_absent).map_err(failed)
+            unless_absent(kubernetes.client.delete(&WEBHOOKS, "", WEBHOOK, &json!({})).await)
         } else {
             Ok(())
         }
     }
 }
 
-fn unless_absent(error: ApiError) -> Result<(), ApiError> {
-    if error.is_not_found() { Ok(()) } else { Err(error) }
-}
-
 /// Deletes an object, unless it is a user's object of the same name.
 async fn uninstall(client: &Client, object: &SystemObject) -> Result<(), ApiError> {
-    let found: Value = client.get(&object.gvr, object.namespace(), object.name()).await?;
-    match found["metadata"]["labels"][MANAGED_LABEL].is_string() {
+    let found: PartialObjectMetadata = client.get(&object.gvr, object.namespace(), object.name()).await?;
+    match found.metadata().labels().contains_key(MANAGED_LABEL) {
         true => client.delete(&object.gvr, object.namespace(), object.name(), &json!({})).await,
         false => Ok(()),
     }

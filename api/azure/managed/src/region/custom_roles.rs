@@ -2,11 +2,14 @@
 //! right on each scope where the role can be assigned, and on each where its id is assigned already.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use kelson_objects::Object;
 use serde_json::Value;
 
 use super::Region;
-use super::authorization::{lower, role_of};
+use super::authorization::role_of;
+use super::documents::{Resource, RoleAssignmentProperties, RoleDefinitionProperties, properties};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::{self, ASSIGNMENT, Action, DEFINITION};
@@ -18,14 +21,14 @@ fn is_within(scopes: &BTreeSet<String>, inner: &str) -> bool {
 }
 
 impl Region {
-    fn custom_role(&self, name: &str) -> Option<Value> {
-        let mut all = self.resources_of(DEFINITION).into_iter();
-        all.find(|(_, role)| lower(&role["name"]) == name.to_lowercase()).map(|(_, role)| Value::clone(&role))
+    fn custom_role(&self, name: &str) -> Option<Arc<Value>> {
+        let mut roles = self.resources_of(DEFINITION).into_iter().map(|(_, role)| role);
+        roles.find(|role| Resource::of(role).name().to_lowercase() == name.to_lowercase())
     }
 
     /// Where the role with this GUID is stored, or would be. Earlier releases used the path of the request.
     pub(crate) fn custom_role_id(&self, name: &str) -> ResourceId {
-        let stored = self.custom_role(name).and_then(|role| role["id"].as_str().map(String::from));
+        let stored = self.custom_role(name).map(|role| Resource::of(&role).id().to_owned());
         let subscription = &self.identity().subscription;
         let id = stored.unwrap_or_else(|| format!("/subscriptions/{subscription}/providers/{DEFINITION}/{name}"));
         ResourceId::parse(&id).unwrap_or_default()
@@ -33,10 +36,10 @@ impl Region {
 
     /// In lower case. The subscription stands for all that is above it, and a role without a list has its own scope.
     fn assignable_scopes(&self, role: &Value) -> BTreeSet<String> {
-        let listed = role["properties"]["assignableScopes"].as_array().into_iter().flatten();
-        let mut scopes: Vec<String> = listed.map(lower).collect();
+        let listed = properties::<RoleDefinitionProperties>(role).assignable_scopes().iter();
+        let mut scopes: Vec<String> = listed.map(|scope| scope.as_str().unwrap_or_default().to_lowercase()).collect();
         if scopes.is_empty() {
-            scopes.extend(ResourceId::parse(&lower(&role["id"])).map(|id| id.scope));
+            scopes.extend(ResourceId::parse(&Resource::of(role).id().to_lowercase()).map(|id| id.scope));
         }
 
         let normalize = |scope: &String| match ResourceId::parse(scope).filter(|id| id.subscription.is_some()) {
@@ -49,8 +52,10 @@ impl Region {
     /// The scopes, in lower case, of the assignments that name this GUID.
     fn assigned_scopes(&self, name: &str) -> BTreeSet<String> {
         let name = name.to_lowercase();
-        let own = self.resources_of(ASSIGNMENT).into_iter().filter(|(_, assignment)| role_of(assignment) == name);
-        own.map(|(_, assignment)| lower(&assignment["properties"]["scope"])).collect()
+        let all = self.resources_of(ASSIGNMENT);
+        let own =
+            all.iter().map(|(_, one)| properties::<RoleAssignmentProperties>(one)).filter(|one| role_of(one) == name);
+        own.map(|assignment| assignment.scope().to_lowercase()).collect()
     }
 
     /// The roles that can be assigned at `scope`, which is in lower case, or where the caller may read roles.
@@ -119,7 +124,7 @@ impl Region {
             return Ok(());
         }
 
-        let role = self.custom_role(&role_of(resource));
+        let role = self.custom_role(&role_of(properties(resource)));
         if role.is_none_or(|role| is_within(&self.assignable_scopes(&role), &id.scope.to_lowercase())) {
             return Ok(());
         }
@@ -130,15 +135,15 @@ impl Region {
 
     /// Refuses a role with the GUID or the name of another one, whose assignments would get its permissions.
     pub(super) fn check_role(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
-        if !lower(&resource["type"]).eq_ignore_ascii_case(DEFINITION) {
+        if Resource::of(resource).r#type().to_lowercase() != DEFINITION.to_lowercase() {
             return Ok(());
         }
 
-        let name_of = |role: &Value| lower(&role["properties"]["roleName"]);
+        let name_of = |role: &Value| properties::<RoleDefinitionProperties>(role).role_name().to_lowercase();
         let name = name_of(resource);
         let has_new_name = before.is_none_or(|before| name_of(before) != name);
         let collides = |other: &Value| {
-            (before.is_none() && rbac::has_id(other, &lower(&resource["name"])))
+            (before.is_none() && rbac::has_id(other, &Resource::of(resource).name().to_lowercase()))
                 || (has_new_name && name_of(other) == name)
         };
         if self.roles().iter().any(collides) {

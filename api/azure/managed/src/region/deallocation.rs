@@ -3,30 +3,23 @@
 //! Their records are in a table of their own, so they count in nothing that reads the VMs of a pool. A record is
 //! written to its new table before it leaves the old one, and a VM that is in both runs.
 
+use super::vms::vm_key;
 use super::{Region, Work, now};
 use crate::cluster::Cluster;
 use crate::cluster::kubernetes::Node;
 use crate::error::ArmResult;
 use crate::pool::{NodePhase, NodeVm, PoolRecord};
 
-fn key_of(cluster: &Cluster, name: &str) -> String {
-    format!("{}/{name}", cluster.uid)
-}
-
-fn names(vms: &[NodeVm]) -> Vec<String> {
-    vms.iter().map(|vm| vm.name.clone()).collect()
-}
-
 impl Region {
     /// A VM of a cluster, also a deallocated one.
     pub(crate) fn vm(&self, cluster: &Cluster, name: &str) -> Option<NodeVm> {
-        let key = key_of(cluster, name);
+        let key = vm_key(cluster, name);
         self.nodes.get(&key).or_else(|| self.deallocated.get(&key)).map(|vm| NodeVm::clone(&vm))
     }
 
     /// The deallocated VMs of a cluster, in the order of their names.
     pub(super) fn deallocated_vms(&self, cluster: &Cluster) -> Vec<NodeVm> {
-        let all = self.deallocated.list(&key_of(cluster, "")).into_iter();
+        let all = self.deallocated.list(&vm_key(cluster, "")).into_iter();
         all.filter(|(key, _)| self.nodes.get(key).is_none()).map(|(_, vm)| NodeVm::clone(&vm)).collect()
     }
 
@@ -46,7 +39,7 @@ impl Region {
     pub(super) async fn deallocate_vms(&self, work: Work<'_>, vms: Vec<NodeVm>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
         for vm in vms {
-            let key = key_of(&cluster, &vm.name);
+            let key = vm_key(&cluster, &vm.name);
             self.deallocated.put(&key, NodeVm { surge: false, unneeded: false, ..vm }).await?;
             self.nodes.delete(&key).await?;
         }
@@ -77,7 +70,7 @@ impl Region {
     /// Makes the Nodes show which VMs are off. The host must have the present VMs.
     pub(super) async fn mark_deallocated_nodes(&self, work: Work<'_>) -> ArmResult<()> {
         let cluster = self.cluster(work.key)?;
-        let recorded = self.deallocated.list(&key_of(&cluster, ""));
+        let recorded = self.deallocated.list(&vm_key(&cluster, ""));
         let may_have_marks = |record: &PoolRecord| {
             let pool = &record.pool;
             work.covers(&pool.name) && (pool.deallocates_surplus() || pool.deallocates_evicted())
@@ -90,13 +83,13 @@ impl Region {
         let is_marked = |vm: &NodeVm| nodes.get(&vm.name).map(|node: &Node| node.spec.is_shut_down());
         let mut stopped = self.deallocated_vms(&cluster);
         stopped.retain(|vm| work.covers(&vm.pool) && is_marked(vm) == Some(false));
-        work.kubernetes.mark_shut_down(&names(&stopped)).await?;
+        work.kubernetes.mark_shut_down(&NodeVm::names(&stopped)).await?;
 
         // A restore can bring back the mark of a VM that runs.
-        let was_off = |vm: &NodeVm| self.deallocated.get(&key_of(&cluster, &vm.name)).is_some();
+        let was_off = |vm: &NodeVm| self.deallocated.get(&vm_key(&cluster, &vm.name)).is_some();
         let mut started = self.vms(&cluster);
         started.retain(|vm| work.covers(&vm.pool) && (was_off(vm) || is_marked(vm) == Some(true)));
-        work.kubernetes.mark_started(&names(&started)).await?;
+        work.kubernetes.mark_started(&NodeVm::names(&started)).await?;
         self.forget_deallocated(&cluster, &started).await
     }
 
@@ -106,14 +99,14 @@ impl Region {
             return Ok(());
         }
         let cluster = self.cluster(work.key)?;
-        work.kubernetes.delete_nodes(&names(vms)).await?;
+        work.kubernetes.delete_nodes(&NodeVm::names(vms)).await?;
         self.forget_deallocated(&cluster, vms).await?;
         self.record_usage(&cluster, false).await
     }
 
     pub(super) async fn forget_deallocated(&self, cluster: &Cluster, vms: &[NodeVm]) -> ArmResult<()> {
         for vm in vms {
-            self.deallocated.delete(&key_of(cluster, &vm.name)).await?;
+            self.deallocated.delete(&vm_key(cluster, &vm.name)).await?;
         }
         Ok(())
     }

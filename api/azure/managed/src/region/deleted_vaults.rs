@@ -2,11 +2,13 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
 use super::Region;
 use super::clock::now;
+use super::documents::{Resource, VaultProperties, properties};
 use crate::error::{ArmError, ArmResult};
 use crate::resource::ResourceId;
 use crate::vault::{VAULTS, Vault};
@@ -14,54 +16,74 @@ use crate::vault::{VAULTS, Vault};
 /// Prefix of their keys among the region's resources. The name in lower case follows.
 const DELETED: &str = "/deletedvaults/";
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_lowercase()
+/// The record of a deleted vault. Its times are seconds since 1970.
+#[json_object]
+pub(super) struct DeletedVault {
+    vault: Resource,
+    since: u64,
+    until: u64,
 }
 
-/// `time` is in milliseconds since 1970.
-fn is_expired(record: &Value, time: u64) -> bool {
-    record["until"].as_u64().is_none_or(|until| until <= time / 1000)
+impl DeletedVault {
+    /// The key that the vault had among the region's resources.
+    pub(super) fn key(&self) -> String {
+        self.vault().id().to_lowercase()
+    }
+
+    /// `time` is in milliseconds since 1970.
+    fn is_expired(&self, time: u64) -> bool {
+        self.until() <= time / 1000
+    }
+
+    fn purge_protection(&self) -> &Value {
+        properties::<VaultProperties>(self.vault().json()).enable_purge_protection()
+    }
 }
 
-fn is_protected(record: &Value) -> bool {
-    record["vault"]["properties"]["enablePurgeProtection"] == true
+fn record_key(name: &str) -> String {
+    format!("{DELETED}{}", name.to_lowercase())
 }
 
 impl Region {
     /// Keeps a copy of a resource that is about to be deleted, if it is a vault.
     pub(super) async fn retain_vault(&self, key: &str) -> ArmResult<()> {
-        let found = self.resources.get(key).filter(|found| text(&found["type"]).eq_ignore_ascii_case(VAULTS));
-        let Some(resource) = found else { return Ok(()) };
-        let name = text(&resource["name"]);
+        let is_vault = |found: &Resource| found.r#type().to_lowercase() == VAULTS.to_lowercase();
+        let Some(resource) = self.resources.get(key).filter(|found| is_vault(Resource::of(found))) else {
+            return Ok(());
+        };
+
+        let record_key = record_key(Resource::of(&resource).name());
         let since = self.clock.latest() / 1000;
         let vault = Vault { key: key.into(), resource };
         let record = json!({"vault": *vault.resource, "since": since, "until": vault.end_of_retention(since)});
-        self.resources.put(&format!("{DELETED}{name}"), record).await
+        self.resources.put(&record_key, record).await
     }
 
     /// The record of a deleted vault. One that is left beside its vault, after a crash or a recovery, does not count.
-    pub(super) fn deleted_vault(&self, name: &str) -> Option<std::sync::Arc<Value>> {
-        let found = self.resources.get(&format!("{DELETED}{}", name.to_lowercase()))?;
+    pub(super) fn deleted_vault(&self, name: &str) -> Option<DeletedVault> {
+        let found = self.resources.get(&record_key(name))?;
+        let found = DeletedVault::of(&found);
         // The wall clock alone frees the name only of a vault that could be purged anyway.
-        let time = if is_protected(&found) { self.clock.earliest() } else { now() };
-        (!is_expired(&found, time) && self.resources.get(&text(&found["vault"]["id"])).is_none()).then_some(found)
+        let time = if *found.purge_protection() == true { self.clock.earliest() } else { now() };
+        (!found.is_expired(time) && self.resources.get(&found.key()).is_none()).then(|| found.clone())
     }
 
     /// The documents of the deleted vaults.
     pub(crate) fn deleted_vaults(&self) -> Vec<Value> {
-        let time = |seconds: &Value| timestamp::format(UNIX_EPOCH + Duration::from_secs(seconds.as_u64().unwrap_or(0)));
+        let time = |seconds: u64| timestamp::format(UNIX_EPOCH + Duration::from_secs(seconds));
         let records = self.resources.list(DELETED).into_iter();
         let documents = records.filter_map(|(key, _)| self.deleted_vault(&key[DELETED.len()..])).map(|record| {
-            let vault = &record["vault"];
+            let vault = record.vault();
             let subscription = &self.identity().subscription;
-            let place = format!("locations/{}/deletedVaults/{}", text(&vault["location"]), text(&vault["name"]));
+            let location = vault.location().unwrap_or_default().to_lowercase();
+            let place = format!("locations/{location}/deletedVaults/{}", vault.name().to_lowercase());
             json!({
                 "id": format!("/subscriptions/{subscription}/providers/Microsoft.KeyVault/{place}"),
-                "name": vault["name"], "type": "Microsoft.KeyVault/deletedVaults",
+                "name": vault.name(), "type": "Microsoft.KeyVault/deletedVaults",
                 "properties": {
-                    "vaultId": vault["id"], "location": vault["location"], "tags": vault["tags"],
-                    "deletionDate": time(&record["since"]), "scheduledPurgeDate": time(&record["until"]),
-                    "purgeProtectionEnabled": vault["properties"]["enablePurgeProtection"],
+                    "vaultId": vault.id(), "location": vault.location(), "tags": vault.tags(),
+                    "deletionDate": time(record.since()), "scheduledPurgeDate": time(record.until()),
+                    "purgeProtectionEnabled": record.purge_protection(),
                 },
             })
         });
@@ -71,18 +93,18 @@ impl Region {
     /// Deletes a deleted vault for good, unless it is protected.
     pub(crate) async fn purge_vault(&self, name: &str) -> ArmResult<()> {
         let Some(record) = self.deleted_vault(name) else { return Ok(()) };
-        if is_protected(&record) {
+        if *record.purge_protection() == true {
             return Err(ArmError::new(405, "MethodNotAllowed", format!("The vault '{name}' has purge protection.")));
         }
         self.forget_vault(&record).await
     }
 
-    async fn forget_vault(&self, record: &Value) -> ArmResult<()> {
-        let key = text(&record["vault"]["id"]);
+    async fn forget_vault(&self, record: &DeletedVault) -> ArmResult<()> {
+        let key = record.key();
         if self.resources.get(&key).is_none() {
             self.delete_secrets(&format!("{key}/")).await?;
         }
-        self.resources.delete(&format!("{DELETED}{}", text(&record["vault"]["name"]))).await
+        self.resources.delete(&record_key(record.vault().name())).await
     }
 
     /// Comes before each write of a vault. Replaces the `body` that asks for a recovery with the deleted vault.
@@ -91,16 +113,20 @@ impl Region {
     /// If a deleted vault has the name of a new one, or if there is none to recover.
     pub(crate) async fn prepare_vault(&self, id: &ResourceId, body: &mut Value) -> ArmResult<()> {
         let earliest = self.clock.earliest();
-        for (_, record) in self.resources.list(DELETED).into_iter().filter(|(_, one)| is_expired(one, earliest)) {
-            self.forget_vault(&record).await?;
+        for (_, record) in
+            self.resources.list(DELETED).into_iter().filter(|(_, one)| DeletedVault::of(one).is_expired(earliest))
+        {
+            self.forget_vault(DeletedVault::of(&record)).await?;
         }
         let key = id.text.to_lowercase();
         if self.resources.get(&key).is_some() {
             return Ok(());
         }
-        match (self.deleted_vault(id.name()), text(&body["properties"]["createMode"]) == "recover") {
-            (Some(record), true) if text(&record["vault"]["id"]) == key => {
-                *body = record["vault"].clone();
+
+        let is_recovery = properties::<VaultProperties>(body).create_mode().to_lowercase() == "recover";
+        match (self.deleted_vault(id.name()), is_recovery) {
+            (Some(record), true) if record.key() == key => {
+                *body = record.vault().json().clone();
                 Ok(())
             }
             (_, true) => Err(ArmError::new(404, "DeletedVaultNotFound", "The group had no vault of this name.")),
@@ -109,8 +135,8 @@ impl Region {
                 Err(ArmError::conflict("ConflictError", message))
             }
             (None, false) => {
-                if let Some(expired) = self.resources.get(&format!("{DELETED}{}", id.name().to_lowercase())) {
-                    self.forget_vault(&expired).await?;
+                if let Some(expired) = self.resources.get(&record_key(id.name())) {
+                    self.forget_vault(DeletedVault::of(&expired)).await?;
                 }
                 // A secret that was set during a purge must not appear in a later vault.
                 self.delete_secrets(&format!("{key}/")).await

@@ -79,28 +79,20 @@ impl Region {
                 let why = result.as_ref().err().map(|error| format!(": {error}")).unwrap_or_default();
                 self.host.log(&cluster.uid, COMPONENT, &format!("operation {kind:?} {status:?}{why}"));
             }
-            self.clusters
-                .change(key, |record| {
-                    match (record, &operation.pool) {
-                        (Some(cluster), Some(pool)) => record_end_on_pool(cluster, pool, id, status),
-                        (Some(cluster), None) if cluster.operation.as_deref() == Some(id) => {
-                            record_end(cluster, status)
-                        }
-                        _ => {}
-                    }
-                    Ok(())
-                })
-                .await?;
+            let recorded = self.clusters.update(key, |cluster| match &operation.pool {
+                Some(pool) => record_end_on_pool(cluster, pool, id, status),
+                None if cluster.operation.as_deref() == Some(id) => record_end(cluster, status),
+                None => {}
+            });
+            recorded.await?;
         }
-        self.operations
-            .change(id, |record| {
-                if let Some(record) = record {
-                    (record.status, record.ended) = (status, Some(now()));
-                    record.error = result.err();
-                }
-                Ok(())
-            })
-            .await?;
+
+        let ended = self.operations.update(id, |record| {
+            record.status = status;
+            record.ended = Some(now());
+            record.error = result.err();
+        });
+        ended.await?;
         self.forget_old_operations().await
     }
 
@@ -144,7 +136,8 @@ fn settle(record: &mut PoolRecord, status: OperationStatus) {
         record.pool.orchestrator_version = record.target_version.clone();
     }
     // A pool that is still there has outlasted its deletion.
-    (record.deleting, record.ignores_budgets) = (false, false);
+    record.deleting = false;
+    record.ignores_budgets = false;
     if record.pool.provisioning_state != "Succeeded" {
         record.pool.provisioning_state = format!("{status:?}");
     }

@@ -1,10 +1,13 @@
 //! The rights that a write needs beyond its own path: those of the caller on what the resource names, and those of a
 //! cluster's identity on what the region uses for it.
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
+use super::documents::{Resource, UserAssignedIdentityProperties, VaultProperties, properties};
 use crate::cluster::Cluster;
+use crate::cluster::documents::{Envelope, ManagedClusterProperties};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::Action;
@@ -63,8 +66,7 @@ impl Region {
 
         // A recovery brings the secrets back, and so does a write that races with the deletion.
         let deleted = if is_vault && before.is_none() { self.deleted_vault(id.name()) } else { None };
-        let deleted = deleted.as_ref().map(|record| &record["vault"]);
-        let deleted = deleted.filter(|vault| vault["id"].as_str().is_some_and(|own| own.to_lowercase() == key));
+        let deleted = deleted.as_ref().filter(|record| record.key() == key).map(|record| record.vault().json());
         let before = before.or(deleted);
 
         if let Some(before) = before.filter(|_| is_vault) {
@@ -81,7 +83,7 @@ impl Region {
         vault: &Value,
         before: &Value,
     ) -> ArmResult<()> {
-        let has_rbac = |vault: &Value| vault["properties"]["enableRbacAuthorization"] == true;
+        let has_rbac = |vault: &Value| properties::<VaultProperties>(vault).enable_rbac_authorization();
         if has_rbac(vault) == has_rbac(before) {
             return Ok(());
         }
@@ -123,9 +125,10 @@ impl Region {
         }
 
         // The document of a cluster also names what the region keeps for it, which needs no right.
+        let mut own = cluster.properties.clone();
+        own.insert("agentPoolProfiles".into(), cluster.user_pools().map(|record| json!(record.pool)).collect());
         let mut settings = Value::Object(cluster.envelope.clone());
-        settings["properties"] = cluster.properties.clone().into();
-        settings["properties"]["agentPoolProfiles"] = cluster.user_pools().map(|record| json!(record.pool)).collect();
+        *Resource::of_mut(&mut settings).properties_mut() = own.into();
 
         let id = ResourceId::parse(&cluster.id()).unwrap_or_default();
         let before = before.map(Cluster::document).unwrap_or_default();
@@ -134,13 +137,13 @@ impl Region {
 
     /// Whether a cluster acts as the region's service principal, which owns the subscription.
     fn has_owner_principal(&self, cluster: &Cluster) -> bool {
-        *cluster.property(&["servicePrincipalProfile", "clientId"]) == self.identity().client_id
+        cluster.properties.service_principal_profile().client_id() == self.identity().client_id
     }
 
     /// A user-assigned identity. Other types can have any `principalId` in their properties.
-    pub(super) fn user_assigned_identity(&self, id: &str) -> Option<Value> {
-        self.resource(id)
-            .filter(|found| found["type"].as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(IDENTITIES)))
+    pub(super) fn user_assigned_identity(&self, id: &str) -> Option<UserAssignedIdentityProperties> {
+        let found = self.resource(id).filter(|found| Resource::of(found).is(IDENTITIES))?;
+        Some(properties::<UserAssignedIdentityProperties>(&found).clone())
     }
 
     /// Whether the identity of a cluster may take an action on `scope`. It may do everything in its node resource
@@ -150,9 +153,8 @@ impl Region {
             return true;
         }
 
-        let assigned = cluster.envelope.get("identity").and_then(|one| one["userAssignedIdentities"].as_object());
-        let identities = assigned.into_iter().flatten().filter_map(|(id, _)| self.user_assigned_identity(id));
-        let objects = identities.filter_map(|found| found["properties"]["principalId"].as_str().map(String::from));
+        let assigned = cluster.envelope.identity().user_assigned_identities().keys();
+        let objects = assigned.filter_map(|id| self.user_assigned_identity(id)?.principal_id().map(String::from));
         let objects = objects.chain(cluster.principal());
         let principals: Vec<String> = objects.flat_map(|object| self.principals_of(&object)).collect();
 

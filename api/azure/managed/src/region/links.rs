@@ -1,9 +1,10 @@
 //! What ties a cluster to the rest of its region: tenant, identities, issuer and node resource group.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 
 use super::{Group, Region};
 use crate::cluster::Cluster;
+use crate::cluster::documents::{Envelope, ManagedClusterProperties};
 use crate::error::{ArmError, ArmResult};
 
 impl Region {
@@ -18,31 +19,28 @@ impl Region {
             self.check_node_group(cluster)?;
         }
         if self.has_entra(cluster) {
-            let path = ["aadProfile", "tenantID"];
-            let named =
-                cluster.property(&path).as_str().filter(|id| !id.is_empty() && !id.eq_ignore_ascii_case(tenant));
-            if named.is_some_and(|id| before.is_none_or(|before| before.property(&path) != id)) {
+            let named = cluster.properties.aad_profile().tenant_id();
+            let is_new = before.is_none_or(|before| before.properties.aad_profile().tenant_id() != named);
+            if is_new && !named.is_empty() && !named.eq_ignore_ascii_case(tenant) {
                 return Err(ArmError::parameter("aadProfile.tenantID", format!("The only tenant is {tenant}.")));
             }
-            cluster.properties["aadProfile"]["tenantID"] = tenant.as_str().into();
+            cluster.properties.aad_profile_mut().set_tenant_id(tenant);
         }
         self.link_issuer(cluster);
         self.check_outbound_addresses(cluster, before)?;
-        let assigned =
-            cluster.envelope.get_mut("identity").and_then(|identity| identity.get_mut("userAssignedIdentities"));
-        let earlier = before.and_then(|before| before.envelope.get("identity")).unwrap_or(&Value::Null);
-        for (id, ids) in assigned.and_then(Value::as_object_mut).into_iter().flatten() {
-            *ids = match (self.user_assigned_identity(id), earlier["userAssignedIdentities"].get(id)) {
-                (Some(found), _) => {
-                    let properties = &found["properties"];
-                    json!({"clientId": properties["clientId"], "principalId": properties["principalId"]})
-                }
+
+        let assigned = cluster.envelope.identity().user_assigned_identities().clone();
+        for id in assigned.keys() {
+            let earlier = before.and_then(|before| before.envelope.identity().user_assigned_identities().get(id));
+            let ids = match (self.user_assigned_identity(id), earlier) {
+                (Some(found), _) => json!({"clientId": found.client_id(), "principalId": found.principal_id()}),
                 (None, Some(known)) => known.clone(),
                 (None, None) => {
                     let message = format!("The user-assigned identity {id} was not found.");
                     return Err(ArmError::parameter("identity.userAssignedIdentities", message));
                 }
             };
+            cluster.envelope.identity_mut().user_assigned_identities_mut().insert(id, ids);
         }
         self.link_private_access(cluster, before)
     }
@@ -61,7 +59,7 @@ impl Region {
     pub(super) fn link_issuer(&self, cluster: &mut Cluster) {
         if cluster.has_issuer() && cluster.issuer().is_none() {
             let issuer = format!("{}/kubernetes/{}/", self.config.url, cluster.uid);
-            cluster.properties["oidcIssuerProfile"]["issuerURL"] = issuer.into();
+            cluster.properties.oidc_issuer_profile_mut().set_issuer_url(issuer);
         }
     }
 
@@ -90,18 +88,15 @@ impl Region {
             let group = Group { name: name.into(), location, tags, deleting: false, managed_by };
             self.groups.put(&name.to_lowercase(), group).await?;
         }
-        let addons = cluster.addon_identities().into_iter().map(|(_, identity)| identity);
-        let identities: Vec<Value> =
-            addons.chain(cluster.app_routing_identity()).chain([cluster.default_kubelet_identity()]).collect();
-        for identity in identities {
-            let id = identity["resourceId"].as_str().unwrap_or_default();
+        for identity in cluster.own_identities() {
+            let id = identity.resource_id();
             if self.resource(id).is_none() {
                 let resource = json!({
                     "id": id, "name": id.rsplit('/').next(), "type": "Microsoft.ManagedIdentity/userAssignedIdentities",
                     "location": cluster.location,
                     "properties": {
                         "provisioningState": "Succeeded", "tenantId": self.identity().tenant,
-                        "clientId": identity["clientId"], "principalId": identity["objectId"],
+                        "clientId": identity.client_id(), "principalId": identity.object_id(),
                     },
                 });
                 self.resources.put(&id.to_lowercase(), resource).await?;

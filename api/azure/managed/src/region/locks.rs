@@ -1,15 +1,22 @@
 //! Management locks (`Microsoft.Authorization/locks`).
 
+use kelson_objects::json_object;
 use serde_json::Value;
 
 use super::Region;
+use super::documents::properties;
 use crate::error::{ArmError, ArmResult};
 
 /// Part of a lock's id between its scope and its name.
 const LOCKS: &str = "/providers/microsoft.authorization/locks/";
 
+#[json_object]
+struct ManagementLockProperties {
+    level: String,
+}
+
 fn has_level(lock: &Value, level: &str) -> bool {
-    lock["properties"]["level"].as_str().is_some_and(|found| found.eq_ignore_ascii_case(level))
+    properties::<ManagementLockProperties>(lock).level().eq_ignore_ascii_case(level)
 }
 
 impl Region {

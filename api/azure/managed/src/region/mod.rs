@@ -7,6 +7,7 @@ mod control_plane;
 mod custom_roles;
 mod deallocation;
 mod deleted_vaults;
+pub(crate) mod documents;
 mod driver;
 mod extension_hosts;
 mod group;
@@ -38,6 +39,7 @@ mod vms;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kelson_wire::store::{Store, StoreError};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
@@ -128,44 +130,55 @@ impl Region {
         host: Arc<dyn Host>,
         config: RegionConfig,
     ) -> Result<(Arc<Region>, Begun), StoreError> {
-        let identities: RecordTable<Identity> = RecordTable::open(store.clone(), "/managed/identity/").await?;
-        let identity = match identities.get("region") {
-            Some(identity) => Identity::clone(&identity),
-            None => {
-                let new = Identity::generate().map_err(|_| StoreError::Rejected("no randomness".into()))?;
-                let stored = identities.put("region", new.clone()).await;
-                stored.map_err(|error| StoreError::Unavailable(error.message))?;
-                new
-            }
-        };
-        let (started, begun) = mpsc::channel(QUEUE);
-        let changed = watch::Sender::new(());
-        let usage: RecordTable<UsageRecord> = RecordTable::open(store.clone(), "/managed/usage/").await?;
-        let last_use = usage.list("").iter().map(|(_, record)| record.last_change()).max();
-        let region = Region {
-            clusters: RecordTable::open(store.clone(), "/managed/clusters/").await?.notifying(&changed),
-            nodes: RecordTable::open(store.clone(), "/managed/nodes/").await?.notifying(&changed),
-            deallocated: RecordTable::open(store.clone(), "/managed/deallocated/").await?.notifying(&changed),
-            unfinished_stops: RecordTable::open(store.clone(), "/managed/unfinished-stops/").await?,
-            inherited_tags: RecordTable::open(store.clone(), "/managed/inherited-tags/").await?,
-            groups: RecordTable::open(store.clone(), "/managed/groups/").await?.notifying(&changed),
-            resources: RecordTable::open(store.clone(), "/managed/resources/").await?,
-            vault_secrets: RecordTable::open(store.clone(), "/managed/vault-secrets/").await?,
-            operations: RecordTable::open(store.clone(), "/managed/operations/").await?.notifying(&changed),
-            usage,
-            clock: RegionClock::open(store, last_use).await?,
-            login: Login::new(identity, &config.url),
-            catalogue: Catalogue::embedded(),
-            host,
-            throttle: Throttle::default(),
-            config,
-            vm_locks: parking_lot::Mutex::default(),
-            sleep_locks: parking_lot::Mutex::default(),
-            started,
-            changed,
-        };
-        region.migrate().await.map_err(|error| StoreError::Unavailable(error.message))?;
-        Ok((Arc::new(region), Begun(begun)))
+        Region::load(store, host, config).await
+    }
+
+    #[inline(never)]
+    fn load(
+        store: Arc<dyn Store>,
+        host: Arc<dyn Host>,
+        config: RegionConfig,
+    ) -> BoxFuture<'static, Result<(Arc<Region>, Begun), StoreError>> {
+        Box::pin(async move {
+            let identities: RecordTable<Identity> = RecordTable::open(store.clone(), "/managed/identity/").await?;
+            let identity = match identities.get("region") {
+                Some(identity) => Identity::clone(&identity),
+                None => {
+                    let new = Identity::generate().map_err(|_| StoreError::Rejected("no randomness".into()))?;
+                    let stored = identities.put("region", new.clone()).await;
+                    stored.map_err(|error| StoreError::Unavailable(error.message))?;
+                    new
+                }
+            };
+            let (started, begun) = mpsc::channel(QUEUE);
+            let changed = watch::Sender::new(());
+            let usage: RecordTable<UsageRecord> = RecordTable::open(store.clone(), "/managed/usage/").await?;
+            let last_use = usage.list("").iter().map(|(_, record)| record.last_change()).max();
+            let region = Region {
+                clusters: RecordTable::open(store.clone(), "/managed/clusters/").await?.notifying(&changed),
+                nodes: RecordTable::open(store.clone(), "/managed/nodes/").await?.notifying(&changed),
+                deallocated: RecordTable::open(store.clone(), "/managed/deallocated/").await?.notifying(&changed),
+                unfinished_stops: RecordTable::open(store.clone(), "/managed/unfinished-stops/").await?,
+                inherited_tags: RecordTable::open(store.clone(), "/managed/inherited-tags/").await?,
+                groups: RecordTable::open(store.clone(), "/managed/groups/").await?.notifying(&changed),
+                resources: RecordTable::open(store.clone(), "/managed/resources/").await?,
+                vault_secrets: RecordTable::open(store.clone(), "/managed/vault-secrets/").await?,
+                operations: RecordTable::open(store.clone(), "/managed/operations/").await?.notifying(&changed),
+                usage,
+                clock: RegionClock::open(store, last_use).await?,
+                login: Login::new(identity, &config.url),
+                catalogue: Catalogue::embedded(),
+                host,
+                throttle: Throttle::default(),
+                config,
+                vm_locks: parking_lot::Mutex::default(),
+                sleep_locks: parking_lot::Mutex::default(),
+                started,
+                changed,
+            };
+            region.migrate().await.map_err(|error| StoreError::Unavailable(error.message))?;
+            Ok((Arc::new(region), Begun(begun)))
+        })
     }
 
     /// Names and secrets to log in with.

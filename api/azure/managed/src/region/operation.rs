@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kelson_objects::json_object;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -74,6 +75,13 @@ pub struct Operation {
     pub ended: Option<u64>,
 }
 
+/// An error response has its `error` in the same place.
+#[json_object]
+struct OperationStatusResult {
+    end_time: String,
+    error: Value,
+}
+
 impl Operation {
     pub(super) fn new(kind: OperationKind, target: Target) -> Operation {
         let status = OperationStatus::InProgress;
@@ -83,15 +91,13 @@ impl Operation {
     /// The document that clients poll.
     pub fn document(&self, id: &str, path: &str) -> Value {
         let time = |at: u64| kelson_wire::kube::timestamp::format(std::time::UNIX_EPOCH + Duration::from_millis(at));
-        let mut document = json!({
+        let mut document = OperationStatusResult::from(json!({
             "id": path, "name": id, "status": format!("{:?}", self.status), "startTime": time(self.started),
-        });
-        if let Some(ended) = self.ended {
-            document["endTime"] = time(ended).into();
-        }
+        }));
+        document.set_end_time(self.ended.map(time));
         if let Some(error) = &self.error {
-            document["error"] = error.body()["error"].take();
+            *document.error_mut() = OperationStatusResult::from(error.body()).error_mut().take();
         }
-        document
+        document.into()
     }
 }

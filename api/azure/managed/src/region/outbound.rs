@@ -1,8 +1,10 @@
 //! The outbound addresses and the NAT gateway of a cluster, as resources in its node resource group.
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
+use super::documents::Resource;
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::resource::ResourceId;
@@ -44,7 +46,7 @@ impl Region {
         for kind in ["natGateways", "publicIPAddresses"] {
             for (key, resource) in self.resources.list(&cluster.network_resource(kind, "").to_lowercase()) {
                 let is_needed = addresses.iter().chain(&gateway).any(|id| id.to_lowercase() == key);
-                if resource["tags"][MANAGED_TAG].is_string() && !is_needed {
+                if Resource::of(&resource).has_tag(MANAGED_TAG) && !is_needed {
                     self.resources.delete(&key).await?;
                 }
             }

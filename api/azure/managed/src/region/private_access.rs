@@ -4,12 +4,13 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use kelson_common::cidr::Ipv4Net;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
+use super::documents::{DelegationProperties, Resource, SubnetProperties, properties};
 use crate::cluster::{AuthorizedRanges, Cluster, PrivateAddress, PrivateZone, invalid_access};
 use crate::error::{ArmError, ArmResult};
-use crate::ipv4_range;
 use crate::pool::{GATEWAY, NODE_SUBNET};
 use crate::resource::ResourceId;
 
@@ -83,15 +84,14 @@ impl Region {
     }
 
     /// The properties and the IPv4 range of a subnet.
-    fn subnet(&self, id: &str) -> ArmResult<(Value, Ipv4Net)> {
+    fn subnet(&self, id: &str) -> ArmResult<(SubnetProperties, Ipv4Net)> {
         let is_subnet = ResourceId::parse(id).is_some_and(|id| id.is("Microsoft.Network/virtualNetworks/subnets"));
-        let properties = self.resource(id).filter(|_| is_subnet).unwrap_or_default()["properties"].clone();
-        let all = properties["addressPrefixes"].as_array().into_iter().flatten();
-        let range = properties.get("addressPrefix").into_iter().chain(all).filter_map(Value::as_str);
-        let range = range.filter_map(ipv4_range::parse).next().ok_or_else(|| {
+        let found = self.resource(id).filter(|_| is_subnet).unwrap_or_default();
+        let subnet: &SubnetProperties = properties(&found);
+        let range = subnet.ipv4_range().ok_or_else(|| {
             ArmError::bad("GetSubnetError", format!("The subnet {id} was not found, or has no IPv4 range."))
         })?;
-        Ok((properties, range))
+        Ok((subnet.clone(), range))
     }
 
     /// The first address of a subnet that no other API server has. Internal load balancers begin at its other end.
@@ -107,9 +107,9 @@ impl Region {
     }
 
     fn check_delegated_subnet(&self, cluster: &Cluster, id: &str) -> ArmResult<()> {
-        let (properties, range) = self.subnet(id)?;
-        let delegations = properties["delegations"].as_array().into_iter().flatten();
-        let mut services = delegations.filter_map(|delegation| delegation["properties"]["serviceName"].as_str());
+        let (subnet, range) = self.subnet(id)?;
+        let mut services =
+            subnet.delegations().iter().map(|one| DelegationProperties::of(one.properties()).service_name());
         let why = match cluster.node_subnet() {
             _ if !services.any(|name| name.eq_ignore_ascii_case(SERVICE)) => format!("be delegated to {SERVICE}"),
             _ if range.prefix_len() > MAX_PREFIX => format!("be a /{MAX_PREFIX} or larger"),
@@ -150,7 +150,7 @@ impl Region {
         let Some(own) = &cluster.extensions.private_address else { return Ok(()) };
         let wanted = if cluster.deleting { Vec::new() } else { resources(cluster, own) };
         for (key, resource) in self.resources.list("/subscriptions/") {
-            let is_left = resource["tags"][OWNER_TAG] == cluster.uid
+            let is_left = Resource::of(&resource).tags().get(OWNER_TAG) == Some(cluster.uid.as_str())
                 && !wanted.iter().any(|(id, _)| id.eq_ignore_ascii_case(&key));
             if is_left && self.may_change(cluster, &key, "delete") {
                 self.resources.delete(&key).await?;
@@ -167,7 +167,7 @@ impl Region {
                 tracing::warn!("{id} is not written: it is locked, or the identity of the cluster has no role on it");
                 continue;
             }
-            body["tags"] = json!({OWNER_TAG: cluster.uid});
+            Resource::of_mut(&mut body).tags_mut().insert(OWNER_TAG, cluster.uid.as_str());
             self.put_by_id(&id, body).await?;
         }
         Ok(())
@@ -220,7 +220,7 @@ fn resources(cluster: &Cluster, own: &PrivateAddress) -> Vec<(String, Value)> {
     if cluster.has_vnet_integration() {
         let id = cluster.network_resource("loadBalancers", NAME);
         let mut balancer = located(configurations(&id, "frontendIPConfigurations"));
-        balancer["sku"] = json!({"name": "Standard", "tier": "Regional"});
+        *Resource::of_mut(&mut balancer).sku_mut() = json!({"name": "Standard", "tier": "Regional"}).into();
         all.push((id, balancer));
     } else {
         let endpoint = cluster.network_resource("privateEndpoints", NAME);

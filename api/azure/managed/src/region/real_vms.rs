@@ -62,7 +62,7 @@ impl Region {
             has_new_real |= record.is_real && earlier.is_none();
         }
         check_machines(cluster, before)?;
-        if cluster.has_real_vms() && !cluster.app_routing().is_null() {
+        if cluster.has_real_vms() && cluster.app_routing().is_some() {
             let message = "Application routing is not supported with real VMs, because no controller of it would route \
                            requests. Install an ingress controller.";
             return Err(ArmError::parameter("ingressProfile.webAppRouting.enabled", message));
@@ -106,8 +106,7 @@ impl Region {
         for machine in machines.iter_mut().filter(|_| !cluster.network_policy().is_empty()) {
             machine.node.labels.insert(pool::POLICY_LABEL.into(), cluster.network_policy().into());
         }
-        let dns = cluster.property(&["networkProfile", "dnsServiceIP"]).as_str();
-        let dns_address = dns.and_then(|dns| dns.parse().ok()).unwrap_or(Ipv4Addr::UNSPECIFIED);
+        let dns_address = cluster.network().dns_service_ip().parse().unwrap_or(Ipv4Addr::UNSPECIFIED);
         let vms = specs.into_iter().filter_map(|spec| self.real_vm(cluster, spec)).collect();
         Some(RealVmPlan { dns_address, pod_cidr, vms, machines })
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::begin::canceled;
 use super::control_plane::host_failed;
+use super::vms::vm_key;
 use super::{OperationKind, Region, Target, Work};
 use crate::cluster::Cluster;
 use crate::error::ArmResult;
@@ -105,7 +106,7 @@ impl Region {
         self.host.delete(&cluster.uid).await.map_err(host_failed)?;
         self.record_usage(&cluster, true).await?;
         for vm in self.vms(&cluster) {
-            self.nodes.delete(&format!("{}/{}", cluster.uid, vm.name)).await?;
+            self.nodes.delete(&vm_key(&cluster, &vm.name)).await?;
         }
         self.forget_deallocated(&cluster, &self.deallocated_vms(&cluster)).await?;
         self.unfinished_stops.delete(&cluster.uid).await?;
@@ -156,7 +157,7 @@ impl Region {
             let vms = self.vms_of(&cluster, name);
             // A second request may add this while the drain waits.
             let is_forced = |cluster: &Cluster| cluster.pool(name).is_some_and(|record| record.ignores_budgets);
-            let drained = self.drain(work, record, &vms, is_forced).await;
+            let drained = self.drain(work, record, &vms, &is_forced).await;
             if let Err(error) = drained.and_then(|drained| drained.complete("KubernetesAPICallFailed")) {
                 // The pool stays in use.
                 for vm in &vms {
@@ -197,7 +198,7 @@ impl Region {
                 let are_quarantined =
                     !self.is_kind(work, OperationKind::Autoscale) && surplus.iter().all(|vm| vm.unneeded);
                 let is_forced = |cluster: &Cluster| are_quarantined && removed_apis::is_forced_now(cluster);
-                self.drain(work, record, &surplus, is_forced).await?.complete("ScaleDownFailed")?;
+                self.drain(work, record, &surplus, &is_forced).await?.complete("ScaleDownFailed")?;
                 match record.pool.deallocates_surplus() {
                     true => self.deallocate_vms(work, surplus).await?,
                     false => self.remove_vms(work, surplus).await?,

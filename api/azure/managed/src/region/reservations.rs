@@ -2,10 +2,12 @@
 
 use std::time::UNIX_EPOCH;
 
+use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
 use super::Region;
+use super::documents::Resource;
 use crate::billing::{Reservation, Scope, Term};
 use crate::error::{ArmError, ArmResult};
 
@@ -14,45 +16,58 @@ pub const FOLDER: &str = "/providers/microsoft.capacity/reservationorders/";
 /// Most VMs of one purchase.
 const MAX_QUANTITY: u64 = 100_000;
 
+#[json_object]
+struct PurchaseRequestProperties {
+    term: String,
+    quantity: u64,
+    reserved_resource_type: Option<String>,
+    benefit_start_time: String,
+    renew: bool,
+    applied_scope_type: Option<String>,
+    applied_scopes: List<String>,
+}
+
 /// A purchase as the billing sees it.
 pub fn read(document: &Value) -> ArmResult<Reservation> {
-    let properties = &document["properties"];
-    let text = |value: &Value, field: &str| -> ArmResult<String> {
-        let text = value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-        text.ok_or_else(|| ArmError::parameter(field, format!("{field} is missing.")))
+    let document = Resource::of(document);
+    let properties = PurchaseRequestProperties::of(document.properties());
+    let required = |text: &str, field: &str| match text {
+        "" => Err(ArmError::parameter(field, format!("{field} is missing."))),
+        text => Ok(text.to_owned()),
     };
-    let term = match properties["term"].as_str() {
-        Some("P1Y") => Term::OneYear,
-        Some("P3Y") => Term::ThreeYears,
+
+    let term = match properties.term() {
+        "P1Y" => Term::OneYear,
+        "P3Y" => Term::ThreeYears,
         _ => return Err(ArmError::parameter("term", "The term must be P1Y or P3Y.")),
     };
-    let quantity = properties["quantity"].as_u64().filter(|quantity| (1..=MAX_QUANTITY).contains(quantity));
+    let quantity = Some(properties.quantity()).filter(|quantity| (1..=MAX_QUANTITY).contains(quantity));
     let quantity = quantity.and_then(|quantity| u32::try_from(quantity).ok());
-    let kind = properties["reservedResourceType"].as_str().unwrap_or("VirtualMachines");
+    let kind = properties.reserved_resource_type().unwrap_or("VirtualMachines");
     if kind != "VirtualMachines" {
         let message = format!("Reservations of {kind} have no meaning here: only those of VirtualMachines.");
         return Err(ArmError::parameter("reservedResourceType", message));
     }
-    let begin = properties["benefitStartTime"].as_str().and_then(timestamp::parse);
+    let begin = timestamp::parse(properties.benefit_start_time());
     let begin = begin.and_then(|begin| begin.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
     Ok(Reservation {
-        id: text(&document["id"], "id")?,
-        size: text(&document["sku"]["name"], "sku.name")?,
-        region: crate::catalogue::normalize_region(&text(&document["location"], "location")?),
+        id: required(document.id(), "id")?,
+        size: required(document.sku().name(), "sku.name")?,
+        region: crate::catalogue::normalize_region(&required(document.location().unwrap_or_default(), "location")?),
         quantity: quantity.ok_or_else(|| ArmError::parameter("quantity", "The quantity must be 1 or more."))?,
         term,
         scope: scope(properties)?,
         begin: i64::try_from(begin.as_secs()).unwrap_or(i64::MAX),
-        renews: properties["renew"] == true,
+        renews: properties.renew(),
     })
 }
 
 /// `Shared`, or one subscription or resource group by its id.
-fn scope(properties: &Value) -> ArmResult<Scope> {
-    if properties["appliedScopeType"].as_str().unwrap_or("Shared") == "Shared" {
+fn scope(properties: &PurchaseRequestProperties) -> ArmResult<Scope> {
+    if properties.applied_scope_type().unwrap_or("Shared") == "Shared" {
         return Ok(Scope::Shared);
     }
-    let id = properties["appliedScopes"][0].as_str().unwrap_or_default();
+    let id = properties.applied_scopes().first().unwrap_or_default();
     match id.split('/').collect::<Vec<_>>()[..] {
         ["", "subscriptions", id] => Ok(Scope::Subscription { id: id.into() }),
         ["", "subscriptions", subscription, "resourceGroups" | "resourcegroups", name] => {

@@ -4,10 +4,12 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use kelson_objects::Object;
 use serde_json::Value;
 
 use super::Region;
 use super::clock::now_text;
+use super::documents::{PublicIpAddressProperties, Resource, properties};
 use super::outbound::MANAGED_TAG;
 use super::unenforced::is_unenforced;
 use crate::catalogue::normalize_region;
@@ -31,7 +33,7 @@ impl Region {
     /// All resources of a type, by key.
     pub(crate) fn resources_of(&self, kind: &str) -> Vec<(String, Arc<Value>)> {
         let mut all = self.resources.list("/subscriptions/");
-        all.retain(|(_, resource)| resource["type"].as_str().is_some_and(|found| found.eq_ignore_ascii_case(kind)));
+        all.retain(|(_, resource)| Resource::of(resource).is(kind));
         all
     }
 
@@ -52,8 +54,8 @@ impl Region {
         if before.is_none() {
             resource::types::check_creatable(id)?;
         }
-        if let Some(location) = body["location"].as_str().map(normalize_region) {
-            let earlier = before.and_then(|before| before["location"].as_str()).map(normalize_region);
+        if let Some(location) = Resource::of(&body).location().map(normalize_region) {
+            let earlier = before.and_then(|before| Resource::of(before).location()).map(normalize_region);
             match earlier {
                 Some(earlier) if earlier != location => {
                     let message = format!("The resource '{}' already exists in location '{earlier}'.", id.name());
@@ -62,7 +64,7 @@ impl Region {
                 None if location != "global" => self.catalogue.check_location(&location, &kind)?,
                 _ => {}
             }
-            body["location"] = location.into();
+            Resource::of_mut(&mut body).set_location(location);
         }
         // A resource keeps the spelling of its creation.
         for (field, value) in [("id", id.text.as_str()), ("name", id.name()), ("type", &kind)] {
@@ -83,12 +85,11 @@ impl Region {
 
     fn complete(&self, id: &ResourceId, body: &mut Value, before: Option<&Value>) -> ArmResult<()> {
         // Outbound addresses come from the end of the range, so that users' addresses have the short numbers.
-        let is_outbound = body["tags"][MANAGED_TAG].is_string();
+        let is_outbound = Resource::of(body).has_tag(MANAGED_TAG);
         let free_address = || {
             let addresses = self.resources_of("Microsoft.Network/publicIPAddresses");
-            let taken =
-                addresses.iter().filter_map(|(_, found)| found["properties"]["ipAddress"].as_str()?.parse().ok());
-            let taken: HashSet<Ipv4Addr> = taken.collect();
+            let addresses = addresses.iter().map(|(_, found)| properties::<PublicIpAddressProperties>(found));
+            let taken: HashSet<Ipv4Addr> = addresses.filter_map(|found| found.ip_address()?.parse().ok()).collect();
             let mut all = (0..ADDRESSES).map(|offset| Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + offset));
             let is_free = |address: &Ipv4Addr| !taken.contains(address);
             if is_outbound { all.rfind(is_free) } else { all.find(is_free) }
@@ -100,7 +101,7 @@ impl Region {
     /// A stored resource with the fields that its service sets and that an earlier release did not.
     pub(super) fn with_new_fields(&self, stored: &Value) -> Value {
         let mut resource = stored.clone();
-        let id = stored["id"].as_str().and_then(ResourceId::parse).filter(|id| id.subscription.is_some());
+        let id = ResourceId::parse(Resource::of(stored).id()).filter(|id| id.subscription.is_some());
         let is_complete = id.is_some_and(|id| self.complete(&id, &mut resource, Some(stored)).is_ok());
         if is_complete { resource } else { stored.clone() }
     }
@@ -143,11 +144,7 @@ impl Region {
             self.retain_vault(&key).await?;
             return self.resources.delete(&key).await;
         };
-        let removed = self.resources.change(&child.parent, |parent| {
-            parent.iter_mut().for_each(|parent| child.set(parent, None));
-            Ok(())
-        });
-        removed.await
+        self.resources.update(&child.parent, |parent| child.set(parent, None)).await
     }
 
     /// Deletes the resources whose keys begin with `prefix`.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kelson_wire::store::{ListOptions, Store, StoreError, Written};
 use parking_lot::RwLock;
 use serde::Serialize;
@@ -32,7 +33,7 @@ struct Row<T> {
     revision: i64,
 }
 
-impl<T: Clone + Serialize + DeserializeOwned> RecordTable<T> {
+impl<T: Clone + Serialize + DeserializeOwned + Send + Sync> RecordTable<T> {
     /// Reads all records under `prefix`, which ends with a slash.
     ///
     /// # Errors
@@ -98,6 +99,17 @@ impl<T: Clone + Serialize + DeserializeOwned> RecordTable<T> {
         Ok(result)
     }
 
+    /// Changes a record, if it is there.
+    pub async fn update(&self, key: &str, update: impl FnOnce(&mut T)) -> ArmResult<()> {
+        let changed = self.change(key, |record| {
+            if let Some(value) = record {
+                update(value);
+            }
+            Ok(())
+        });
+        changed.await
+    }
+
     /// Writes a record whatever was there.
     ///
     /// # Errors
@@ -122,38 +134,44 @@ impl<T: Clone + Serialize + DeserializeOwned> RecordTable<T> {
         .await
     }
 
-    async fn write(&self, key: &str, value: Option<T>, expected: i64) -> ArmResult<()> {
-        let path = Bytes::from(format!("{}{key}", self.prefix));
-        let failed = |error: StoreError| ArmError::internal(format!("the region's store failed: {error}"));
-        let written = match &value {
-            Some(value) => {
-                let bytes = serde_json::to_vec(value).map_err(|error| ArmError::internal(error.to_string()))?;
-                self.store.put(path, bytes.into(), expected, 0).await.map_err(failed)?
+    /// The future is boxed, so that it is compiled once and not with each caller of [`RecordTable::change`].
+    #[inline(never)]
+    fn write<'a>(&'a self, key: &'a str, value: Option<T>, expected: i64) -> BoxFuture<'a, ArmResult<()>> {
+        Box::pin(async move {
+            let path = Bytes::from(format!("{}{key}", self.prefix));
+            let failed = |error: StoreError| ArmError::internal(format!("the region's store failed: {error}"));
+            let written = match &value {
+                Some(value) => {
+                    let bytes = serde_json::to_vec(value).map_err(|error| ArmError::internal(error.to_string()))?;
+                    self.store.put(path, bytes.into(), expected, 0).await.map_err(failed)?
+                }
+                None if expected == 0 => return Ok(()),
+                None => self.store.delete(path, expected).await.map_err(failed)?,
+            };
+            match (written, value) {
+                (Written::Done { revision }, Some(value)) => {
+                    self.rows.write().insert(key.into(), Row { value: Arc::new(value), revision });
+                }
+                (Written::Done { .. }, None) => {
+                    self.rows.write().remove(key);
+                }
+                // A write whose outcome was unknown took place after all: take over what is there, the caller repeats.
+                (Written::Conflict { current, .. }, _) => {
+                    let mut rows = self.rows.write();
+                    match current
+                        .and_then(|found| Some((serde_json::from_slice(&found.value).ok()?, found.mod_revision)))
+                    {
+                        Some((value, revision)) => rows.insert(key.into(), Row { value: Arc::new(value), revision }),
+                        None => rows.remove(key),
+                    };
+                    return Err(ArmError::internal(format!("{} changed meanwhile", path_name(key))));
+                }
             }
-            None if expected == 0 => return Ok(()),
-            None => self.store.delete(path, expected).await.map_err(failed)?,
-        };
-        match (written, value) {
-            (Written::Done { revision }, Some(value)) => {
-                self.rows.write().insert(key.into(), Row { value: Arc::new(value), revision });
+            if let Some(changed) = &self.changed {
+                changed.send_replace(());
             }
-            (Written::Done { .. }, None) => {
-                self.rows.write().remove(key);
-            }
-            // A write whose outcome was unknown took place after all: take over what is there, the caller repeats.
-            (Written::Conflict { current, .. }, _) => {
-                let mut rows = self.rows.write();
-                match current.and_then(|found| Some((serde_json::from_slice(&found.value).ok()?, found.mod_revision))) {
-                    Some((value, revision)) => rows.insert(key.into(), Row { value: Arc::new(value), revision }),
-                    None => rows.remove(key),
-                };
-                return Err(ArmError::internal(format!("{} changed meanwhile", path_name(key))));
-            }
-        }
-        if let Some(changed) = &self.changed {
-            changed.send_replace(());
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

@@ -1,6 +1,9 @@
 //! Resource types whose purpose is to restrict access, and that a region cannot enforce.
 
+use kelson_objects::Object;
 use serde_json::Value;
+
+use super::documents::Resource;
 
 /// Types, in lower case, that are not enforced: they restrict access, or promise to run or change something.
 const UNENFORCED: [&str; 8] = [
@@ -16,5 +19,5 @@ const UNENFORCED: [&str; 8] = [
 
 /// Whether a stored resource has a type that restricts access and is not enforced.
 pub(crate) fn is_unenforced(resource: &Value) -> bool {
-    resource["type"].as_str().is_some_and(|kind| UNENFORCED.iter().any(|known| known.eq_ignore_ascii_case(kind)))
+    UNENFORCED.iter().any(|kind| Resource::of(resource).is(kind))
 }

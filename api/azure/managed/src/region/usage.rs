@@ -11,8 +11,9 @@ use super::{Region, now};
 use crate::billing::{Amount, Invoice, Lifetime, Owner, Period, Resource, Timestamp, invoice, split_cents};
 use crate::catalogue::{Os, OsDisk};
 use crate::cluster::Cluster;
+use crate::cluster::documents::Envelope;
 use crate::error::{ArmError, ArmResult};
-use crate::pool::{NodePhase, PoolOwner};
+use crate::pool::{NodePhase, Pool, PoolOwner};
 
 /// How long usage is kept after its end, in seconds: thirteen months.
 const RETENTION: Timestamp = 400 * 24 * 3600;
@@ -29,7 +30,7 @@ impl Region {
                 // A tier ends where the next one begins.
                 let is_tier = matches!(lifetime.resource, Resource::Service { .. }) && !is_gone && !cluster.stopped;
                 let end = if is_tier && cluster.tier_since > cluster.started { cluster.tier_since } else { now() };
-                self.change_usage(&id, |record| record.end(seconds(end), &self.clock)).await?;
+                self.usage.update(&id, |record| record.end(seconds(end), &self.clock)).await?;
             }
         }
         for (id, lifetime) in uses {
@@ -58,11 +59,10 @@ impl Region {
             let begin = seconds(begin);
             uses.insert(id.clone(), Lifetime { id, region, resource, owner, begin, end: None });
         };
-        let cluster_tags = cluster.envelope.get("tags").cloned().unwrap_or_default();
         let tier = format!("control-plane-{}", cluster.tier().to_lowercase());
         if !cluster.stopped {
             let begin = cluster.created.max(cluster.tier_since);
-            add(&tier, "", begin, &cluster_tags, Resource::Service { name: tier.clone() });
+            add(&tier, "", begin, cluster.envelope.tags(), Resource::Service { name: tier.clone() });
         }
         let allocated = self.vms(cluster).into_iter().filter(|vm| vm.phase != NodePhase::Removing);
         let deallocated = self.deallocated_vms(cluster).into_iter().map(|vm| (vm, false));
@@ -73,33 +73,31 @@ impl Region {
             };
             let pool = &record.pool;
             let tags = json!(record.pool.tags);
-            let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
-            let machine = Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() };
+            let (machine, disk) = self.billed_resources(cluster, pool);
             if is_running {
                 add(&vm.name, &pool.name, vm.created, &tags, machine);
             } else if cluster.stopped && !pool.deallocates_surplus() {
                 // The stop has deleted its disk.
                 continue;
             }
-            let disk = self.catalogue.size(&pool.vm_size).and_then(|size| {
-                let ephemeral = Some(pool.os_disk_type == "Ephemeral");
-                size.os_disk(self.catalogue, &cluster.location, pool.os_disk_size_gb, ephemeral)
-            });
-            if let Some(OsDisk::Managed { kind, gib, .. }) = disk {
-                add(&format!("{}-os", vm.name), &pool.name, vm.created, &tags, Resource::Disk { kind, gib });
+            if let Some(disk) = disk {
+                add(&format!("{}-os", vm.name), &pool.name, vm.created, &tags, disk);
             }
         }
         uses
     }
 
-    async fn change_usage(&self, id: &str, change: impl FnOnce(&mut UsageRecord)) -> ArmResult<()> {
-        let changed = self.usage.change(id, |record| {
-            if let Some(record) = record {
-                change(record);
-            }
-            Ok(())
-        });
-        changed.await
+    /// A VM of a pool as an invoice has it, and its OS disk unless that is ephemeral.
+    pub(crate) fn billed_resources(&self, cluster: &Cluster, pool: &Pool) -> (Resource, Option<Resource>) {
+        let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
+        let machine = Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() };
+
+        let ephemeral = Some(pool.os_disk_type == "Ephemeral");
+        let size = self.catalogue.size(&pool.vm_size);
+        match size.and_then(|size| size.os_disk(self.catalogue, &cluster.location, pool.os_disk_size_gb, ephemeral)) {
+            Some(OsDisk::Managed { kind, gib, .. }) => (machine, Some(Resource::Disk { kind, gib })),
+            _ => (machine, None),
+        }
     }
 
     /// Saves the state of the clock and reviews the usage, for as long as the region runs.
@@ -125,7 +123,7 @@ impl Region {
             if record.lifetime.end.is_some_and(|end| end < oldest) {
                 self.usage.delete(&id).await?;
             } else if record.is_in_doubt() && self.clock.is_trusted() {
-                self.change_usage(&id, |record| record.settle(&self.clock)).await?;
+                self.usage.update(&id, |record| record.settle(&self.clock)).await?;
             }
         }
         Ok(())

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use kelson_objects::Object;
 use serde_json::Value;
 
 use super::Region;
 use super::clock::now;
+use super::documents::{AccessPolicyEntry, Resource, VaultProperties, properties};
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::Action;
 use crate::vault::{MAX_SECRETS, Permission, Secret, VAULTS, Vault, no_secret};
@@ -21,12 +23,12 @@ impl Region {
 
     /// Refuses a new vault with the name of another one: the name alone is its address.
     pub(super) fn check_vault_name(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
-        let is_new =
-            before.is_none() && resource["type"].as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(VAULTS));
-        match resource["name"].as_str().filter(|name| is_new && self.vault(name).is_ok()) {
-            Some(name) => Err(ArmError::conflict("VaultAlreadyExists", format!("The vault name '{name}' is in use."))),
-            None => Ok(()),
+        let resource = Resource::of(resource);
+        let name = resource.name();
+        if before.is_none() && resource.is(VAULTS) && self.vault(name).is_ok() {
+            return Err(ArmError::conflict("VaultAlreadyExists", format!("The vault name '{name}' is in use.")));
         }
+        Ok(())
     }
 
     /// Checks that the principal with this object id may act on a secret, or on all of them for an empty name. Owners
@@ -49,16 +51,17 @@ impl Region {
         let principals = self.principals_of(object);
         let scope = if name.is_empty() { vault.key.clone() } else { vault.secret_key(name) };
         let action = permission.action();
-        let (is_allowed, means) = if *vault.property("enableRbacAuthorization") == true {
+        let settings: &VaultProperties = properties(&vault.resource);
+        let (is_allowed, means) = if settings.enable_rbac_authorization() {
             (self.is_assigned(&principals, Action::Data(&action.to_lowercase()), &scope), "role assignment")
         } else {
             // A policy with an application is for that application on behalf of the principal, which no token here is.
-            let is_own = |policy: &&Value| {
-                policy["applicationId"].as_str().is_none_or(str::is_empty)
-                    && policy["objectId"].as_str().is_some_and(|id| principals.contains(&id.to_lowercase()))
+            let is_own = |policy: &&AccessPolicyEntry| {
+                policy.application_id().is_empty()
+                    && policy.object_id().is_some_and(|id| principals.contains(&id.to_lowercase()))
             };
-            let policies = vault.property("accessPolicies").as_array().into_iter().flatten();
-            (policies.filter(is_own).any(|policy| permission.is_in(policy)), "access policy")
+            let policies = settings.access_policies().iter();
+            (policies.filter(is_own).any(|policy| permission.is_in(policy.json())), "access policy")
         };
         if is_allowed {
             return Ok(());
@@ -141,7 +144,7 @@ impl Region {
     /// Whether a deleted secret is hidden, and its name is free. The wall clock alone decides that only for a secret
     /// that could be purged anyway.
     fn is_expired(&self, vault: &Vault, secret: &Secret) -> bool {
-        let is_protected = *vault.property("enablePurgeProtection") == true;
+        let is_protected = *properties::<VaultProperties>(&vault.resource).enable_purge_protection() == true;
         is_purged(vault, secret, if is_protected { self.clock.earliest() } else { now() })
     }
 

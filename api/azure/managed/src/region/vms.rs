@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
+
 use super::control_plane::host_failed;
 use super::{Region, now};
 use crate::cluster::Cluster;
 use crate::cluster::kubernetes::{Kubernetes, Node};
 use crate::error::{ArmError, ArmResult};
-use crate::pool::{self, NodePhase, NodeSpec, NodeVm, PoolRecord, SimulatedVm, zones};
+use crate::pool::{self, NodePhase, NodeSpec, NodeVm, SimulatedVm, zones};
 
 /// Time between two lists of the nodes, and the time that each node adds: a list reads all of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,10 +36,15 @@ impl Work<'_> {
     }
 }
 
+/// The key of a VM's record.
+pub(super) fn vm_key(cluster: &Cluster, name: &str) -> String {
+    format!("{}/{name}", cluster.uid)
+}
+
 impl Region {
     /// The VMs of a cluster, in the order of their names.
     pub(crate) fn vms(&self, cluster: &Cluster) -> Vec<NodeVm> {
-        self.nodes.list(&format!("{}/", cluster.uid)).into_iter().map(|(_, vm)| NodeVm::clone(&vm)).collect()
+        self.nodes.list(&vm_key(cluster, "")).into_iter().map(|(_, vm)| NodeVm::clone(&vm)).collect()
     }
 
     /// The VMs of one pool.
@@ -46,21 +53,24 @@ impl Region {
     }
 
     /// Passes the recorded VMs to the host, which runs them.
-    pub(crate) async fn send_vms(&self, key: &str) -> ArmResult<()> {
-        let uid = self.cluster(key)?.uid;
-        let lock = self.vm_locks.lock().entry(uid.clone()).or_default().clone();
-        let _sending = lock.lock().await;
-        let cluster = self.cluster(key)?;
-        let is_real = |spec: &NodeSpec| cluster.pool(&spec.pool).is_some_and(|record| record.is_real);
-        let (real, specs): (Vec<_>, Vec<_>) = self.node_specs(&cluster).into_iter().partition(is_real);
-        let simulated = specs.into_iter().filter_map(|spec| {
-            let record = cluster.pool(&spec.pool)?;
-            Some(SimulatedVm::new(spec, &record.pool, &cluster))
-        });
-        let simulated: Vec<SimulatedVm> = simulated.collect();
-        self.host.set_simulated_vms(&uid, simulated).await.map_err(host_failed)?;
-        self.host.set_real_vms(&uid, self.real_vm_plan(&cluster, real)).await.map_err(host_failed)?;
-        self.record_usage(&self.cluster(key)?, false).await
+    #[inline(never)]
+    pub(crate) fn send_vms<'a>(&'a self, key: &'a str) -> BoxFuture<'a, ArmResult<()>> {
+        Box::pin(async move {
+            let uid = self.cluster(key)?.uid;
+            let lock = self.vm_locks.lock().entry(uid.clone()).or_default().clone();
+            let _sending = lock.lock().await;
+            let cluster = self.cluster(key)?;
+            let is_real = |spec: &NodeSpec| cluster.pool(&spec.pool).is_some_and(|record| record.is_real);
+            let (real, specs): (Vec<_>, Vec<_>) = self.node_specs(&cluster).into_iter().partition(is_real);
+            let simulated = specs.into_iter().filter_map(|spec| {
+                let record = cluster.pool(&spec.pool)?;
+                Some(SimulatedVm::new(spec, &record.pool, &cluster))
+            });
+            let simulated: Vec<SimulatedVm> = simulated.collect();
+            self.host.set_simulated_vms(&uid, simulated).await.map_err(host_failed)?;
+            self.host.set_real_vms(&uid, self.real_vm_plan(&cluster, real)).await.map_err(host_failed)?;
+            self.record_usage(&self.cluster(key)?, false).await
+        })
     }
 
     pub(super) fn node_specs(&self, cluster: &Cluster) -> Vec<NodeSpec> {
@@ -76,7 +86,7 @@ impl Region {
     }
 
     pub(crate) async fn put_vm(&self, cluster: &Cluster, vm: NodeVm) -> ArmResult<()> {
-        self.nodes.put(&format!("{}/{}", cluster.uid, vm.name), vm).await
+        self.nodes.put(&vm_key(cluster, &vm.name), vm).await
     }
 
     /// Completes removals and replacements of VMs: their Nodes and pods go after the VMs themselves.
@@ -88,13 +98,12 @@ impl Region {
             return Ok(());
         }
         self.send_vms(work.key).await?;
-        let names: Vec<String> = going.iter().map(|vm| vm.name.clone()).collect();
-        work.kubernetes.delete_nodes(&names).await?;
+        work.kubernetes.delete_nodes(&NodeVm::names(&going)).await?;
         self.forget_deallocated(&cluster, &going).await?;
         for vm in going {
             match vm.phase {
                 NodePhase::Replacing => self.put_vm(&cluster, NodeVm { phase: NodePhase::Running, ..vm }).await?,
-                _ => self.nodes.delete(&format!("{}/{}", cluster.uid, vm.name)).await?,
+                _ => self.nodes.delete(&vm_key(&cluster, &vm.name)).await?,
             }
         }
         self.send_vms(work.key).await
@@ -119,13 +128,16 @@ impl Region {
         let taken = self.clusters.change(key, |cluster| {
             let cluster = cluster.as_mut().ok_or_else(|| ArmError::internal("the cluster is gone"))?;
             let uid = cluster.uid.clone();
-            let record = cluster.pools.iter_mut().find(|record| record.pool.name == pool);
-            let record = record.ok_or_else(|| ArmError::internal(format!("agent pool {pool} is gone")))?;
+            let record =
+                cluster.pool_mut(pool).ok_or_else(|| ArmError::internal(format!("agent pool {pool} is gone")))?;
             let first = record.next_node;
             record.next_node += u32::try_from(count).unwrap_or(u32::MAX);
             let places = (first..record.next_node).zip(zones::next_zones(&record.pool, &existing, count));
-            let vms: Vec<NodeVm> = places.map(|(number, zone)| new_vm(record, &uid, number, zone, surge)).collect();
-            Ok(vms)
+            let vms = places.map(|(number, zone)| {
+                let name = pool::node_name(&record.pool, &uid, number);
+                NodeVm { surge, ..NodeVm::new(name, record, zone, now()) }
+            });
+            Ok(Vec::from_iter(vms))
         });
         let vms = taken.await?;
         let cluster = self.cluster(key)?;
@@ -153,21 +165,5 @@ impl Region {
             }
             tokio::time::sleep(POLL_INTERVAL + POLL_INTERVAL_PER_NODE * u32::try_from(vms.len()).unwrap_or(0)).await;
         }
-    }
-}
-
-/// The VM with this number.
-fn new_vm(record: &PoolRecord, cluster_uid: &str, number: u32, zone: String, surge: bool) -> NodeVm {
-    NodeVm {
-        name: pool::node_name(&record.pool, cluster_uid, number),
-        pool: record.pool.name.clone(),
-        zone,
-        version: record.target_version.clone(),
-        image: record.target_image.clone(),
-        surge,
-        unneeded: false,
-        phase: NodePhase::Running,
-        created: now(),
-        network_policy: String::new(),
     }
 }

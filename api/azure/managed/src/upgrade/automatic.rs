@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::Object;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use super::window;
+use crate::cluster::documents::ManagedClusterProperties;
 use crate::cluster::version::{VERSIONS, Version};
 use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::ArmResult;
 use crate::pool;
+use crate::region::documents::Resource;
 use crate::region::{OperationKind, Region, now};
 
 /// How often channels and windows are looked at.
@@ -51,7 +54,7 @@ fn is_allowed(region: &Region, cluster: &Cluster, configuration: &str) -> bool {
     let folder = format!("{}/maintenanceconfigurations", cluster.id().to_lowercase());
     let find = |name: &str| region.resources.get(&format!("{folder}/{name}"));
     let found = find(configuration).or_else(|| find("default"));
-    found.is_none_or(|found| window::is_open(&found["properties"], OffsetDateTime::now_utc()))
+    found.is_none_or(|found| window::is_open(Resource::of(&found).properties(), OffsetDateTime::now_utc()))
 }
 
 async fn upgrade(region: &Region, key: &str, cluster: &Cluster) -> ArmResult<()> {
@@ -59,15 +62,15 @@ async fn upgrade(region: &Region, key: &str, cluster: &Cluster) -> ArmResult<()>
     if !region.clock.is_trusted() {
         return Ok(());
     }
-    let profile = cluster.properties.get("autoUpgradeProfile").cloned().unwrap_or_default();
-    let channel = profile["upgradeChannel"].as_str().unwrap_or("none");
+    let profile = cluster.properties.auto_upgrade_profile();
+    let channel = profile.upgrade_channel();
     if let Some(next) = next_version(channel, cluster.control_plane())
         && is_allowed(region, cluster, "aksmanagedautoupgradeschedule")
     {
         super::removed_apis::check(region, cluster, next).await?;
         return to_version(region, key, next).await;
     }
-    let has_images = channel == "node-image" || profile["nodeOSUpgradeChannel"] == "NodeImage";
+    let has_images = channel == "node-image" || profile.node_os_upgrade_channel() == Some("NodeImage");
     let is_old = cluster.live_pools().any(|record| record.target_image != pool::latest_image(&record.pool, now()));
     if has_images && is_old && is_allowed(region, cluster, "aksmanagednodeosupgradeschedule") {
         let begun = region.begin(key, OperationKind::Upgrade, |record| {

@@ -51,12 +51,12 @@ impl Region {
         work: Work<'_>,
         record: &PoolRecord,
         vms: &[NodeVm],
-        is_forced: impl Fn(&Cluster) -> bool,
+        is_forced: &(dyn Fn(&Cluster) -> bool + Sync),
     ) -> ArmResult<Drained> {
         let Work { key, operation, kubernetes, .. } = work;
         let minutes = record.pool.upgrade_settings.drain_timeout_in_minutes;
         let deadline = Instant::now() + Duration::from_secs(u64::from(minutes) * 60);
-        let mut waiting: Vec<String> = vms.iter().map(|vm| vm.name.clone()).collect();
+        let mut waiting = NodeVm::names(vms);
         kubernetes.cordon_all(&waiting).await?;
         let mut drained = Drained::default();
         let mut round = 0;

@@ -105,19 +105,10 @@ impl Region {
             let (kept, done): (Vec<NodeVm>, Vec<NodeVm>) = next.into_iter().partition(|vm| kept.contains(&vm.name));
             self.quarantine(work, name, &kept).await?;
             undrainable.extend(kept.into_iter().map(|vm| vm.name));
-            for vm in done.iter().cloned() {
-                let version = record.target_version.clone();
-                let image = record.target_image.clone();
-                let vm = NodeVm {
-                    version,
-                    image,
-                    network_policy: policy.into(),
-                    phase: NodePhase::Replacing,
-                    created: now(),
-                    unneeded: false,
-                    ..vm
-                };
-                self.put_vm(&cluster, vm).await?;
+            for vm in &done {
+                let new = NodeVm::new(vm.name.clone(), record, vm.zone.clone(), now());
+                let new = NodeVm { network_policy: policy.into(), phase: NodePhase::Replacing, ..new };
+                self.put_vm(&cluster, new).await?;
             }
             self.finish_vm_removals(work).await?;
             self.wait_ready(work).await?;
@@ -135,11 +126,10 @@ impl Region {
     async fn empty_batch(&self, work: Work<'_>, record: &PoolRecord, vms: &[NodeVm]) -> ArmResult<BTreeSet<String>> {
         if record.pool.is_spot() {
             // Spot nodes are evicted without a drain.
-            let names: Vec<String> = vms.iter().map(|vm| vm.name.clone()).collect();
-            work.kubernetes.cordon_all(&names).await?;
+            work.kubernetes.cordon_all(&NodeVm::names(vms)).await?;
             return self.soak(record, work.operation).await.map(|()| BTreeSet::new());
         }
-        let drained = self.drain(work, record, vms, removed_apis::is_forced_now).await?;
+        let drained = self.drain(work, record, vms, &removed_apis::is_forced_now).await?;
         if record.pool.upgrade_settings.undrainable_node_behavior != "Cordon" {
             drained.complete("UpgradeFailed")?;
         }
@@ -166,7 +156,7 @@ impl Region {
         if extra.is_empty() {
             return Ok(());
         }
-        self.drain(work, record, &extra, removed_apis::is_forced_now).await?.complete("UpgradeFailed")?;
+        self.drain(work, record, &extra, &removed_apis::is_forced_now).await?.complete("UpgradeFailed")?;
         self.remove_vms(work, extra).await
     }
 

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::cluster::Cluster;
+use crate::cluster::documents::{ManagedClusterProperties, UpgradeOverrideSettings};
 use crate::cluster::version::Version;
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
@@ -54,13 +54,13 @@ pub(crate) async fn check(region: &Region, cluster: &Cluster, next: Version) -> 
 
 /// Whether an upgrade passes over removed APIs and disruption budgets.
 pub(crate) fn is_forced_now(cluster: &Cluster) -> bool {
-    is_forced(cluster.property(&["upgradeSettings", "overrideSettings"]), OffsetDateTime::now_utc())
+    is_forced(cluster.properties.upgrade_settings().override_settings(), OffsetDateTime::now_utc())
 }
 
 /// Whether the settings force upgrades at this time.
-fn is_forced(settings: &Value, now: OffsetDateTime) -> bool {
-    let until = settings["until"].as_str().map(|until| OffsetDateTime::parse(until, &Rfc3339));
-    settings["forceUpgrade"] == true && until.is_none_or(|until| until.is_ok_and(|until| now <= until))
+fn is_forced(settings: &UpgradeOverrideSettings, now: OffsetDateTime) -> bool {
+    let until = settings.until().map(|until| OffsetDateTime::parse(until, &Rfc3339));
+    settings.force_upgrade() && until.is_none_or(|until| until.is_ok_and(|until| now <= until))
 }
 
 /// The value of a label of a sample.
@@ -115,10 +115,10 @@ apiserver_request_total{code="200",verb="LIST",group="",version="v1",resource="e
     #[test]
     fn upgrades_are_forced_until_a_time() {
         let now = OffsetDateTime::parse("2026-03-01T12:00:00Z", &Rfc3339).unwrap();
-        assert!(!is_forced(&Value::Null, now));
-        assert!(is_forced(&json!({"forceUpgrade": true}), now));
-        assert!(is_forced(&json!({"forceUpgrade": true, "until": "2026-03-01T12:00:01Z"}), now));
-        assert!(!is_forced(&json!({"forceUpgrade": true, "until": "2026-03-01T11:59:59Z"}), now));
-        assert!(!is_forced(&json!({"forceUpgrade": true, "until": "soon"}), now));
+        assert!(!is_forced(&json!(null).into(), now));
+        assert!(is_forced(&json!({"forceUpgrade": true}).into(), now));
+        assert!(is_forced(&json!({"forceUpgrade": true, "until": "2026-03-01T12:00:01Z"}).into(), now));
+        assert!(!is_forced(&json!({"forceUpgrade": true, "until": "2026-03-01T11:59:59Z"}).into(), now));
+        assert!(!is_forced(&json!({"forceUpgrade": true, "until": "soon"}).into(), now));
     }
 }

@@ -1,35 +1,82 @@
 //! Maintenance windows: when automatic upgrades of a cluster may begin.
 
+use kelson_objects::{List, Object, json_object};
 use serde_json::Value;
 use time::macros::format_description;
 use time::{Date, Duration, OffsetDateTime, Time, UtcOffset, Weekday};
 
+#[json_object]
+struct MaintenanceConfigurationProperties {
+    maintenance_window: MaintenanceWindow,
+    time_in_week: List<TimeInWeek>,
+}
+
+#[json_object]
+struct TimeInWeek {
+    day: String,
+    hour_slots: List<u64>,
+}
+
+#[json_object]
+struct MaintenanceWindow {
+    schedule: Schedule,
+    utc_offset: String,
+    start_date: String,
+    start_time: String,
+    duration_hours: Option<i64>,
+    not_allowed_dates: List<DateSpan>,
+}
+
+#[json_object]
+struct DateSpan {
+    start: String,
+    end: String,
+}
+
+#[json_object]
+struct Schedule {
+    daily: Recurrence,
+    weekly: Recurrence,
+    absolute_monthly: Recurrence,
+    relative_monthly: Recurrence,
+}
+
+/// The fields of all four kinds of schedules.
+#[json_object]
+struct Recurrence {
+    interval_days: i64,
+    interval_weeks: i64,
+    interval_months: i64,
+    day_of_week: String,
+    day_of_month: Option<u64>,
+    week_index: String,
+}
+
 /// Whether a maintenance configuration allows an upgrade at a time. `properties` are those of the resource.
 pub fn is_open(properties: &Value, now: OffsetDateTime) -> bool {
-    let window = &properties["maintenanceWindow"];
-    if window.is_object() {
+    let properties = MaintenanceConfigurationProperties::of(properties);
+    let window = properties.maintenance_window();
+    if window.json().is_object() {
         return is_within(window, now);
     }
+
     // The older form: hours of a week, in UTC.
-    let slots = properties["timeInWeek"].as_array().into_iter().flatten();
-    slots.into_iter().any(|slot| {
-        let hours = slot["hourSlots"].as_array().into_iter().flatten();
-        is_day(&slot["day"], now.weekday()) && hours.into_iter().any(|hour| *hour == now.hour())
-    })
+    let mut today = properties.time_in_week().iter().filter(|slot| is_day(slot.day(), now.weekday()));
+    today.any(|slot| slot.hour_slots().iter().any(|hour| hour == u64::from(now.hour())))
 }
 
-fn is_day(name: &Value, day: Weekday) -> bool {
-    name.as_str().is_some_and(|name| name.eq_ignore_ascii_case(&day.to_string()))
+fn is_day(name: &str, day: Weekday) -> bool {
+    name.eq_ignore_ascii_case(&day.to_string())
 }
 
-fn date(value: &Value) -> Option<Date> {
-    Date::parse(value.as_str()?, format_description!("[year]-[month]-[day]")).ok()
+fn date(text: &str) -> Option<Date> {
+    Date::parse(text, format_description!("[year]-[month]-[day]")).ok()
 }
 
 /// `+05:30`.
-fn offset(value: &Value) -> UtcOffset {
+fn offset(text: &str) -> UtcOffset {
     let parse = || {
-        let (sign, rest) = value.as_str()?.split_at_checked(1)?;
+        let (sign, rest) = text.split_at_checked(1)?;
         let (hours, minutes) = rest.split_once(':')?;
         let hours: i8 = hours.parse().ok()?;
         let minutes: i8 = minutes.parse().ok()?;
@@ -39,18 +86,17 @@ fn offset(value: &Value) -> UtcOffset {
     parse().unwrap_or(UtcOffset::UTC)
 }
 
-fn is_within(window: &Value, now: OffsetDateTime) -> bool {
-    let now = now.to_offset(offset(&window["utcOffset"]));
-    let start = window["startTime"].as_str().and_then(|time| {
-        let (hour, minute) = time.split_once(':')?;
-        Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok()
-    });
+fn is_within(window: &MaintenanceWindow, now: OffsetDateTime) -> bool {
+    let now = now.to_offset(offset(window.utc_offset()));
+    let start = window
+        .start_time()
+        .split_once(':')
+        .and_then(|(hour, minute)| Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok());
     let start = start.unwrap_or(Time::MIDNIGHT);
-    let length = Duration::hours(window["durationHours"].as_i64().unwrap_or(4));
-    let first = date(&window["startDate"]);
+    let length = Duration::hours(window.duration_hours().unwrap_or(4));
+    let first = date(window.start_date());
     let is_excluded = |day: Date| {
-        let spans = window["notAllowedDates"].as_array().into_iter().flatten();
-        spans.into_iter().any(|span| match (date(&span["start"]), date(&span["end"])) {
+        window.not_allowed_dates().iter().any(|span| match (date(span.start()), date(span.end())) {
             (Some(start), Some(end)) => (start..=end).contains(&day),
             _ => false,
         })
@@ -63,39 +109,39 @@ fn is_within(window: &Value, now: OffsetDateTime) -> bool {
             && now < begin + length
             && first.is_none_or(|first| day >= first)
             && !is_excluded(day)
-            && is_scheduled(&window["schedule"], day, first)
+            && is_scheduled(window.schedule(), day, first)
     })
 }
 
-fn is_scheduled(schedule: &Value, day: Date, first: Option<Date>) -> bool {
+fn is_scheduled(schedule: &Schedule, day: Date, first: Option<Date>) -> bool {
     let first = first.unwrap_or(Date::MIN);
-    let every = |passed: i64, interval: &Value| passed % interval.as_i64().unwrap_or(1).max(1) == 0;
+    let every = |passed: i64, interval: i64| passed % interval.max(1) == 0;
     let days = i64::from(day.to_julian_day()) - i64::from(first.to_julian_day());
     let months = |date: Date| i64::from(date.year()) * 12 + i64::from(u8::from(date.month()));
     let months = months(day) - months(first);
     let is_last = |step: i64| (day + Duration::days(step)).month() != day.month();
-    let daily = &schedule["daily"];
-    let weekly = &schedule["weekly"];
-    let absolute = &schedule["absoluteMonthly"];
-    let relative = &schedule["relativeMonthly"];
-    if daily.is_object() {
-        every(days, &daily["intervalDays"])
-    } else if weekly.is_object() {
-        is_day(&weekly["dayOfWeek"], day.weekday()) && every(days / 7, &weekly["intervalWeeks"])
-    } else if absolute.is_object() {
+    let daily = schedule.daily();
+    let weekly = schedule.weekly();
+    let absolute = schedule.absolute_monthly();
+    let relative = schedule.relative_monthly();
+    if daily.json().is_object() {
+        every(days, daily.interval_days())
+    } else if weekly.json().is_object() {
+        is_day(weekly.day_of_week(), day.weekday()) && every(days / 7, weekly.interval_weeks())
+    } else if absolute.json().is_object() {
         // The 31st of a shorter month is its last day.
-        let wanted = absolute["dayOfMonth"].as_u64().unwrap_or(1);
+        let wanted = absolute.day_of_month().unwrap_or(1);
         let is_wanted = wanted == u64::from(day.day()) || (wanted > u64::from(day.day()) && is_last(1));
-        is_wanted && every(months, &absolute["intervalMonths"])
-    } else if relative.is_object() {
-        let week = match relative["weekIndex"].as_str().unwrap_or_default() {
+        is_wanted && every(months, absolute.interval_months())
+    } else if relative.json().is_object() {
+        let week = match relative.week_index() {
             "First" => day.day() <= 7,
             "Second" => (8..=14).contains(&day.day()),
             "Third" => (15..=21).contains(&day.day()),
             "Fourth" => (22..=28).contains(&day.day()),
             _ => is_last(7),
         };
-        week && is_day(&relative["dayOfWeek"], day.weekday()) && every(months, &relative["intervalMonths"])
+        week && is_day(relative.day_of_week(), day.weekday()) && every(months, relative.interval_months())
     } else {
         false
     }

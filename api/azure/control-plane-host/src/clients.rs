@@ -54,7 +54,8 @@ impl Clients {
 
     pub(crate) fn resume(&self) {
         let mut state = self.0.lock();
-        (state.waiting, state.last_use) = (None, Instant::now());
+        state.waiting = None;
+        state.last_use = Instant::now();
     }
 }
 

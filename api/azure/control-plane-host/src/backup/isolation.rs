@@ -6,6 +6,12 @@
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kelson_objects::admissionregistration::ValidatingWebhookConfiguration;
+use kelson_objects::apiextensions::CustomResourceDefinition;
+use kelson_objects::apiregistration::APIService;
+use kelson_objects::core::{Node, Secret};
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::{Object as _, json_object};
 use kelson_wire::store::{ListOptions, Object, Store, Written};
 use serde_json::{Value, json};
 
@@ -13,6 +19,12 @@ use serde_json::{Value, json};
 const PAGE: usize = 256;
 /// Annotation of a webhook configuration with the names of the webhooks that it had in the source.
 const REMOVED_WEBHOOKS: &str = "kelson.dev/removed-webhooks";
+
+/// An object of any kind.
+#[json_object]
+struct PartialObjectMetadata {
+    metadata: ObjectMeta,
+}
 
 /// What happens to an object.
 enum Edit {
@@ -90,25 +102,30 @@ fn contains(text: &[u8], word: &str) -> bool {
 }
 
 /// An object that cannot be read cannot be made harmless either.
-fn decoded(text: &[u8], rule: impl FnOnce(Value) -> Edit) -> Edit {
-    serde_json::from_slice(text).ok().filter(|object: &Value| object["metadata"].is_object()).map_or(Edit::Delete, rule)
-}
-
-fn remove(object: &mut Value, parent: &str, fields: &[&str]) {
-    if let Some(parent) = object.pointer_mut(parent).and_then(Value::as_object_mut) {
-        parent.retain(|name, _| !fields.contains(&name.as_str()));
+fn decoded<T: From<Value>>(text: &[u8], rule: impl FnOnce(T) -> Edit) -> Edit {
+    match serde_json::from_slice(text) {
+        Ok(object) if PartialObjectMetadata::of(&object).metadata().json().is_object() => rule(T::from(object)),
+        _ => Edit::Delete,
     }
 }
 
+fn remove(object: &mut Value, fields: &[&str]) {
+    if let Some(object) = object.as_object_mut() {
+        object.retain(|name, _| !fields.contains(&name.as_str()));
+    }
+}
+
+/// Mutating webhooks have their names in the same place.
 fn without_webhooks(text: &[u8]) -> Edit {
-    decoded(text, |mut object| {
-        let Some(webhooks) = object["webhooks"].as_array() else { return Edit::Keep };
-        let names: Vec<&str> = webhooks.iter().filter_map(|webhook| webhook["name"].as_str()).collect();
-        let mut annotations = object["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-        annotations.insert(REMOVED_WEBHOOKS.into(), names.join(",").into());
-        object["metadata"]["annotations"] = annotations.into();
-        remove(&mut object, "", &["webhooks"]);
-        Edit::Replace(object)
+    decoded(text, |mut configuration: ValidatingWebhookConfiguration| {
+        if !configuration.webhooks().json().is_array() {
+            return Edit::Keep;
+        }
+
+        let names = Vec::from_iter(configuration.webhooks().iter().map(|webhook| webhook.name())).join(",");
+        configuration.metadata_mut().annotations_mut().insert(REMOVED_WEBHOOKS, names);
+        remove(configuration.json_mut(), &["webhooks"]);
+        Edit::Replace(configuration.into())
     })
 }
 
@@ -116,24 +133,26 @@ fn without_conversion(text: &[u8]) -> Edit {
     if !contains(text, "\"Webhook\"") {
         return Edit::Keep;
     }
-    decoded(text, |mut object| match object.pointer_mut("/spec/conversion") {
-        Some(conversion) if conversion["strategy"] == "Webhook" => {
-            *conversion = json!({"strategy": "None"});
-            Edit::Replace(object)
+    decoded(text, |mut definition: CustomResourceDefinition| {
+        if definition.spec().conversion().strategy() != "Webhook" {
+            return Edit::Keep;
         }
-        _ => Edit::Keep,
+        *definition.spec_mut().conversion_mut() = json!({"strategy": "None"}).into();
+        Edit::Replace(definition.into())
     })
 }
 
 fn unless_aggregated(text: &[u8]) -> Edit {
-    decoded(text, |object| if object["spec"]["service"].is_null() { Edit::Keep } else { Edit::Delete })
+    decoded(text, |api: APIService| if api.spec().service().is_present() { Edit::Delete } else { Edit::Keep })
 }
 
 /// The simulated kubelet reports its own address.
 fn without_kubelet(text: &[u8]) -> Edit {
-    decoded(text, |mut node| {
-        remove(&mut node, "/status", &["addresses", "daemonEndpoints"]);
-        Edit::Replace(node)
+    decoded(text, |mut node: Node| {
+        if node.status().is_present() {
+            remove(node.status_mut().json_mut(), &["addresses", "daemonEndpoints"]);
+        }
+        Edit::Replace(node.into())
     })
 }
 
@@ -148,11 +167,13 @@ fn without_tokens(text: &[u8]) -> Edit {
     }
     // Large Secrets are stored as protobuf.
     let json = kelson_schema::protobuf::stored_json(&Bytes::copy_from_slice(text)).unwrap_or_default();
-    decoded(&json, |mut secret| match secret["type"].as_str() {
-        Some(BOOTSTRAP | TICKET) => Edit::Delete,
-        Some(SERVICE_ACCOUNT) => {
-            remove(&mut secret, "/data", &["token", "ca.crt", "namespace"]);
-            Edit::Replace(secret)
+    decoded(&json, |mut secret: Secret| match secret.r#type() {
+        BOOTSTRAP | TICKET => Edit::Delete,
+        SERVICE_ACCOUNT => {
+            if secret.data().is_present() {
+                remove(secret.data_mut().json_mut(), &["token", "ca.crt", "namespace"]);
+            }
+            Edit::Replace(secret.into())
         }
         _ => Edit::Keep,
     })

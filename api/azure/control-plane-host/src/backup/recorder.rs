@@ -280,7 +280,8 @@ impl OpenJournal {
             }
         }
         self.write(&bytes)?;
-        (self.time, self.revision) = (time, revision);
+        self.time = time;
+        self.revision = revision;
         Ok(())
     }
 

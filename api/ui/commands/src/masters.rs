@@ -11,9 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use kelson_common::file::replace_private;
+use kelson_objects::json_object;
 use kelson_wire::kube::{Body, BoxError, Https, Kubeconfig, Transport};
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -25,6 +26,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// would hold on all addresses.
 const API_PORT: u16 = 7443;
 const PEER_PORT: u16 = 7380;
+
+/// The keys of `kelson server --config` that are set for each master.
+#[json_object]
+struct ServerConfig {
+    name: String,
+    #[json("data-dir")]
+    data_dir: String,
+    #[json("bind-address")]
+    bind_address: String,
+    #[json("no-node")]
+    no_node: bool,
+    #[json("api-port")]
+    api_port: u64,
+    #[json("peer-port")]
+    peer_port: u64,
+    join: String,
+    #[json("token-file")]
+    token_file: String,
+}
 
 /// The folder of one master.
 #[derive(Clone)]
@@ -108,12 +128,17 @@ impl Masters {
             let address = address(folder, index);
             let master = Master { folder: folder.join(&name), name, url: format!("https://{address}:{API_PORT}") };
             create(&master.folder)?;
-            let mut config = shared.clone();
-            (config["name"], config["data-dir"]) = (json!(master.name), json!(master.folder.to_string_lossy()));
-            (config["bind-address"], config["no-node"]) = (json!(address), json!(true));
-            (config["api-port"], config["peer-port"]) = (json!(API_PORT), json!(PEER_PORT));
+
+            let mut config = ServerConfig::from(shared.clone());
+            config.set_name(&master.name);
+            config.set_data_dir(&*master.folder.to_string_lossy());
+            config.set_bind_address(address.to_string());
+            config.set_no_node(true);
+            config.set_api_port(API_PORT);
+            config.set_peer_port(PEER_PORT);
             if let Some(first) = all.first() {
-                (config["join"], config["token-file"]) = (json!(first.url), json!(first.token().to_string_lossy()));
+                config.set_join(&first.url);
+                config.set_token_file(&*first.token().to_string_lossy());
             }
             // JSON is YAML, too.
             replace_private(&master.config(), serde_json::to_string_pretty(&config)? + "\n")?;
@@ -209,6 +234,8 @@ impl Transport for Failover {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

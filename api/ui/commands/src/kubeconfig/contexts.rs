@@ -6,11 +6,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use kelson_objects::{List, Object};
 use serde_json::{Value, json};
 
-use super::file::{LISTS, Lock, entries, parse, read, write};
+use super::file::{Config, Entry, Lock, parse, read, write};
 
-const CURRENT: &str = "current-context";
 /// Name of the extension with the context that was current before.
 const PREVIOUS: &str = "kelson.dev/previous-context";
 /// Starts of the user names in Kelson's kubeconfigs.
@@ -20,7 +20,7 @@ const OWN_USERS: [&str; 3] = ["kelson-admin", "clusterUser_", "clusterAdmin_"];
 pub struct AddedContext {
     file: PathBuf,
     /// A kubeconfig with this context alone; `None` if it stays.
-    ours: Option<Value>,
+    ours: Option<Config>,
 }
 
 /// What [`remove_cluster`] did to a file.
@@ -46,8 +46,8 @@ pub fn check(file: &Path) -> Result<()> {
 /// If the file is no kubeconfig, or the name belongs to a cluster of another program.
 pub fn check_name(file: &Path, name: &str) -> Result<bool> {
     let config = read(file)?;
-    check_replaceable(file, &config, name, &Value::Null)?;
-    Ok(find(&config, "contexts", name).is_some())
+    check_replaceable(file, &config, name, None)?;
+    Ok(find(config.contexts(), name).is_some())
 }
 
 /// Adds the context of `text`, a kubeconfig with one context, and makes it the current one.
@@ -56,32 +56,28 @@ pub fn check_name(file: &Path, name: &str) -> Result<bool> {
 /// If the file is no kubeconfig, has another cluster of that name, or cannot be written. It is then as it was.
 pub fn add(file: &Path, text: &str) -> Result<AddedContext> {
     let mut ours = parse(text.as_bytes())?;
-    let name = ours[CURRENT].as_str().context("the cluster's kubeconfig has no context")?.to_owned();
+    let name = ours.current_context().context("the cluster's kubeconfig has no context")?.to_owned();
     let _lock = Lock::take(file)?;
     let mut config = read(file)?;
-    check_replaceable(file, &config, &name, &ours["clusters"][0]["cluster"]["server"])?;
+    check_replaceable(file, &config, &name, ours.clusters()[0].cluster().server())?;
+
     // The replaced context leaves the chain of earlier ones, so that the chain has no cycle.
     unlink(&mut config, &name);
-    let replaced_user = find(&config, "contexts", &name).map(|context| context["context"]["user"].clone());
-    if let (Some(previous), Some(context)) = (text_of(&config[CURRENT]), ours.pointer_mut("/contexts/0/context")) {
-        context["extensions"] = json!([{"name": PREVIOUS, "extension": {"name": previous}}]);
+    let replaced_user = find(config.contexts(), &name).and_then(|entry| entry.context().user()).map(String::from);
+    if let (Some(previous), Some(entry)) = (current(&config), ours.contexts_mut().iter_mut().next()) {
+        *entry.context_mut().extensions_mut() = json!([{"name": PREVIOUS, "extension": {"name": previous}}]).into();
     }
-    for list in LISTS {
-        let mut all = entries(&config, list).to_vec();
-        for entry in entries(&ours, list) {
-            match all.iter_mut().find(|other| other["name"] == entry["name"]) {
-                Some(other) => *other = entry.clone(),
-                None => all.push(entry.clone()),
-            }
-        }
-        config[list] = all.into();
-    }
-    if let Some(user) = replaced_user
-        && !entries(&config, "contexts").iter().any(|context| context["context"]["user"] == user)
+
+    merge(config.clusters_mut(), ours.clusters());
+    merge(config.contexts_mut(), ours.contexts());
+    merge(config.users_mut(), ours.users());
+    if let Some(user) = replaced_user.as_deref()
+        && !config.contexts().iter().any(|entry| entry.context().user() == Some(user))
     {
-        take_entries(&mut config, "users", |entry| entry["name"] == user);
+        config.users_mut().retain(|entry| entry.name() != Some(user));
     }
-    config[CURRENT] = name.into();
+
+    config.set_current_context(name);
     write(file, &config)?;
     Ok(AddedContext { file: file.into(), ours: Some(ours) })
 }
@@ -94,20 +90,20 @@ pub fn add(file: &Path, text: &str) -> Result<AddedContext> {
 /// If the file is no kubeconfig or cannot be written.
 pub fn remove_cluster(file: &Path, text: &str) -> Result<RemovedContexts> {
     let ours = parse(text.as_bytes())?;
-    let cluster = &ours["clusters"][0]["cluster"];
-    let is_same = |entry: &Value, field: &str| cluster[field].is_string() && entry["cluster"][field] == cluster[field];
+    let cluster = ours.clusters()[0].cluster();
+    let is_same = |own: Option<&str>, other: Option<&str>| own.is_some() && own == other;
     let before = read(file)?;
     // The port of a stopped cluster can belong to another program by now, so the address alone proves nothing.
-    let has_own_users = |entry: &Value| {
-        let contexts = entries(&before, "contexts").iter();
-        let mut contexts = contexts.filter(|context| context["context"]["cluster"] == entry["name"]).peekable();
+    let has_own_users = |entry: &Entry| {
+        let mut contexts = before.contexts().iter().filter(|one| one.context().cluster() == entry.name()).peekable();
         contexts.peek().is_some() && contexts.all(has_own_user)
     };
-    let is_ours = |entry: &Value| {
-        is_same(entry, "certificate-authority-data") || (is_same(entry, "server") && has_own_users(entry))
+    let is_ours = |entry: &Entry| {
+        is_same(cluster.certificate_authority_data(), entry.cluster().certificate_authority_data())
+            || (is_same(cluster.server(), entry.cluster().server()) && has_own_users(entry))
     };
     // Files of other clusters may be in folders that cannot be written to, where no lock can be taken.
-    if !entries(&before, "clusters").iter().any(is_ours) {
+    if !before.clusters().iter().any(is_ours) {
         return Ok(RemovedContexts::default());
     }
     let _lock = Lock::take(file)?;
@@ -128,11 +124,11 @@ impl AddedContext {
     }
 
     /// Takes the context out again, unless another cluster has its name by now.
-    fn remove(&self, ours: &Value) -> Result<()> {
+    fn remove(&self, ours: &Config) -> Result<()> {
         let _lock = Lock::take(&self.file)?;
         let mut config = read(&self.file)?;
-        let is_ours = |entry: &Value| entries(ours, "clusters").contains(entry);
-        if entries(&config, "clusters").iter().any(is_ours) {
+        let is_ours = |entry: &Entry| ours.clusters().as_slice().contains(entry);
+        if config.clusters().iter().any(is_ours) {
             remove(&mut config, is_ours);
             write(&self.file, &config)?;
         }
@@ -145,25 +141,28 @@ impl Drop for AddedContext {
         if let Some(ours) = &self.ours
             && let Err(error) = self.remove(ours)
         {
-            tracing::warn!("the context {} stays in {}: {error:#}", ours[CURRENT], self.file.display());
+            let name = json!(ours.current_context());
+            tracing::warn!("the context {name} stays in {}: {error:#}", self.file.display());
         }
     }
 }
 
 /// Only what an earlier cluster of Kelson has left may be replaced. `server` is that of the new cluster.
-fn check_replaceable(file: &Path, config: &Value, name: &str, server: &Value) -> Result<()> {
+fn check_replaceable(file: &Path, config: &Config, name: &str, server: Option<&str>) -> Result<()> {
     let remedy = "rename it, or name another file with --kubeconfig";
-    let cluster = find(config, "clusters", name).map(|cluster| &cluster["cluster"]["server"]);
-    if let Some(other) = cluster.filter(|other| *other != server).and_then(Value::as_str)
+    if let Some(other) = find(config.clusters(), name).and_then(|entry| entry.cluster().server())
+        && Some(other) != server
         && !["https://127.", "https://[::1]", "https://localhost"].iter().any(|local| other.starts_with(local))
     {
         bail!("{} has a cluster {name:?} at {other}: {remedy}", file.display());
     }
-    let is_own = |context: &Value| context["context"]["cluster"] == name && has_own_user(context);
-    let contexts = entries(config, "contexts");
-    let is_foreign = match find(config, "contexts", name) {
+
+    let uses_name = |entry: &Entry| entry.context().cluster() == Some(name);
+    let is_own = |entry: &Entry| uses_name(entry) && has_own_user(entry);
+    let contexts = config.contexts();
+    let is_foreign = match find(contexts, name) {
         Some(context) => !is_own(context),
-        None => contexts.iter().any(|context| context["context"]["cluster"] == name) && !contexts.iter().any(is_own),
+        None => contexts.iter().any(uses_name) && !contexts.iter().any(is_own),
     };
     if is_foreign {
         bail!("{} uses the name {name:?} for another cluster: {remedy}", file.display());
@@ -171,65 +170,82 @@ fn check_replaceable(file: &Path, config: &Value, name: &str, server: &Value) ->
     Ok(())
 }
 
-fn has_own_user(context: &Value) -> bool {
-    let user = context["context"]["user"].as_str().unwrap_or_default();
+fn has_own_user(entry: &Entry) -> bool {
+    let user = entry.context().user().unwrap_or_default();
     OWN_USERS.iter().any(|own| user.starts_with(own))
 }
 
-/// Removes clusters, their contexts, and the users that only these contexts have.
-fn remove(config: &mut Value, is_removed: impl Fn(&Value) -> bool) -> RemovedContexts {
-    let clusters = take_entries(config, "clusters", is_removed);
-    let is_orphan = |context: &Value| clusters.iter().any(|cluster| cluster["name"] == context["context"]["cluster"]);
-    let orphans = entries(config, "contexts").iter().filter(|context| is_orphan(context));
-    let names: Vec<String> = orphans.filter_map(|context| text_of(&context["name"])).collect();
-    let before = config[CURRENT].clone();
+/// Adds entries, in the places of those with the same names.
+fn merge(list: &mut List<Entry>, added: &List<Entry>) {
+    let mut all = list.as_slice().to_vec();
+    for entry in added {
+        match all.iter_mut().find(|other| other.name() == entry.name()) {
+            Some(other) => *other = entry.clone(),
+            None => all.push(entry.clone()),
+        }
+    }
+    *list = List::from_iter(all);
+}
+
+/// Removes clusters, their contexts, and the users that only these contexts have. An absent list stays absent.
+fn remove(config: &mut Config, is_removed: impl Fn(&Entry) -> bool) -> RemovedContexts {
+    let before = config.clone();
+    let clusters: Vec<_> = before.clusters().iter().filter(|entry| is_removed(entry)).map(Entry::name).collect();
+    let is_orphan = |entry: &Entry| clusters.contains(&entry.context().cluster());
+    let (orphans, kept): (Vec<&Entry>, Vec<&Entry>) = before.contexts().iter().partition(|entry| is_orphan(entry));
+    let names = orphans.iter().filter_map(|entry| entry.name()).filter(|name| !name.is_empty());
+    let names: Vec<String> = names.map(String::from).collect();
+
     for name in &names {
         unlink(config, name);
     }
-    let contexts = take_entries(config, "contexts", is_orphan);
-    let kept = entries(config, "contexts").to_vec();
-    let uses = |contexts: &[Value], user: &Value| contexts.iter().any(|context| context["context"]["user"] == *user);
-    take_entries(config, "users", |user| uses(&contexts, &user["name"]) && !uses(&kept, &user["name"]));
-    if names.iter().any(|name| config[CURRENT] == **name) {
-        config[CURRENT] = "".into();
+    if names.iter().any(|name| config.current_context() == Some(name)) {
+        config.set_current_context("");
     }
-    RemovedContexts { names, current: text_of(&config[CURRENT]).filter(|current| before != **current) }
+
+    let uses = |contexts: &[&Entry], user: &Entry| contexts.iter().any(|entry| entry.context().user() == user.name());
+    if before.clusters().is_present() {
+        config.clusters_mut().retain(|entry| !is_removed(entry));
+    }
+    if before.contexts().is_present() {
+        config.contexts_mut().retain(|entry| !is_orphan(entry));
+    }
+    if before.users().is_present() {
+        config.users_mut().retain(|user| !uses(&orphans, user) || uses(&kept, user));
+    }
+
+    let new = current(config).filter(|name| current(&before) != Some(name));
+    RemovedContexts { names, current: new.map(String::from) }
 }
 
 /// Makes everything that refers to the context `name` refer to the context that was current before it.
-fn unlink(config: &mut Value, name: &str) {
-    let Some(context) = find(config, "contexts", name) else { return };
-    let extension = find(&context["context"], "extensions", PREVIOUS);
+fn unlink(config: &mut Config, name: &str) {
+    let Some(entry) = find(config.contexts(), name) else { return };
+    let extension = find(entry.context().extensions(), PREVIOUS);
     // The earlier context can be in another file of the search path, so its absence here means nothing.
-    let previous = extension.and_then(|entry| text_of(&entry["extension"]["name"])).unwrap_or_default();
-    for context in config["contexts"].as_array_mut().into_iter().flatten() {
-        let extensions = context.pointer_mut("/context/extensions").and_then(Value::as_array_mut);
-        for entry in extensions.into_iter().flatten() {
-            if entry["name"] == PREVIOUS && entry["extension"]["name"] == name {
-                entry["extension"]["name"] = previous.as_str().into();
-            }
+    let previous = extension.map_or("", |entry| entry.extension().name()).to_owned();
+
+    let extended = config.contexts_mut().iter_mut().filter(|entry| entry.context().extensions().is_present());
+    for entry in extended.flat_map(|entry| entry.context_mut().extensions_mut().iter_mut()) {
+        if entry.name() == Some(PREVIOUS) && entry.extension().name() == name {
+            entry.extension_mut().set_name(&previous);
         }
     }
-    if config[CURRENT] == name {
-        config[CURRENT] = previous.into();
+    if config.current_context() == Some(name) {
+        config.set_current_context(previous);
     }
 }
 
-fn take_entries(config: &mut Value, list: &str, is_taken: impl Fn(&Value) -> bool) -> Vec<Value> {
-    let all = config.get_mut(list).and_then(Value::as_array_mut);
-    all.map(|all| all.extract_if(.., |entry| is_taken(entry)).collect()).unwrap_or_default()
+fn find<'a>(list: &'a List<Entry>, name: &str) -> Option<&'a Entry> {
+    list.iter().find(|entry| entry.name() == Some(name))
 }
 
-fn find<'a>(parent: &'a Value, list: &str, name: &str) -> Option<&'a Value> {
-    entries(parent, list).iter().find(|entry| entry["name"] == name)
+fn current(config: &Config) -> Option<&str> {
+    config.current_context().filter(|name| !name.is_empty())
 }
 
-fn text_of(value: &Value) -> Option<String> {
-    value.as_str().filter(|text| !text.is_empty()).map(String::from)
-}
-
-fn is_empty(config: &Value) -> bool {
-    let mut fields = config.as_object().into_iter().flatten();
+fn is_empty(config: &Config) -> bool {
+    let mut fields = config.json().as_object().into_iter().flatten();
     let blanks = [Value::Null, json!(""), json!([]), json!({})];
     fields.all(|(name, value)| name == "apiVersion" || name == "kind" || blanks.contains(value))
 }

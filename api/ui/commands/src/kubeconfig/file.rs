@@ -9,22 +9,53 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use kelson_common::yaml;
-use serde_json::{Value, json};
+use kelson_objects::{List, Object, json_object};
+use serde_json::json;
 
-/// The lists of a kubeconfig. Their entries have names.
-pub const LISTS: [&str; 3] = ["clusters", "contexts", "users"];
 /// How long another program may hold the lock. Each holder syncs the file, and many test clusters may share it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Symbolic links that lead to the file at most, as in Linux.
 const MAX_LINKS: usize = 40;
 
-/// The entries of a list; none if it is absent.
-pub fn entries<'a>(config: &'a Value, list: &str) -> &'a [Value] {
-    config[list].as_array().map(Vec::as_slice).unwrap_or_default()
+#[json_object]
+pub struct Config {
+    #[json("current-context")]
+    current_context: Option<String>,
+    clusters: List<Entry>,
+    contexts: List<Entry>,
+    users: List<Entry>,
+}
+
+/// A named cluster, context, user or extension.
+#[json_object]
+pub struct Entry {
+    name: Option<String>,
+    cluster: Cluster,
+    context: Context,
+    extension: Extension,
+}
+
+#[json_object]
+pub struct Cluster {
+    server: Option<String>,
+    #[json("certificate-authority-data")]
+    certificate_authority_data: Option<String>,
+}
+
+#[json_object]
+pub struct Context {
+    cluster: Option<String>,
+    user: Option<String>,
+    extensions: List<Entry>,
+}
+
+#[json_object]
+pub struct Extension {
+    name: String,
 }
 
 /// Reads a kubeconfig; an absent or empty file is an empty one. The result is a map, and so are its entries.
-pub fn read(file: &Path) -> Result<Value> {
+pub fn read(file: &Path) -> Result<Config> {
     let content = match if is_special(file) { Ok(Vec::new()) } else { std::fs::read(file) } {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         read => read.with_context(|| format!("cannot read {} (change it with --kubeconfig)", file.display()))?,
@@ -34,17 +65,18 @@ pub fn read(file: &Path) -> Result<Value> {
 }
 
 /// Like [`read`], for the content of a file.
-pub fn parse(content: &[u8]) -> Result<Value> {
+pub fn parse(content: &[u8]) -> Result<Config> {
     let converted = yaml::to_json(content)?;
     let mut config = if converted.value.is_null() { json!({}) } else { converted.value };
     let fields = config.as_object_mut().context("it is not a map")?;
     for (field, wanted) in [("apiVersion", "v1"), ("kind", "Config")] {
         ensure!(*fields.entry(field).or_insert_with(|| wanted.into()) == wanted, "{field} is not {wanted:?}");
     }
-    for list in LISTS {
-        let is_list = config[list].is_null() || config[list].is_array();
-        let has_names = entries(&config, list).iter().all(|entry| entry["name"].is_string());
-        ensure!(is_list && has_names, "{list} is not a list of named entries");
+
+    let config = Config::from(config);
+    for (name, list) in [("clusters", config.clusters()), ("contexts", config.contexts()), ("users", config.users())] {
+        let is_list = !list.is_present() || list.json().is_array();
+        ensure!(is_list && list.iter().all(|entry| entry.name().is_some()), "{name} is not a list of named entries");
     }
     // kubectl takes the last value. Writing the file would lose the others, such as the clusters of two joined files.
     ensure!(converted.duplicates.is_empty(), "{}", converted.duplicates.join(", "));
@@ -52,8 +84,8 @@ pub fn parse(content: &[u8]) -> Result<Value> {
 }
 
 /// Replaces the file that `file` leads to, readable by its owner alone. The owner stays the same.
-pub fn write(file: &Path, config: &Value) -> Result<()> {
-    let text = yaml::from_json(config).map_err(|error| anyhow!("{error}"))?;
+pub fn write(file: &Path, config: &Config) -> Result<()> {
+    let text = yaml::from_json(config.json()).map_err(|error| anyhow!("{error}"))?;
     let replace = || {
         let target = target(file)?;
         // A device or a pipe, such as /dev/null, must not be replaced by a file.

@@ -7,12 +7,16 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use http::{Request, header};
 use http_body_util::{BodyExt, Limited};
+use kelson_objects::Object;
+use kelson_objects::apiextensions::CustomResourceDefinition;
+use kelson_objects::meta::Status;
 use kelson_wire::kube::{Client, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::read::Manifest;
+use crate::documents::{ApiResource, ApiResourceList, PartialObjectMetadata};
 
 /// `kubectl` is the manager of `kubectl apply`, so that a later one takes the fields over without a conflict.
 const QUERY: &str = "fieldManager=kubectl&force=true&fieldValidation=Strict";
@@ -32,9 +36,10 @@ pub async fn apply(transport: Arc<dyn Transport>, manifests: &[Manifest]) -> Res
     let client = Client::new(transport.clone(), "kelson");
     let mut applier = Applier { transport, client, resources: HashMap::new() };
     for (at, Manifest { file, object }) in manifests.iter().enumerate() {
-        let kind = text(&object["kind"]);
-        let name = text(&object["metadata"]["name"]);
-        let is_defined = manifests[..at].iter().any(|earlier| defines(&earlier.object, object));
+        let object = PartialObjectMetadata::of(object);
+        let kind = object.kind();
+        let name = object.metadata().name();
+        let is_defined = manifests[..at].iter().any(|earlier| defines(Object::of(&earlier.object), object));
         applier.apply(object, is_defined).await.with_context(|| format!("{}: {kind} {name}", file.display()))?;
     }
     Ok(())
@@ -44,12 +49,12 @@ struct Applier {
     transport: Arc<dyn Transport>,
     client: Client,
     /// The discovery document of each group version that was needed, by its path.
-    resources: HashMap<String, Value>,
+    resources: HashMap<String, ApiResourceList>,
 }
 
 impl Applier {
     /// `is_defined`: whether an earlier manifest is the definition of the object's kind.
-    async fn apply(&mut self, object: &Value, is_defined: bool) -> Result<()> {
+    async fn apply(&mut self, object: &PartialObjectMetadata, is_defined: bool) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let transient = match self.path(object).await? {
@@ -63,7 +68,8 @@ impl Applier {
                     Some(refusal) => bail!(refusal),
                 },
                 None => {
-                    let refusal = format!("no matches for kind {} in version {}", object["kind"], object["apiVersion"]);
+                    let kind = json!(object.kind());
+                    let refusal = format!("no matches for kind {kind} in version {}", json!(object.api_version()));
                     if !is_defined {
                         bail!("{refusal}; a CustomResourceDefinition must come before its objects");
                     }
@@ -78,11 +84,11 @@ impl Applier {
     }
 
     /// The path of an object; `None` if its kind is not served.
-    async fn path(&mut self, object: &Value) -> Result<Option<String>> {
+    async fn path(&mut self, object: &PartialObjectMetadata) -> Result<Option<String>> {
         let escaped = |text: &str| utf8_percent_encode(text, SEGMENT).to_string();
-        let base = match text(&object["apiVersion"]).split_once('/') {
+        let base = match object.api_version().split_once('/') {
             Some((group, version)) => format!("/apis/{}/{}", escaped(group), escaped(version)),
-            None => format!("/api/{}", escaped(text(&object["apiVersion"]))),
+            None => format!("/api/{}", escaped(object.api_version())),
         };
         if self.resource(&base, object).is_none() {
             match self.client.get_path(&base, &[]).await {
@@ -91,49 +97,40 @@ impl Applier {
             };
         }
         let Some(resource) = self.resource(&base, object) else { return Ok(None) };
-        let given = |field: &str| object["metadata"][field].as_str().filter(|text| !text.is_empty()).map(escaped);
-        let name = given("name").context("metadata.name must be set")?;
-        let scope = match resource["namespaced"].as_bool() {
-            Some(true) => format!("/namespaces/{}", given("namespace").as_deref().unwrap_or("default")),
-            _ => String::new(),
-        };
-        Ok(Some(format!("{base}{scope}/{}/{name}", text(&resource["name"]))))
+        let given = |text: &str| (!text.is_empty()).then(|| escaped(text));
+        let name = given(object.metadata().name()).context("metadata.name must be set")?;
+        let namespace = given(object.metadata().namespace()).unwrap_or("default".into());
+        let scope = if resource.namespaced() { format!("/namespaces/{namespace}") } else { String::new() };
+        Ok(Some(format!("{base}{scope}/{}/{name}", resource.name())))
     }
 
-    fn resource(&self, base: &str, object: &Value) -> Option<&Value> {
-        let mut resources = self.resources.get(base)?["resources"].as_array()?.iter();
-        resources.find(|resource| resource["kind"] == object["kind"] && !text(&resource["name"]).contains('/'))
+    fn resource(&self, base: &str, object: &PartialObjectMetadata) -> Option<&ApiResource> {
+        let mut resources = self.resources.get(base)?.resources().iter();
+        resources.find(|resource| resource.kind() == object.kind() && !resource.name().contains('/'))
     }
 
     /// Returns the message of a refusal.
-    async fn send(&self, path: &str, object: &Value) -> Result<Option<String>> {
+    async fn send(&self, path: &str, object: &PartialObjectMetadata) -> Result<Option<String>> {
         let request = Request::patch(format!("{path}?{QUERY}"))
             .header(header::CONTENT_TYPE, "application/apply-patch+yaml")
             .header(header::ACCEPT, "application/json")
-            .body(object.to_string().into())?;
+            .body(object.json().to_string().into())?;
         let response = self.transport.call(request).await.map_err(anyhow::Error::from_boxed)?;
         let status = response.status();
         let body = Limited::new(response.into_body(), MAX_RESPONSE).collect().await.map_err(|error| anyhow!(error))?;
         if status.is_success() {
             return Ok(None);
         }
-        let refusal: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
-        Ok(Some(refusal["message"].as_str().map_or_else(|| status.to_string(), String::from)))
+        let refusal: Status = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
+        Ok(Some(if refusal.message().is_empty() { status.to_string() } else { refusal.message().into() }))
     }
 }
 
 /// Whether `definition` is a CustomResourceDefinition that serves the kind and version of `object`.
-fn defines(definition: &Value, object: &Value) -> bool {
-    let spec = &definition["spec"];
-    let serves = |version: &Value| {
-        let name = format!("{}/{}", text(&spec["group"]), text(&version["name"]));
-        version["served"] == true && object["apiVersion"] == name
-    };
-    definition["kind"] == "CustomResourceDefinition"
-        && spec["names"]["kind"] == object["kind"]
-        && spec["versions"].as_array().into_iter().flatten().any(serves)
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+fn defines(definition: &CustomResourceDefinition, object: &PartialObjectMetadata) -> bool {
+    let spec = definition.spec();
+    let mut served = spec.versions().iter().filter(|version| version.served());
+    definition.kind() == "CustomResourceDefinition"
+        && spec.names().kind() == object.kind()
+        && served.any(|version| object.api_version() == format!("{}/{}", spec.group(), version.name()))
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use kelson_common::{text, yaml};
+use kelson_objects::{List, Object, json_object};
 use serde_json::Value;
 
 use crate::input;
@@ -16,6 +17,14 @@ const ENDINGS: [&str; 3] = ["json", "yaml", "yml"];
 pub struct Manifest {
     pub file: PathBuf,
     pub object: Value,
+}
+
+/// An object or a list, before its type is checked.
+#[json_object]
+struct Document {
+    api_version: Value,
+    kind: Value,
+    items: List<Document>,
 }
 
 /// Reads a file, standard input for `-`, or the files of a folder in the order of their names.
@@ -48,7 +57,7 @@ fn objects(content: &[u8]) -> Result<Vec<Value>> {
     let mut objects = Vec::new();
     for (number, document) in (1..).zip(documents(&text::decode(content)?)?) {
         if !document.is_null() {
-            flatten(document, &mut objects).with_context(|| format!("document {number}"))?;
+            flatten(document.into(), &mut objects).with_context(|| format!("document {number}"))?;
         }
     }
     Ok(objects)
@@ -74,28 +83,30 @@ fn documents(text: &str) -> Result<Vec<Value>> {
             let converted = yaml::to_json(document.as_bytes());
             documents.push(converted.with_context(|| format!("the document from line {first_line} on"))?.value);
         }
-        (document, first_line) = (String::new(), number + 1);
+        document = String::new();
+        first_line = number + 1;
     }
     Ok(documents)
 }
 
 /// Adds an object, or the items of a list. The parsers bound the depth of lists.
-fn flatten(mut object: Value, objects: &mut Vec<Value>) -> Result<()> {
-    let (Some(version), Some(kind)) = (object["apiVersion"].as_str(), object["kind"].as_str()) else {
+fn flatten(mut object: Document, objects: &mut Vec<Value>) -> Result<()> {
+    let (Some(version), Some(kind)) = (object.api_version().as_str(), object.kind().as_str()) else {
         bail!("apiVersion and kind must be set");
     };
-    let Some(item_kind) = kind.strip_suffix("List").filter(|_| object["items"].is_array()) else {
-        objects.push(object);
+    let Some(item_kind) = kind.strip_suffix("List").filter(|_| object.items().json().is_array()) else {
+        objects.push(object.into());
         return Ok(());
     };
     let version = version.to_owned();
     let item_kind = item_kind.to_owned();
-    for item in object["items"].as_array_mut().into_iter().flatten() {
+    for item in object.items_mut().iter_mut() {
         // The items of a typed list may leave their type out.
-        if item.is_object() && item["kind"].is_null() && item["apiVersion"].is_null() && !item_kind.is_empty() {
-            (item["apiVersion"], item["kind"]) = (version.as_str().into(), item_kind.as_str().into());
+        if item.json().is_object() && item.kind().is_null() && item.api_version().is_null() && !item_kind.is_empty() {
+            *item.api_version_mut() = version.as_str().into();
+            *item.kind_mut() = item_kind.as_str().into();
         }
-        flatten(item.take(), objects)?;
+        flatten(std::mem::take(item), objects)?;
     }
     Ok(())
 }

@@ -1,10 +1,14 @@
 //! The backups and the sleep of managed clusters.
 
+use kelson_objects::Object;
+use std::collections::HashSet;
+
 use anyhow::Result;
 use http::Method;
 use serde_json::{Value, json};
 
 use super::clusters::Clusters;
+use super::documents::{ManagedCluster, ResourceList};
 
 impl Clusters<'_> {
     /// Sends a request for a path below a cluster, such as `backups`.
@@ -25,11 +29,11 @@ impl Clusters<'_> {
     pub async fn mark_sleeping(&self, clusters: &mut [Value]) {
         // A region of an earlier release has no such list.
         let Ok(Some(sleeping)) = self.session.client.find("/providers/Kelson.Clusters/sleeping").await else { return };
-        let policies = sleeping["value"].as_array().into_iter().flatten();
-        let ids: std::collections::HashSet<&str> =
-            policies.filter_map(|policy| policy["id"].as_str()?.strip_suffix("/sleepPolicies/default")).collect();
-        for cluster in clusters.iter_mut().filter(|cluster| cluster["id"].as_str().is_some_and(|id| ids.contains(id))) {
-            cluster["properties"]["powerState"]["code"] = "Sleeping".into();
+        let policies = ResourceList::of(&sleeping).value().iter();
+        let ids: HashSet<&str> =
+            policies.filter_map(|policy| policy.id().strip_suffix("/sleepPolicies/default")).collect();
+        for cluster in clusters.iter_mut().map(ManagedCluster::of_mut).filter(|cluster| ids.contains(cluster.id())) {
+            cluster.properties_mut().power_state_mut().set_code("Sleeping");
         }
     }
 }

@@ -4,11 +4,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use futures_util::future::BoxFuture;
 use http::{Method, Request};
 use http_body_util::BodyExt;
+use kelson_objects::Object;
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use super::documents::{OperationStatusResult, ResourceList, TokenResponse};
 
 /// First and longest pause between two looks at an operation. It grows by a tenth each time.
 const POLL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
@@ -41,14 +45,18 @@ struct Response {
     body: Value,
 }
 
-async fn send(transport: &Https, request: Request<bytes::Bytes>) -> Result<Response> {
-    let response = transport.call(request).await.map_err(anyhow::Error::from_boxed)?;
-    let operation = response.headers().get("azure-asyncoperation").and_then(|value| value.to_str().ok());
-    let operation = operation.and_then(|url| url.parse::<http::Uri>().ok()?.path_and_query().map(ToString::to_string));
-    let status = response.status().as_u16();
-    let body = response.into_body().collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes();
-    let body = if body.is_empty() { Value::Null } else { serde_json::from_slice(&body)? };
-    Ok(Response { status, operation, body })
+#[inline(never)]
+fn send(transport: &Https, request: Request<bytes::Bytes>) -> BoxFuture<'_, Result<Response>> {
+    Box::pin(async move {
+        let response = transport.call(request).await.map_err(anyhow::Error::from_boxed)?;
+        let operation = response.headers().get("azure-asyncoperation").and_then(|value| value.to_str().ok());
+        let operation =
+            operation.and_then(|url| url.parse::<http::Uri>().ok()?.path_and_query().map(ToString::to_string));
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        let body = if body.is_empty() { Value::Null } else { serde_json::from_slice(&body)? };
+        Ok(Response { status, operation, body })
+    })
 }
 
 impl RegionClient {
@@ -76,7 +84,7 @@ impl RegionClient {
         let stopped = || format!("the region at {} does not respond: start it with `kelson cloud`", connection.url);
         let response = tokio::time::timeout(LOGIN_TIMEOUT, send(&https(&config)?, request)).await;
         let response = response.with_context(stopped)?.with_context(stopped)?;
-        config.token = response.body["access_token"].as_str().context("the region refuses the login")?.into();
+        config.token = TokenResponse::of(&response.body).access_token().context("the region refuses the login")?.into();
         Ok(RegionClient { transport: https(&config)?, connection })
     }
 
@@ -92,7 +100,7 @@ impl RegionClient {
             loop {
                 pause = pause.mul_f32(1.1).min(POLL.1);
                 let polled = self.send(Method::GET, &operation, None).await?.body;
-                match polled["status"].as_str() {
+                match OperationStatusResult::of(&polled).status() {
                     Some("InProgress") => tokio::time::sleep(pause).await,
                     Some("Succeeded") => break,
                     _ => bail!("{}", message(&polled)),
@@ -122,7 +130,7 @@ impl RegionClient {
     /// If the region does not respond.
     pub async fn all_clusters(&self) -> Result<Vec<Value>> {
         let mut list = self.call(Method::GET, "/providers/Microsoft.ContainerService/managedClusters", None).await?;
-        Ok(serde_json::from_value(list["value"].take())?)
+        Ok(serde_json::from_value(ResourceList::of_mut(&mut list).value_mut().json_mut().take())?)
     }
 
     /// Sends a request for a path that is in no subscription.
@@ -146,9 +154,10 @@ impl RegionClient {
 
 /// The text of an error document, or of an operation that did not succeed.
 fn message(document: &Value) -> String {
-    let error = &document["error"];
-    match (error["code"].as_str(), error["message"].as_str()) {
+    let document = OperationStatusResult::of(document);
+    let error = document.error();
+    match (error.code(), error.message()) {
         (Some(code), Some(message)) => format!("{message} ({code})"),
-        _ => format!("the operation ended as {}", document["status"].as_str().unwrap_or("unknown")),
+        _ => format!("the operation ended as {}", document.status().unwrap_or("unknown")),
     }
 }

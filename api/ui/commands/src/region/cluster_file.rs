@@ -7,9 +7,11 @@ use std::str::FromStr;
 use anyhow::{Context, Result, ensure};
 use kelson_common::yaml;
 use kelson_managed::catalogue::Catalogue;
+use kelson_objects::{List, Object, json_object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::documents::AgentPoolProfile;
 use crate::input;
 
 const DEFAULT_LOCATION: &str = "westus2";
@@ -26,6 +28,13 @@ pub struct ClusterFile {
     pub pools: Vec<PoolEntry>,
     /// Files and folders with objects, in the order in which they are applied.
     pub manifests: Vec<PathBuf>,
+}
+
+/// A file before the types of its fields are checked.
+#[json_object]
+struct UncheckedFile {
+    kubernetes_version: Value,
+    pools: List<Value>,
 }
 
 /// A pool of equal nodes.
@@ -93,10 +102,11 @@ impl ClusterFile {
         let converted = yaml::to_json(content)?;
         ensure!(converted.duplicates.is_empty(), "{}", converted.duplicates.join(", "));
         let document = if converted.value.is_null() { json!({}) } else { converted.value };
+        let file = UncheckedFile::of(&document);
         // 1.40 would be read as 1.4.
-        ensure!(!document["kubernetesVersion"].is_number(), "kubernetesVersion must be in quotes");
+        ensure!(!file.kubernetes_version().is_number(), "kubernetesVersion must be in quotes");
         // serde's errors name no field, so each one is first read alone.
-        for (at, pool) in document["pools"].as_array().into_iter().flatten().enumerate() {
+        for (at, pool) in file.pools().iter().enumerate() {
             for (name, value) in pool.as_object().into_iter().flatten() {
                 PoolEntry::deserialize(json!({name: value})).with_context(|| format!("pools[{at}].{name}"))?;
             }
@@ -130,9 +140,9 @@ impl ClusterFile {
 }
 
 impl PoolEntry {
-    fn profile(&self, at: usize, location: &str) -> Result<Value> {
+    fn profile(&self, at: usize, location: &str) -> Result<AgentPoolProfile> {
         let zones = self.zones.iter().map(|zone| zone.as_str().map_or_else(|| zone.to_string(), String::from));
-        let mut profile = json!({
+        let mut profile = AgentPoolProfile::from(json!({
             "name": self.name.clone().unwrap_or_else(|| format!("nodepool{}", at + 1)),
             "mode": if at == 0 { "System" } else { "User" },
             "count": self.nodes.unwrap_or(DEFAULT_NODES),
@@ -140,14 +150,15 @@ impl PoolEntry {
             "availabilityZones": zones.collect::<Vec<_>>(),
             "nodeLabels": self.labels,
             "nodeTaints": self.taints,
-        });
-        if let Some(pods) = self.max_pods {
-            profile["maxPods"] = pods.into();
-        }
+        }));
+        profile.set_max_pods(self.max_pods);
+
         if self.min_nodes.or(self.max_nodes).is_some() {
             let (min, max) = self.min_nodes.zip(self.max_nodes).context("set both minNodes and maxNodes")?;
-            (profile["minCount"], profile["maxCount"]) = (min.into(), max.into());
-            (profile["enableAutoScaling"], profile["count"]) = (true.into(), self.nodes.unwrap_or(min).into());
+            profile.set_enable_auto_scaling(true);
+            profile.set_min_count(min);
+            profile.set_max_count(max);
+            profile.set_count(self.nodes.unwrap_or(min));
         }
         Ok(profile)
     }

@@ -12,11 +12,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kelson_common::text::closest;
+use kelson_objects::Object;
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::cluster_file::Tier;
+use super::documents::{CredentialResults, ManagedCluster};
 use super::session::RegionSession;
 use crate::kubeconfig::{self, RemovedContexts, SearchPath};
 use crate::manifest::{self, Manifest};
@@ -63,17 +65,22 @@ impl Clusters<'_> {
             return Ok(cluster);
         }
         let all = self.session.client.all_clusters().await?;
-        let similar = closest(name, all.iter().filter_map(|cluster| cluster["name"].as_str()));
-        let hint = match all.iter().find(|cluster| cluster["name"].as_str() == similar) {
-            Some(cluster) => format!("; did you mean {} in {}?", similar.unwrap_or_default(), group_of(cluster)),
+        let all = ManagedCluster::of_slice(&all);
+        let similar = closest(name, all.iter().map(ManagedCluster::name));
+        let hint = match all.iter().find(|cluster| Some(cluster.name()) == similar) {
+            Some(cluster) => format!("; did you mean {} in {}?", cluster.name(), group_of(cluster.json())),
             None => String::new(),
         };
         bail!("there is no cluster {name} in the resource group {}{hint}", self.group)
     }
 
+    async fn document(&self, name: &str) -> Result<ManagedCluster> {
+        self.get(name).await.map(ManagedCluster::from)
+    }
+
     /// Creates a cluster, and its resource group if there is none. An existing group keeps its location.
     pub async fn create(&self, name: &str, document: &Value) -> Result<()> {
-        self.prepare_creation(name, &document["location"]).await?;
+        self.prepare_creation(name, ManagedCluster::of(document).location()).await?;
         self.session.client.call(Method::PUT, &self.path(name), Some(document)).await.map(drop)
     }
 
@@ -102,7 +109,7 @@ impl Clusters<'_> {
 
     /// Changes the number of nodes. The pool may be left out if there is one only.
     pub async fn scale(&self, name: &str, pool: Option<&str>, nodes: u32) -> Result<()> {
-        let pools = pool_names(&self.get(name).await?);
+        let pools = pool_names(&self.document(name).await?);
         let pool = match (pool, &pools[..]) {
             (None, [only]) => only.as_str(),
             (Some(pool), _) if pools.iter().any(|known| known.eq_ignore_ascii_case(pool)) => pool,
@@ -114,18 +121,17 @@ impl Clusters<'_> {
 
     /// Upgrades the control plane, and the pools if `with_pools`.
     pub async fn upgrade(&self, name: &str, version: &str, with_pools: bool, is_forced: bool) -> Result<()> {
-        let mut cluster = self.get(name).await?;
-        cluster["properties"]["kubernetesVersion"] = version.into();
+        let mut cluster = self.document(name).await?;
+        let properties = cluster.properties_mut();
+        properties.set_kubernetes_version(version);
         if is_forced {
             let settings = json!({"forceUpgrade": true, "until": timestamp::format(SystemTime::now() + FORCED)});
-            cluster["properties"]["upgradeSettings"] = json!({ "overrideSettings": settings });
+            *properties.upgrade_settings_mut() = json!({ "overrideSettings": settings });
         }
-        for pool in cluster["properties"]["agentPoolProfiles"].as_array_mut().into_iter().flatten() {
-            if with_pools {
-                pool["orchestratorVersion"] = version.into();
-            }
+        if with_pools {
+            properties.agent_pool_profiles_mut().iter_mut().for_each(|pool| pool.set_orchestrator_version(version));
         }
-        self.session.client.call(Method::PUT, &self.path(name), Some(&cluster)).await.map(drop)
+        self.session.client.call(Method::PUT, &self.path(name), Some(cluster.json())).await.map(drop)
     }
 
     /// Changes the tier.
@@ -136,7 +142,7 @@ impl Clusters<'_> {
 
     /// Brings all pools back to their version before an aborted upgrade.
     pub async fn roll_back(&self, name: &str) -> Result<()> {
-        for pool in pool_names(&self.get(name).await?) {
+        for pool in pool_names(&self.document(name).await?) {
             self.act(name, &format!("agentPools/{pool}/rollback"), None).await?;
         }
         Ok(())
@@ -145,10 +151,11 @@ impl Clusters<'_> {
     /// Adds the cluster's context to a kubeconfig, and makes it the current one. A private cluster gives a warning.
     pub async fn add_context(&self, name: &str, file: &Path) -> Result<()> {
         let answer = self.act(name, "listClusterUserCredential", None).await?;
-        let config = answer["kubeconfigs"][0]["value"].as_str().context("the region returned no kubeconfig")?;
-        let cluster = self.get(name).await?;
-        let properties = &cluster["properties"];
-        if properties["privateFQDN"].is_string() || properties["publicNetworkAccess"] == "Disabled" {
+        let config =
+            CredentialResults::of(&answer).kubeconfigs()[0].value().context("the region returned no kubeconfig")?;
+        let cluster = self.document(name).await?;
+        let properties = cluster.properties();
+        if properties.private_fqdn().is_some() || properties.public_network_access() == "Disabled" {
             tracing::warn!(
                 "{name} is private: kubectl reaches it only if `kelson cloud --connected-network CIDR` covers its \
                  address. `az aks command invoke` works without that"
@@ -167,7 +174,7 @@ impl Clusters<'_> {
     /// Deletes a cluster, and its contexts in the files that got them and in those of `search`. Returns what was
     /// removed from each file. A file that cannot be changed gives a warning.
     pub async fn delete(&self, name: &str, search: &SearchPath) -> Result<Vec<(PathBuf, RemovedContexts)>> {
-        let folder = self.folder(&self.get(name).await?)?;
+        let folder = self.folder(&self.document(name).await?)?;
         let mut files = context_files(&folder);
         files.extend(search.files().iter().cloned());
         // A cluster that never started has none.
@@ -186,12 +193,12 @@ impl Clusters<'_> {
 
     /// Connects to a cluster whose control plane runs.
     pub async fn access(&self, name: &str) -> Result<ClusterAccess> {
-        let config = Kubeconfig::load(&self.folder(&self.get(name).await?)?.join(ADMIN_KUBECONFIG))?;
+        let config = Kubeconfig::load(&self.folder(&self.document(name).await?)?.join(ADMIN_KUBECONFIG))?;
         Ok(ClusterAccess(Arc::new(Https::new(&config).map_err(anyhow::Error::from_boxed)?)))
     }
 
-    fn folder(&self, cluster: &Value) -> Result<PathBuf> {
-        let uid = cluster["properties"]["resourceUID"].as_str().context("the cluster has no resourceUID")?;
+    fn folder(&self, cluster: &ManagedCluster) -> Result<PathBuf> {
+        let uid = cluster.properties().resource_uid().context("the cluster has no resourceUID")?;
         Ok(self.session.folder.join("clusters").join(uid))
     }
 }
@@ -224,18 +231,16 @@ pub async fn wait_for_default_namespace(client: &Client) {
 
 /// The number of nodes in a cluster's document.
 pub fn node_count(cluster: &Value) -> u64 {
-    let pools = cluster["properties"]["agentPoolProfiles"].as_array().into_iter().flatten();
-    pools.filter_map(|pool| pool["count"].as_u64()).sum()
+    ManagedCluster::of(cluster).properties().agent_pool_profiles().iter().map(|pool| pool.count()).sum()
 }
 
 /// The resource group in a cluster's document.
 pub fn group_of(cluster: &Value) -> &str {
-    cluster["id"].as_str().and_then(|id| id.split('/').nth(4)).unwrap_or_default()
+    ManagedCluster::of(cluster).id().split('/').nth(4).unwrap_or_default()
 }
 
-fn pool_names(cluster: &Value) -> Vec<String> {
-    let pools = cluster["properties"]["agentPoolProfiles"].as_array().into_iter().flatten();
-    pools.filter_map(|pool| pool["name"].as_str()).map(String::from).collect()
+fn pool_names(cluster: &ManagedCluster) -> Vec<String> {
+    cluster.properties().agent_pool_profiles().iter().map(|pool| pool.name().into()).collect()
 }
 
 fn context_files(folder: &Path) -> BTreeSet<PathBuf> {

@@ -11,11 +11,18 @@ use http::Method;
 use kelson_managed::backup::{UploadPart, micros, remove_secret_values};
 use kelson_managed::cluster::network::range;
 use kelson_managed::cluster::version::VERSIONS;
+use kelson_objects::Object;
+use kelson_objects::apiextensions::CustomResourceDefinitionList;
+use kelson_objects::apiregistration::APIServiceList;
+use kelson_objects::core::Service;
+use kelson_objects::networking::ServiceCIDR;
 use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig};
 use kelson_wire::proxy::Proxy;
 use serde_json::{Value, json};
 
 use super::clusters::Clusters;
+use super::documents::UploadResult;
+use crate::documents::{ApiGroupList, ApiResourceList, PartialObjectMetadataList, VersionInfo};
 
 /// Objects of one list request, and the bytes from which an upload request is full. The region takes 4 MiB.
 const PAGE: &str = "500";
@@ -64,14 +71,6 @@ impl Resource {
     }
 }
 
-fn items<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    value[field].as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 fn has_status(error: &anyhow::Error, codes: &[u16]) -> bool {
     matches!(error.downcast_ref(), Some(ApiError::Status { code, .. }) if codes.contains(code))
 }
@@ -118,10 +117,11 @@ impl Import<'_> {
         let resources = transfer.discover().await?;
         let first = transfer.get("/api/v1/namespaces", &[("limit", "1")]).await?;
         for resource in &resources {
-            transfer.copy(resource, text(&first["metadata"]["resourceVersion"])).await?;
+            transfer.copy(resource, PartialObjectMetadataList::of(&first).metadata().resource_version()).await?;
         }
-        let version = self.version.map_or_else(|| nearest_version(text(&own_version["minor"])), String::from);
-        let body = json!({"upload": transfer.upload, "kubernetesVersion": version, "serviceCidr": transfer.service_range().await});
+        let version = self.version.map_or_else(|| nearest_version(VersionInfo::of(&own_version).minor()), String::from);
+        let services = transfer.service_range().await;
+        let body = json!({"upload": transfer.upload, "kubernetesVersion": version, "serviceCidr": services});
         clusters.session.client.call(Method::POST, &format!("{}/import", transfer.target), Some(&body)).await?;
         Ok(transfer.imported)
     }
@@ -150,24 +150,22 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
     /// version, which needs no conversion.
     async fn discover(&mut self) -> Result<Vec<Resource>> {
         let services = self.list_if_allowed("/apis/apiregistration.k8s.io/v1/apiservices").await?;
-        let aggregated =
-            items(&services, "items").map(|service| &service["spec"]).filter(|spec| !spec["service"].is_null());
-        let aggregated: Vec<String> =
-            aggregated.map(|spec| format!("{}/{}", text(&spec["group"]), text(&spec["version"]))).collect();
+        let specs = APIServiceList::of(&services).items().iter().map(|service| service.spec());
+        let aggregated = specs.filter(|spec| spec.service().is_present());
+        let aggregated: Vec<String> = aggregated.map(|spec| format!("{}/{}", spec.group(), spec.version())).collect();
         if !aggregated.is_empty() {
             self.imported.warnings.push(format!("aggregated APIs are left out: {}", aggregated.join(", ")));
         }
+
         let definitions = self.list_if_allowed("/apis/apiextensions.k8s.io/v1/customresourcedefinitions").await?;
-        let stored: HashMap<&str, Option<&str>> = items(&definitions, "items")
-            .map(|definition| {
-                let stored =
-                    items(&definition["spec"], "versions").find(|one| one["storage"] == true && one["served"] == true);
-                (text(&definition["metadata"]["name"]), stored.map(|version| text(&version["name"])))
-            })
-            .collect();
-        let groups = self.get("/apis", &[]).await?;
-        let versions = items(&groups, "groups").flat_map(|group| items(group, "versions"));
-        let versions = versions.map(|version| text(&version["groupVersion"]));
+        let mut stored = HashMap::new();
+        for definition in CustomResourceDefinitionList::of(&definitions).items() {
+            let version = definition.spec().versions().iter().find(|one| one.storage() && one.served());
+            stored.insert(definition.metadata().name(), version.map(|version| version.name()));
+        }
+
+        let groups = ApiGroupList::from(self.get("/apis", &[]).await?);
+        let versions = groups.groups().iter().flat_map(|group| group.versions()).map(|one| one.group_version());
         let mut resources = Vec::new();
         let mut seen = HashSet::new();
         // The versions of a group come in the order of preference.
@@ -181,12 +179,10 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
                     self.imported.warnings.push(format!("{api_version} is left out: {}", error.root_cause()));
                     continue;
                 }
-                list => list?,
+                list => ApiResourceList::from(list?),
             };
-            for resource in
-                items(&list, "resources").filter(|resource| items(resource, "verbs").any(|verb| verb == "watch"))
-            {
-                let plural = text(&resource["name"]);
+            for resource in list.resources().iter().filter(|resource| resource.verbs().contains("watch")) {
+                let plural = resource.name();
                 let name = format!("{plural}.{group}");
                 let storage = stored.get(name.as_str());
                 let is_wanted = !plural.contains('/') && !LEFT_OUT.contains(&(group, plural));
@@ -194,9 +190,13 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
                     && storage.copied().flatten().is_none_or(|stored| stored == version)
                     && seen.insert(name.clone())
                 {
-                    let [group, version, plural, kind] =
-                        [group, version, plural, text(&resource["kind"])].map(String::from);
-                    resources.push(Resource { group, version, plural, kind, is_custom: storage.is_some() });
+                    resources.push(Resource {
+                        group: group.into(),
+                        version: version.into(),
+                        plural: plural.into(),
+                        kind: resource.kind().into(),
+                        is_custom: storage.is_some(),
+                    });
                 }
             }
         }
@@ -231,10 +231,11 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
         loop {
             let continued = [("continue", next.as_str())];
             let query = [&[("limit", PAGE)][..], if next.is_empty() { first_query } else { &continued[..] }].concat();
-            let mut page = self.get(&resource.path(), &query).await?;
-            let listed = page.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default();
-            for mut object in listed.into_iter().filter(Value::is_object) {
-                (object["apiVersion"], object["kind"]) = (resource.api_version().into(), resource.kind.as_str().into());
+            let mut page = PartialObjectMetadataList::from(self.get(&resource.path(), &query).await?);
+            for item in page.items_mut().iter_mut().filter(|item| item.json().is_object()) {
+                item.set_api_version(resource.api_version());
+                item.set_kind(&resource.kind);
+                let mut object = item.json_mut().take();
                 remove_secret_values(&mut object);
                 let size = object.to_string().len();
                 if bytes + size > PART_BYTES {
@@ -246,7 +247,7 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
                 bytes += size;
                 objects.push(object);
             }
-            next = text(&page["metadata"]["continue"]).to_owned();
+            next = page.metadata().r#continue().to_owned();
             if next.is_empty() {
                 return self.send(resource, objects).await;
             }
@@ -264,7 +265,8 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
             UploadPart { group, version, resource: resource.plural.clone(), is_custom: resource.is_custom, objects };
         let path = format!("{}/upload", self.target);
         let body = json!({"upload": self.upload, "part": part});
-        let is_stored = self.clusters.session.client.call(Method::POST, &path, Some(&body)).await?["stored"] == true;
+        let response = self.clusters.session.client.call(Method::POST, &path, Some(&body)).await?;
+        let is_stored = UploadResult::from(response).stored();
         self.imported.objects += if is_stored { count } else { 0 };
         (self.on_progress)(self.imported.objects);
         Ok(is_stored)
@@ -274,12 +276,13 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
     /// only its first address is known.
     async fn service_range(&self) -> Option<String> {
         let known = self.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes", &[]).await.unwrap_or_default();
-        let known = items(&known["spec"], "cidrs").find_map(|cidr| range(text(cidr)));
+        let known = ServiceCIDR::of(&known).spec().cidrs().iter().find_map(range);
         let (network, prefix) = match known {
             Some((network, prefix)) => (network, u32::from(prefix)),
             None => {
                 let service = self.get("/api/v1/namespaces/default/services/kubernetes", &[]).await.ok()?;
-                let network = text(&service["spec"]["clusterIP"]).parse::<Ipv4Addr>().ok()?.to_bits().checked_sub(1)?;
+                let address: Ipv4Addr = Service::of(&service).spec().cluster_ip().parse().ok()?;
+                let network = address.to_bits().checked_sub(1)?;
                 (Ipv4Addr::from_bits(network), 32 - network.trailing_zeros())
             }
         };

@@ -5,6 +5,7 @@ mod backups;
 mod client;
 mod cluster_file;
 mod clusters;
+mod documents;
 mod import;
 pub mod process;
 mod secrets_store;

@@ -14,10 +14,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use http::Method;
 use kelson_common::file::replace_private;
+use kelson_objects::Object;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::client::{CONNECTION, RegionClient};
+use super::documents::{ManagedCluster, ResourceList};
 use super::process::{self, POLL_INTERVAL, StartLock, TIMEOUT};
 
 /// Flag of `kelson cloud` for a region that a command has started.
@@ -174,9 +176,10 @@ async fn start_on_demand(folder: &Path) -> Result<RegionClient> {
 /// Waits until the clusters that ran before have credentials again.
 async fn wait_for_clusters(client: &RegionClient) -> Result<()> {
     for cluster in client.all_clusters().await? {
-        let properties = &cluster["properties"];
-        if properties["powerState"]["code"] == "Running" && properties["provisioningState"] == "Succeeded" {
-            let path = format!("{}/listClusterUserCredential", cluster["id"].as_str().unwrap_or_default());
+        let cluster = ManagedCluster::from(cluster);
+        let properties = cluster.properties();
+        if properties.power_state().code() == "Running" && properties.provisioning_state() == "Succeeded" {
+            let path = format!("{}/listClusterUserCredential", cluster.id());
             while client.call_root(Method::POST, &path, None).await.is_err() {
                 sleep(5 * POLL_INTERVAL).await;
             }
@@ -187,7 +190,7 @@ async fn wait_for_clusters(client: &RegionClient) -> Result<()> {
 
 /// Whether a region has no clusters, reservations or other resources.
 async fn is_empty(client: &RegionClient) -> Result<bool> {
-    let has_none = |list: Value| list["value"].as_array().is_some_and(Vec::is_empty);
+    let has_none = |list: Value| ResourceList::of(&list).value().json().as_array().is_some_and(Vec::is_empty);
     Ok(client.all_clusters().await?.is_empty()
         && has_none(client.call(Method::GET, "/resources", None).await?)
         && has_none(client.call_root(Method::GET, "/providers/Microsoft.Capacity/reservationOrders", None).await?))

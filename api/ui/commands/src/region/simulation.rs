@@ -3,8 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use kelson_objects::Object;
+use kelson_objects::apps::Deployment;
+use kelson_objects::batch::Job;
 use serde_json::{Value, json};
 
+use crate::documents::PartialObjectMetadata;
 use crate::manifest::{self, Manifest};
 
 /// Number and template of the pods of each workload in a file or folder.
@@ -21,12 +25,15 @@ pub fn planned_pods(path: &Path) -> Result<Vec<Value>> {
 
 /// The pods of a workload. Services, settings and other objects need no nodes.
 fn planned(object: &Value) -> Result<Option<Value>> {
-    let (count, template) = match object["kind"].as_str() {
-        Some("Deployment" | "StatefulSet" | "ReplicaSet") => (&object["spec"]["replicas"], &object["spec"]["template"]),
-        Some("Job") => (&object["spec"]["parallelism"], &object["spec"]["template"]),
-        Some("Pod") => (&Value::Null, object),
-        Some("DaemonSet") => bail!("a DaemonSet runs on every node and cannot be simulated"),
+    // StatefulSets and ReplicaSets have these fields of a Deployment.
+    let workload = Deployment::of(object).spec();
+    let job = Job::of(object).spec();
+    let (count, template) = match PartialObjectMetadata::of(object).kind() {
+        "Deployment" | "StatefulSet" | "ReplicaSet" => (workload.replicas(), workload.template().json()),
+        "Job" => (job.parallelism(), job.template().json()),
+        "Pod" => (None, object),
+        "DaemonSet" => bail!("a DaemonSet runs on every node and cannot be simulated"),
         _ => return Ok(None),
     };
-    Ok(Some(json!({"count": count.as_u64().unwrap_or(1), "template": template})))
+    Ok(Some(json!({"count": count.filter(|count| *count >= 0).unwrap_or(1), "template": template})))
 }

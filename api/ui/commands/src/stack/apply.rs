@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use kelson_managed::compose::{MANAGED_LABEL, STACK_LABEL};
+use kelson_objects::Object;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use serde_json::{Map, Value as Json, json};
 use tokio::time::{Instant, sleep};
+
+use crate::documents::PartialObjectMetadata;
 
 /// What a stack consists of, in the order in which it is removed.
 pub const KINDS: &[Gvr] = &[
@@ -39,9 +42,10 @@ pub fn of_stack(stack: &str) -> ListParams {
 
 /// Brings all objects into the cluster. Kinds that it does not serve are left out with a message.
 pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -> Result<()> {
+    let objects = PartialObjectMetadata::of_slice(objects);
     for object in objects {
-        let kind = object["kind"].as_str().unwrap_or_default();
-        let called = object["metadata"]["name"].as_str().unwrap_or_default();
+        let kind = object.kind();
+        let called = object.metadata().name();
         if kind == "Namespace" {
             match client.create::<Json>(&Gvr::NAMESPACES, "", object).await {
                 Err(error) if !error.is_already_exists() => return Err(error).context(format!("namespace {name}")),
@@ -49,7 +53,7 @@ pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -
             }
         }
         let gvr = KINDS.iter().find(|gvr| gvr.kind == kind).with_context(|| format!("unknown kind {kind}"))?;
-        match apply(client, gvr, name, called, object).await {
+        match apply(client, gvr, name, object).await {
             Ok(done) => println!("{}/{called} {done}", kind.to_lowercase()),
             Err(error) if is_unserved(client, gvr, name, &error).await => {
                 eprintln!("{}/{called} left out: the cluster has no {}", kind.to_lowercase(), gvr.resource);
@@ -59,7 +63,7 @@ pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -
     }
     if prune {
         remove_objects(client, name, |gvr, called| {
-            !objects.iter().any(|object| object["kind"] == gvr.kind && object["metadata"]["name"] == *called)
+            !objects.iter().any(|object| object.kind() == gvr.kind && object.metadata().name() == called)
         })
         .await?;
     }
@@ -69,7 +73,10 @@ pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -
 /// Whether an object was refused because the cluster does not have its kind.
 async fn is_unserved(client: &Client, gvr: &Gvr, namespace: &str, error: &ApiError) -> bool {
     error.is_not_found()
-        && client.list::<Json>(gvr, namespace, &ListParams::default()).await.is_err_and(|error| error.is_not_found())
+        && client
+            .list::<PartialObjectMetadata>(gvr, namespace, &ListParams::default())
+            .await
+            .is_err_and(|error| error.is_not_found())
 }
 
 /// Creates an object, or changes what differs from the last time. Returns what was done.
@@ -77,20 +84,20 @@ async fn apply(
     client: &Client,
     gvr: &Gvr,
     namespace: &str,
-    name: &str,
-    object: &Json,
+    object: &PartialObjectMetadata,
 ) -> Result<&'static str, ApiError> {
+    let name = object.metadata().name();
     let mut applied = object.clone();
-    applied["metadata"]["annotations"][APPLIED] = object.to_string().into();
+    applied.metadata_mut().annotations_mut().insert(APPLIED, object.json().to_string());
     match client.create::<Json>(gvr, namespace, &applied).await {
         Ok(_) => return Ok("created"),
         Err(error) if !error.is_already_exists() => return Err(error),
         Err(_) => {}
     }
-    let current: Json = client.get(gvr, namespace, name).await?;
-    let last = current["metadata"]["annotations"][APPLIED].as_str().unwrap_or_default();
+    let current: PartialObjectMetadata = client.get(gvr, namespace, name).await?;
+    let last = current.metadata().annotations().get(APPLIED).unwrap_or_default();
     let last: Json = serde_json::from_str(last).unwrap_or_default();
-    if last == *object {
+    if last == *object.json() {
         return Ok("unchanged");
     }
     if gvr.kind == "Job" {
@@ -104,7 +111,7 @@ async fn apply(
             }
         }
     }
-    let patch = difference(&last, &applied);
+    let patch = difference(&last, applied.json());
     client.patch::<Json>(gvr, namespace, name, "", PatchKind::Merge, &patch).await.map(|_| "configured")
 }
 
@@ -130,11 +137,11 @@ async fn delete(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Resu
 async fn remove_objects(client: &Client, stack: &str, goes: impl Fn(&Gvr, &str) -> bool) -> Result<usize> {
     let mut count = 0;
     for gvr in KINDS {
-        let listed = match client.list::<Json>(gvr, stack, &of_stack(stack)).await {
+        let listed = match client.list::<PartialObjectMetadata>(gvr, stack, &of_stack(stack)).await {
             Err(error) if error.is_not_found() => continue,
             listed => listed.with_context(|| gvr.resource)?,
         };
-        let names = listed.items.iter().filter_map(|object| object["metadata"]["name"].as_str());
+        let names = listed.items.iter().map(|object| object.metadata().name());
         for name in names.filter(|name| goes(gvr, name)) {
             delete(client, gvr, stack, name).await.with_context(|| format!("{} {name}", gvr.kind))?;
             println!("{}/{name} deleted", gvr.kind.to_lowercase());
@@ -146,11 +153,11 @@ async fn remove_objects(client: &Client, stack: &str, goes: impl Fn(&Gvr, &str) 
 
 /// Removes a stack. Its namespace goes, too, if it was made for the stack.
 pub async fn remove(client: &Client, stack: &str) -> Result<()> {
-    let namespace = match client.get::<Json>(&Gvr::NAMESPACES, "", stack).await {
+    let namespace = match client.get::<PartialObjectMetadata>(&Gvr::NAMESPACES, "", stack).await {
         Err(error) if error.is_not_found() => bail!("there is no stack {stack}"),
         namespace => namespace?,
     };
-    let is_own = namespace["metadata"]["labels"][MANAGED_LABEL.0] == MANAGED_LABEL.1;
+    let is_own = namespace.metadata().labels().get(MANAGED_LABEL.0) == Some(MANAGED_LABEL.1);
     if remove_objects(client, stack, |_, _| true).await? == 0 && !is_own {
         bail!("the namespace {stack} has no stack");
     }

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use kelson_managed::compose::{MANAGED_LABEL, SERVICE_LABEL, STACK_LABEL};
+use kelson_objects::Object;
+use kelson_objects::apps::{DaemonSet, Deployment};
+use kelson_objects::batch::Job;
+use kelson_objects::core::{Pod, Service, ServicePort};
 use kelson_wire::kube::{Client, Gvr, ListParams};
 use serde_json::Value as Json;
 
 use super::apply::of_stack;
 
-/// Kinds that a service can be, with the name of its mode and the fields of its running and wanted pods.
-const MODES: [(Gvr, &str, &str, &str); 3] = [
-    (Gvr::DEPLOYMENTS, "replicated", "/status/readyReplicas", "/spec/replicas"),
-    (Gvr::DAEMON_SETS, "global", "/status/numberReady", "/status/desiredNumberScheduled"),
-    (Gvr::JOBS, "job", "/status/succeeded", "/spec/completions"),
-];
+/// Kinds that a service can be. All have their metadata and their template where a Deployment has them.
+const KINDS: [Gvr; 3] = [Gvr::DEPLOYMENTS, Gvr::DAEMON_SETS, Gvr::JOBS];
 
 /// Rows of text under the names of their columns.
 pub struct Listing {
@@ -30,12 +30,24 @@ impl Listing {
     }
 }
 
-fn text<'j>(object: &'j Json, path: &str) -> &'j str {
-    object.pointer(path).and_then(Json::as_str).unwrap_or_default()
+/// The mode of a service, and its running and wanted pods.
+fn mode_and_replicas(gvr: &Gvr, object: &Deployment) -> (&'static str, i64, i64) {
+    match gvr.kind {
+        "Deployment" => ("replicated", object.status().ready_replicas(), object.spec().replicas().unwrap_or(0)),
+        "DaemonSet" => {
+            let status = DaemonSet::of(object.json()).status();
+            ("global", status.number_ready(), status.desired_number_scheduled())
+        }
+        _ => {
+            let job = Job::of(object.json());
+            ("job", job.status().succeeded(), job.spec().completions().unwrap_or(0))
+        }
+    }
 }
 
-fn number(object: &Json, path: &str) -> u64 {
-    object.pointer(path).and_then(Json::as_u64).unwrap_or_default()
+fn port_text(port: &ServicePort) -> String {
+    let target = port.target_port().as_u64().unwrap_or(0);
+    format!("*:{}->{target}/{}", port.port(), port.protocol().to_lowercase())
 }
 
 /// `docker stack ls`.
@@ -43,9 +55,9 @@ pub async fn stacks(client: &Client) -> Result<Listing> {
     let params =
         ListParams { label_selector: format!("{}={}", MANAGED_LABEL.0, MANAGED_LABEL.1), ..ListParams::default() };
     let mut services: BTreeMap<String, usize> = BTreeMap::new();
-    for (gvr, ..) in MODES {
-        for object in client.list::<Json>(&gvr, "", &params).await?.items {
-            let stack = object["metadata"]["labels"][STACK_LABEL].as_str().unwrap_or_default();
+    for gvr in KINDS {
+        for object in client.list::<Deployment>(&gvr, "", &params).await?.items {
+            let stack = object.metadata().labels().get(STACK_LABEL).unwrap_or_default();
             *services.entry(stack.to_owned()).or_default() += 1;
         }
     }
@@ -55,23 +67,19 @@ pub async fn stacks(client: &Client) -> Result<Listing> {
 
 /// `docker stack services`.
 pub async fn services(client: &Client, stack: &str) -> Result<Listing> {
-    let published = client.list::<Json>(&Gvr::SERVICES, stack, &of_stack(stack)).await?.items;
+    let published = client.list::<Service>(&Gvr::SERVICES, stack, &of_stack(stack)).await?.items;
     let mut rows = Vec::new();
-    for (gvr, mode, running, wanted) in MODES {
-        for object in client.list::<Json>(&gvr, stack, &of_stack(stack)).await?.items {
-            let name = text(&object, "/metadata/name").to_owned();
+    for gvr in KINDS {
+        for object in client.list::<Deployment>(&gvr, stack, &of_stack(stack)).await?.items {
+            let name = object.metadata().name();
             let own = published.iter().filter(|service| {
-                service["metadata"]["labels"][SERVICE_LABEL] == *name && service["spec"]["type"] == "LoadBalancer"
+                service.metadata().labels().get(SERVICE_LABEL) == Some(name)
+                    && service.spec().r#type() == "LoadBalancer"
             });
-            let ports = own.flat_map(|service| service["spec"]["ports"].as_array().into_iter().flatten());
-            let port = |port: &Json| {
-                let protocol = text(port, "/protocol").to_lowercase();
-                format!("*:{}->{}/{protocol}", number(port, "/port"), number(port, "/targetPort"))
-            };
-            let ports = ports.map(port).collect::<Vec<_>>().join(", ");
-            let replicas = format!("{}/{}", number(&object, running), number(&object, wanted));
-            let image = text(&object, "/spec/template/spec/containers/0/image").to_owned();
-            rows.push(vec![name, mode.to_owned(), replicas, image, ports]);
+            let ports: Vec<String> = own.flat_map(|service| service.spec().ports()).map(port_text).collect();
+            let (mode, running, wanted) = mode_and_replicas(&gvr, &object);
+            let image = object.spec().template().spec().containers()[0].image();
+            rows.push(vec![name.into(), mode.into(), format!("{running}/{wanted}"), image.into(), ports.join(", ")]);
         }
     }
     if rows.is_empty() {
@@ -84,25 +92,24 @@ pub async fn services(client: &Client, stack: &str) -> Result<Listing> {
 /// `docker stack ps`.
 pub async fn tasks(client: &Client, stack: &str) -> Result<Listing> {
     let params = ListParams { label_selector: format!("{STACK_LABEL}={stack}"), ..ListParams::default() };
-    let pods = client.list::<Json>(&Gvr::PODS, stack, &params).await?.items;
+    let pods = client.list::<Pod>(&Gvr::PODS, stack, &params).await?.items;
     if pods.is_empty() {
         bail!("there are no tasks of a stack {stack}");
     }
     let mut rows = Vec::new();
     for pod in &pods {
-        let status = &pod["status"];
-        let containers = status["containerStatuses"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let waiting = containers.iter().find_map(|one| one["state"]["waiting"]["reason"].as_str());
-        let condition = status["conditions"].as_array().into_iter().flatten().find(|one| one["status"] == "False");
-        let message = condition.and_then(|condition| condition["message"].as_str()).unwrap_or_default();
+        let status = pod.status();
+        let containers = status.container_statuses();
+        let waiting = containers.iter().map(|one| one.state().waiting().reason()).find(|reason| !reason.is_empty());
+        let condition = status.conditions().iter().find(|one| one.status() == "False");
         rows.push(vec![
-            text(pod, "/metadata/name").to_owned(),
-            pod["metadata"]["labels"][SERVICE_LABEL].as_str().unwrap_or_default().to_owned(),
-            text(pod, "/spec/containers/0/image").to_owned(),
-            text(pod, "/spec/nodeName").to_owned(),
-            waiting.unwrap_or_else(|| text(status, "/phase")).to_owned(),
-            containers.iter().map(|one| number(one, "/restartCount")).sum::<u64>().to_string(),
-            message.to_owned(),
+            pod.metadata().name().to_owned(),
+            pod.metadata().labels().get(SERVICE_LABEL).unwrap_or_default().to_owned(),
+            pod.spec().containers()[0].image().to_owned(),
+            pod.spec().node_name().to_owned(),
+            waiting.unwrap_or(status.phase()).to_owned(),
+            containers.iter().map(|one| one.restart_count()).sum::<i64>().to_string(),
+            condition.map_or("", |condition| condition.message()).to_owned(),
         ]);
     }
     Ok(Listing { columns: &["NAME", "SERVICE", "IMAGE", "NODE", "STATE", "RESTARTS", "MESSAGE"], rows })

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use kelson_scheduler::simulation::Simulation;
-use kelson_wire::kube::{Client, Gvr};
+use kelson_wire::kube::{Client, Gvr, ObjectMeta};
+use serde::Deserialize;
 
 use super::expander::Priorities;
 use super::objects::{self, Budget, DaemonSet, Node, Pod};
@@ -13,7 +14,7 @@ use super::profile::{AutoscalerProfile, Expander};
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
 use crate::cluster::addons::{BUDGETS, namespaced};
-use crate::cluster::kubernetes::{MetadataOnly, failed};
+use crate::cluster::kubernetes::failed;
 use crate::error::ArmResult;
 use crate::pool::{NodePhase, NodeVm};
 
@@ -24,6 +25,11 @@ pub const CONTROLLERS: [Gvr; 4] = [
     namespaced("apps", "statefulsets", "StatefulSet"),
     namespaced("batch", "jobs", "Job"),
 ];
+
+#[derive(Deserialize)]
+struct Named {
+    metadata: ObjectMeta,
+}
 
 pub struct Observation {
     pub catalogue: &'static Catalogue,
@@ -93,7 +99,7 @@ impl Observation {
 
         self.controllers = self.daemon_sets.iter().map(|set| ("DaemonSet".into(), set.metadata.key())).collect();
         for gvr in &CONTROLLERS {
-            let named = objects::list::<MetadataOnly>(client, gvr, "", |text| serde_json::from_str(text)).await?;
+            let named = objects::list::<Named>(client, gvr, "", |text| serde_json::from_str(text)).await?;
             self.controllers.extend(named.iter().map(|one| (gvr.kind.into(), one.metadata.key())));
         }
 

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use kelson_objects::core::Node;
-use kelson_wire::kube::quantity;
+use kelson_wire::kube::{ObjectMeta, quantity};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::Cluster;
+use super::kubernetes::NodeDetails;
 use crate::catalogue::{Catalogue, VmSize};
 use crate::error::ArmResult;
 use crate::pool::{DEFAULT_SIZE, NodeVm, PoolRecord};
@@ -26,17 +27,39 @@ const TRANSIENT_TAINTS: [&str; 2] = ["ToBeDeletedByClusterAutoscaler", "Deletion
 /// Most nodes of a pool.
 const MAX_NODES: usize = 1000;
 
-fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
-    node.metadata().labels().get(key)
+/// A Node, in the part that decides its pool. A fork holds all nodes at once, so they are not parsed as trees.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct FoundNode {
+    pub metadata: ObjectMeta,
+    spec: NodeDetails,
+    status: FoundStatus,
 }
 
-fn pool_label(node: &Node) -> Option<&str> {
-    POOL_LABELS.iter().find_map(|key| label(node, key))
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct FoundStatus {
+    capacity: BTreeMap<String, String>,
 }
 
-fn capacity(node: &Node, resource: &str) -> u64 {
-    let amount = node.status().capacity().get(resource).and_then(quantity::units);
-    amount.and_then(|amount| u64::try_from(amount).ok()).unwrap_or(0)
+impl FoundNode {
+    /// Whether its VM was deallocated.
+    pub(crate) fn is_shut_down(&self) -> bool {
+        self.spec.is_shut_down()
+    }
+
+    fn label(&self, key: &str) -> Option<&str> {
+        self.metadata.labels.get(key).map(String::as_str)
+    }
+
+    fn pool_label(&self) -> Option<&str> {
+        POOL_LABELS.iter().find_map(|key| self.label(key))
+    }
+
+    fn capacity(&self, resource: &str) -> u64 {
+        let amount = self.status.capacity.get(resource).and_then(|text| quantity::units(text));
+        amount.and_then(|amount| u64::try_from(amount).ok()).unwrap_or(0)
+    }
 }
 
 /// What the nodes of a new pool have in common. Workers come first in the order.
@@ -56,15 +79,15 @@ struct PoolShape {
 /// If the nodes need more pools than a cluster can have.
 pub fn adopt(
     cluster: &mut Cluster,
-    nodes: &[Node],
+    nodes: &[FoundNode],
     known_pools: &HashMap<&str, &str>,
     catalogue: &Catalogue,
     now: u64,
 ) -> ArmResult<Vec<NodeVm>> {
     let mut vms = Vec::new();
-    let mut others = BTreeMap::<PoolShape, Vec<&Node>>::new();
+    let mut others = BTreeMap::<PoolShape, Vec<&FoundNode>>::new();
     for node in nodes {
-        let pool = known_pools.get(node.metadata().name()).copied().or(pool_label(node));
+        let pool = known_pools.get(&*node.metadata.name).copied().or(node.pool_label());
         match pool.and_then(|pool| cluster.pool(pool)) {
             Some(record) => vms.push(vm(node, record, now)),
             None => others.entry(shape(node, catalogue, &cluster.location)).or_default().push(node),
@@ -102,10 +125,10 @@ pub fn simulate(record: &mut PoolRecord) {
 }
 
 /// It has the version and the image of its pool, so that no upgrade drains it.
-fn vm(node: &Node, record: &PoolRecord, now: u64) -> NodeVm {
-    let zone = label(node, "topology.kubernetes.io/zone").and_then(|zone| zone.rsplit('-').next());
+fn vm(node: &FoundNode, record: &PoolRecord, now: u64) -> NodeVm {
+    let zone = node.label("topology.kubernetes.io/zone").and_then(|zone| zone.rsplit('-').next());
     let zone = record.pool.availability_zones.iter().find(|known| Some(known.as_str()) == zone);
-    NodeVm::new(node.metadata().name().into(), record, zone.cloned().unwrap_or_default(), now)
+    NodeVm::new(node.metadata.name.to_string(), record, zone.cloned().unwrap_or_default(), now)
 }
 
 /// Pools cannot have such labels and taints. Nodes keep theirs until they are replaced.
@@ -114,28 +137,24 @@ fn is_reserved(key: &str) -> bool {
     domain.ends_with("kubernetes.io") || domain.ends_with("kubernetes.azure.com") || key == "agentpool"
 }
 
-fn shape(node: &Node, catalogue: &Catalogue, location: &str) -> PoolShape {
-    let is_control_plane = label(node, CONTROL_PLANE_ROLE).is_some();
-    let taints = node.spec().taints().iter();
-    let taints = taints.filter(|taint| !is_reserved(taint.key()) && !TRANSIENT_TAINTS.contains(&taint.key()));
+fn shape(node: &FoundNode, catalogue: &Catalogue, location: &str) -> PoolShape {
+    let is_control_plane = node.label(CONTROL_PLANE_ROLE).is_some();
+    let taints = node.spec.taints.iter();
+    let taints = taints.filter(|taint| !is_reserved(&taint.key) && !TRANSIENT_TAINTS.contains(&taint.key.as_str()));
     PoolShape {
         is_control_plane,
-        taints: taints.map(|taint| format!("{}={}:{}", taint.key(), taint.value(), taint.effect())).collect(),
-        name: pool_label(node).unwrap_or(if is_control_plane { "control" } else { "pool" }).to_owned(),
+        taints: taints.map(|taint| format!("{}={}:{}", taint.key, taint.value, taint.effect)).collect(),
+        name: node.pool_label().unwrap_or(if is_control_plane { "control" } else { "pool" }).to_owned(),
         size: size(node, catalogue, location).map_or(DEFAULT_SIZE, |size| &size.name).to_owned(),
-        is_windows: label(node, "kubernetes.io/os") == Some("windows"),
+        is_windows: node.label("kubernetes.io/os") == Some("windows"),
     }
 }
 
 /// The node's own size if the location has it; else the smallest one that is large enough, or the largest one. All of
 /// these suit a system pool.
-fn size<'a>(node: &Node, catalogue: &'a Catalogue, location: &'a str) -> Option<&'a VmSize> {
-    let arch = label(node, "kubernetes.io/arch").unwrap_or("amd64");
-    let cpus = capacity(node, "cpu");
-    let memory = capacity(node, "memory");
-    let gpus = capacity(node, "nvidia.com/gpu");
-    let own_size = label(node, "node.kubernetes.io/instance-type");
-
+fn size<'a>(node: &FoundNode, catalogue: &'a Catalogue, location: &'a str) -> Option<&'a VmSize> {
+    let arch = node.label("kubernetes.io/arch").unwrap_or("amd64");
+    let gpus = node.capacity("nvidia.com/gpu");
     let suits = |size: &&VmSize| {
         size.arch == arch
             && (size.gpus > 0) == (gpus > 0)
@@ -144,10 +163,12 @@ fn size<'a>(node: &Node, catalogue: &'a Catalogue, location: &'a str) -> Option<
     };
     let sizes = || catalogue.sizes_in(location).filter(suits);
     let is_enough = |size: &&VmSize| {
-        u64::from(size.vcpus) >= cpus && size.memory_mib << 20 >= memory && u64::from(size.gpus) >= gpus
+        u64::from(size.vcpus) >= node.capacity("cpu")
+            && size.memory_mib << 20 >= node.capacity("memory")
+            && u64::from(size.gpus) >= gpus
     };
     let order = |size: &&VmSize| (size.gpus, size.vcpus, size.memory_mib, !size.premium_storage);
-    let own = sizes().find(|size| own_size == Some(size.name.as_str()));
+    let own = sizes().find(|size| node.label("node.kubernetes.io/instance-type") == Some(size.name.as_str()));
     own.or_else(|| sizes().filter(is_enough).min_by_key(order)).or_else(|| sizes().max_by_key(order))
 }
 
@@ -161,12 +182,13 @@ fn free_name(cluster: &Cluster, wanted: &str, length: usize) -> String {
     names.find(|name| cluster.pool(name).is_none()).unwrap_or_default()
 }
 
-fn request(shape: &PoolShape, nodes: &[&Node], is_system: bool) -> Map<String, Value> {
-    let is_common =
-        |(key, value): &(&str, &str)| !is_reserved(key) && nodes.iter().all(|node| label(node, key) == Some(*value));
+fn request(shape: &PoolShape, nodes: &[&FoundNode], is_system: bool) -> Map<String, Value> {
+    let is_common = |(key, value): &(&String, &String)| {
+        !is_reserved(key) && nodes.iter().all(|node| node.label(key) == Some(value.as_str()))
+    };
     let labels: BTreeMap<_, _> =
-        nodes.iter().take(1).flat_map(|node| node.metadata().labels().iter()).filter(is_common).collect();
-    let max_pods = nodes.iter().map(|node| capacity(node, "pods")).max().filter(|pods| *pods > 0).unwrap_or(110);
+        nodes.iter().take(1).flat_map(|node| node.metadata.labels.iter()).filter(is_common).collect();
+    let max_pods = nodes.iter().map(|node| node.capacity("pods")).max().filter(|pods| *pods > 0).unwrap_or(110);
     let request = json!({
         "count": nodes.len(), "vmSize": shape.size, "maxPods": max_pods.clamp(30, 250),
         "mode": if is_system { "System" } else { "User" }, "osType": if shape.is_windows { "Windows" } else { "Linux" },
@@ -190,7 +212,7 @@ mod tests {
         Cluster::merged(None, &request).unwrap()
     }
 
-    fn node(name: &str, cpu: &str, labels: Value, taints: Value) -> Node {
+    fn node(name: &str, cpu: &str, labels: Value, taints: Value) -> FoundNode {
         let status = json!({"capacity": {"cpu": cpu, "memory": "15Gi", "pods": "17"}});
         let node = json!({"metadata": {"name": name, "labels": labels}, "spec": {"taints": taints}, "status": status});
         serde_json::from_str(&node.to_string()).unwrap()

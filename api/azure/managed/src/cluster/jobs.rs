@@ -2,8 +2,9 @@
 
 use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
-use kelson_objects::batch::{CronJob, Job};
+use kelson_objects::batch::CronJob;
 use kelson_wire::kube::{Gvr, ListParams, timestamp};
+use serde::Deserialize;
 
 use super::kubernetes::{Kubernetes, failed};
 use crate::error::ArmResult;
@@ -12,11 +13,24 @@ const CRON_JOBS: Gvr = Gvr { group: "batch", version: "v1", resource: "cronjobs"
 /// Time for which a missed run counts as about to start, in seconds. After that its controller has left it out.
 const LATE: i64 = 60;
 
+/// All Jobs of a cluster are polled, so they are not parsed as trees.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Job {
+    status: JobStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct JobStatus {
+    active: u32,
+}
+
 impl Kubernetes {
     /// Whether a Job has pods that are not finished.
     pub(crate) async fn has_active_job(&self) -> ArmResult<bool> {
         let jobs = self.client.list::<Job>(&Gvr::JOBS, "", &ListParams::default()).await.map_err(failed)?;
-        Ok(jobs.items.iter().any(|job| job.status().active() > 0))
+        Ok(jobs.items.iter().any(|job| job.status.active > 0))
     }
 
     /// The first run of a CronJob that has not started yet. Times are seconds since 1970.

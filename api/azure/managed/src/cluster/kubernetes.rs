@@ -6,8 +6,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
-use kelson_objects::core::{self, Pod};
-use kelson_objects::meta::OwnerReference;
+use kelson_objects::core;
 use kelson_wire::kube::{
     ApiError, BoxError, Client, Gvr, Https, Kubeconfig, ListParams, ObjectMeta, PatchKind, Transport,
 };
@@ -84,21 +83,27 @@ impl Node {
     }
 }
 
-/// An item of a list of a whole cluster, whose objects could take gigabytes as trees.
-#[derive(Deserialize)]
-pub(crate) struct MetadataOnly {
+/// A pod on a node that is about to go. A drain lists these four times a second, so they are not parsed as trees.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Pod {
     pub metadata: ObjectMeta,
+    status: PodStatus,
 }
 
-/// Whether a pod keeps its node busy: pods of daemon sets and mirror pods go with the node.
-pub(super) fn must_leave(pod: &Pod) -> bool {
-    let is_daemon = controller(pod).is_some_and(|owner| owner.kind() == "DaemonSet");
-    let is_mirror = pod.metadata().annotations().contains_key("kubernetes.io/config.mirror");
-    !is_daemon && !is_mirror && !["Succeeded", "Failed"].contains(&pod.status().phase())
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct PodStatus {
+    phase: String,
 }
 
-fn controller(pod: &Pod) -> Option<&OwnerReference> {
-    pod.metadata().owner_references().iter().find(|owner| owner.controller() == Some(true))
+impl Pod {
+    /// Whether the pod keeps its node busy: pods of daemon sets and mirror pods go with the node.
+    pub fn must_leave(&self) -> bool {
+        let is_daemon = self.metadata.controller().is_some_and(|owner| owner.kind == "DaemonSet");
+        let is_mirror = self.metadata.annotations.contains_key("kubernetes.io/config.mirror");
+        !is_daemon && !is_mirror && !["Succeeded", "Failed"].contains(&self.status.phase.as_str())
+    }
 }
 
 /// What remains on a node after a round of evictions.
@@ -275,15 +280,15 @@ impl Kubernetes {
     }
 
     /// Deletes a pod without waiting for its kubelet.
-    pub(super) async fn delete_pod(&self, namespace: &str, name: &str) -> ArmResult<()> {
+    pub(super) async fn delete_pod(&self, pod: &ObjectMeta) -> ArmResult<()> {
         let now = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0});
-        unless_absent(self.client.delete(&Gvr::PODS, namespace, name, &now).await)
+        unless_absent(self.client.delete(&Gvr::PODS, &pod.namespace, &pod.name, &now).await)
     }
 
     /// Deletes the pods of a node that `goes` chooses.
     pub(super) async fn delete_pods_on(&self, node: &str, goes: fn(&Pod) -> bool) -> ArmResult<()> {
         for pod in self.pods_on(node).await?.into_iter().filter(goes) {
-            self.delete_pod(pod.metadata().namespace(), pod.metadata().name()).await?;
+            self.delete_pod(&pod.metadata).await?;
         }
         Ok(())
     }
@@ -300,31 +305,31 @@ impl Kubernetes {
     /// another pod, because a budget may be for one of them alone.
     pub async fn evict_all(&self, node: &str, round: usize, refused: &Refused) -> ArmResult<Remaining> {
         let mut pods = self.pods_on(node).await?;
-        pods.retain(must_leave);
+        pods.retain(Pod::must_leave);
         let first = round.checked_rem(pods.len()).unwrap_or(0);
         pods.rotate_left(first);
         let mut remaining = Remaining::default();
         for pod in &pods {
-            let namespace = pod.metadata().namespace();
-            let name = pod.metadata().name();
-            if pod.metadata().deletion_timestamp().is_some() {
+            let namespace = &*pod.metadata.namespace;
+            let name = &*pod.metadata.name;
+            if pod.metadata.is_terminating() {
                 remaining.leaving += 1;
                 continue;
             }
-            let owner = controller(pod).map(|owner| owner.uid().to_owned());
+            let owner = pod.metadata.controller().map(|owner| owner.uid.to_string());
             if owner.as_ref().is_some_and(|owner| refused.0.lock().contains(owner)) {
-                remaining.blocked.push(format!("{namespace}/{name}"));
+                remaining.blocked.push(pod.metadata.key());
                 continue;
             }
             let eviction = json!({
                 "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": namespace},
                 // Only the pod that was seen: a new one of the same name may run elsewhere.
-                "deleteOptions": {"preconditions": {"uid": pod.metadata().uid()}},
+                "deleteOptions": {"preconditions": {"uid": &*pod.metadata.uid}},
             });
             match self.client.create_sub::<IgnoredAny>(&Gvr::PODS, namespace, name, "eviction", &eviction).await {
                 Ok(_) => remaining.leaving += 1,
                 Err(ApiError::Status { code: 429, .. }) => {
-                    remaining.blocked.push(format!("{namespace}/{name}"));
+                    remaining.blocked.push(pod.metadata.key());
                     refused.0.lock().extend(owner);
                 }
                 // The namespace controller deletes the pod.

@@ -7,7 +7,7 @@ use kelson_wire::kube::{Gvr, ListParams, PatchKind, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::kubernetes::{Kubernetes, MetadataOnly, NodeDetails, failed, must_leave, unless_absent};
+use super::kubernetes::{Kubernetes, NodeDetails, Pod, failed, unless_absent};
 use crate::error::ArmResult;
 use crate::pool::NodeTaint;
 
@@ -30,7 +30,7 @@ impl Kubernetes {
     pub(crate) async fn mark_shut_down(&self, nodes: &[String]) -> ArmResult<()> {
         let mark = |kubernetes: Kubernetes, node: String| async move {
             kubernetes.cordon(&node, true).await?;
-            kubernetes.delete_pods_on(&node, must_leave).await?;
+            kubernetes.delete_pods_on(&node, Pod::must_leave).await?;
             kubernetes.mark_unreachable(&node).await?;
             // The taint comes last, because it shows that the other steps are done.
             kubernetes.change_taints(&node, &shutdown_taint(), &[]).await
@@ -62,12 +62,12 @@ impl Kubernetes {
 
     /// Deletes the pods without a controller, which a stopped cluster does not keep.
     pub(crate) async fn delete_standalone_pods(&self) -> ArmResult<()> {
-        let pods = self.client.list::<MetadataOnly>(&Gvr::PODS, "", &ListParams::default()).await.map_err(failed)?;
+        let pods = self.client.list::<Pod>(&Gvr::PODS, "", &ListParams::default()).await.map_err(failed)?;
 
         // A pod that a policy protects does not keep the others.
         let mut result = Ok(());
         for pod in pods.items.iter().filter(|pod| pod.metadata.controller().is_none()) {
-            result = result.and(self.delete_pod(&pod.metadata.namespace, &pod.metadata.name).await);
+            result = result.and(self.delete_pod(&pod.metadata).await);
         }
         result
     }

@@ -1,6 +1,5 @@
 //! The steps of a restore and of a fork: the control plane gets its data, and then nodes and VMs are made to match.
 
-use kelson_objects::core::Node;
 use kelson_wire::kube::{Gvr, ListParams, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -10,9 +9,8 @@ use super::{BackupHost, Region, now};
 use crate::backup::Seed;
 use crate::cluster::Cluster;
 use crate::cluster::addons::NAMESPACE;
-use crate::cluster::adoption;
+use crate::cluster::adoption::{self, FoundNode};
 use crate::cluster::kubernetes::{Kubernetes, failed};
-use crate::cluster::power::SHUTDOWN_TAINT;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::REAL_LABEL;
 
@@ -69,7 +67,7 @@ impl Region {
     pub(super) async fn match_seeded_nodes(&self, key: &str, kubernetes: &Kubernetes) -> ArmResult<()> {
         let mut cluster = self.cluster(key)?;
         let Some(seed) = cluster.extensions.seed.clone() else { return Ok(()) };
-        let nodes = kubernetes.client.list::<Node>(&Gvr::NODES, "", &ListParams::default()).await;
+        let nodes = kubernetes.client.list::<FoundNode>(&Gvr::NODES, "", &ListParams::default()).await;
         let nodes = nodes.map_err(failed)?.items;
         let source = match &seed {
             Seed::Restore(_) => {
@@ -83,12 +81,10 @@ impl Region {
             }
         };
         // A fork has no copies of deallocated VMs.
-        let is_shut_down = |node: &Node| node.spec().taints().iter().any(|taint| taint.key() == SHUTDOWN_TAINT);
-        let (off, nodes): (Vec<Node>, Vec<Node>) = nodes.into_iter().partition(is_shut_down);
-        let off: Vec<String> = off.iter().map(|node| node.metadata().name().to_string()).collect();
+        let (off, nodes): (Vec<FoundNode>, Vec<FoundNode>) = nodes.into_iter().partition(FoundNode::is_shut_down);
+        let off: Vec<String> = off.iter().map(|node| node.metadata.name.to_string()).collect();
         kubernetes.delete_nodes(&off).await?;
-        if nodes.iter().any(|node| node.metadata().labels().contains_key(REAL_LABEL)) && !cluster.extensions.is_imported
-        {
+        if nodes.iter().any(|node| node.metadata.labels.contains_key(REAL_LABEL)) && !cluster.extensions.is_imported {
             let_dns_leave_real_nodes(kubernetes).await;
         }
         let pools = source.iter().map(|(_, vm)| (vm.name.as_str(), vm.pool.as_str())).collect();
@@ -104,9 +100,9 @@ impl Region {
         adopted.await
     }
 
-    fn without_vm(&self, cluster: &Cluster, nodes: &[Node]) -> Vec<String> {
-        let of_pools = nodes.iter().filter(|node| node.metadata().labels().contains_key(MANAGED_BY));
-        let names = of_pools.map(|node| node.metadata().name().to_string());
+    fn without_vm(&self, cluster: &Cluster, nodes: &[FoundNode]) -> Vec<String> {
+        let of_pools = nodes.iter().filter(|node| node.metadata.labels.contains_key(MANAGED_BY));
+        let names = of_pools.map(|node| node.metadata.name.to_string());
         names.filter(|name| self.vm(cluster, name).is_none()).collect()
     }
 }

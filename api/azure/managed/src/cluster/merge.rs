@@ -76,7 +76,6 @@ impl Cluster {
         cluster.take_network(before)?;
         cluster.check_network_policy(before)?;
         cluster.take_private_access(before)?;
-        cluster.drop_replaced_addresses(&properties);
         cluster.take_outbound(before)?;
         cluster.take_version(before, version.as_ref())?;
         cluster.take_sku(before, request.catalogue, request.now)?;

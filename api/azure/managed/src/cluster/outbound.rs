@@ -79,18 +79,6 @@ impl Cluster {
         }
     }
 
-    /// A request that names one source of outbound addresses replaces the others. `request`: its properties.
-    pub(super) fn drop_replaced_addresses(&mut self, request: &Map<String, Value>) {
-        for Egress { profile, managed, .. } in [LOAD_BALANCER, NAT_GATEWAY] {
-            let sources = [managed, "outboundIPs", "outboundIPPrefixes"];
-            let is_asked = |key: &str| request.get(NETWORK).is_some_and(|network| !network[profile][key].is_null());
-            let stored = self.properties.get_mut(NETWORK).and_then(|network| network.get_mut(profile));
-            if let Some(Value::Object(stored)) = stored.filter(|_| sources.into_iter().any(is_asked)) {
-                stored.retain(|key, _| !sources.contains(&key.as_str()) || is_asked(key));
-            }
-        }
-    }
-
     /// Checks the counts that a request has changed. Terraform sends 0 for a count that is not set.
     pub(super) fn take_outbound(&mut self, before: Option<&Cluster>) -> ArmResult<()> {
         for egress @ Egress { profile, managed, limit } in [LOAD_BALANCER, NAT_GATEWAY] {

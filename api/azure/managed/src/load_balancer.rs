@@ -21,8 +21,9 @@ use crate::cluster::Cluster;
 use crate::cluster::kubernetes::{Kubernetes, failed};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
-use crate::region::documents::{PublicIpAddressProperties, Resource, properties};
 use crate::resource::ResourceId;
+use crate::resource::documents::network::PublicIpAddressProperties;
+use crate::resource::documents::{Properties, Resource};
 use service::{annotation, present_address, requested_address};
 
 /// Time between two checks for new clusters, and the pause after a failure.
@@ -126,7 +127,7 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
         }
     }
     for (key, address) in region.resources.list(&folder.to_lowercase()) {
-        if Resource::of(&address).has_tag(TAG) && !needed.contains(&key) {
+        if Resource::of(&address).tag(TAG).is_some() && !needed.contains(&key) {
             region.resources.delete(&key).await?;
         }
     }
@@ -149,8 +150,8 @@ fn join_refusal(region: &Region, cluster: &Cluster, id: &str) -> Option<String> 
 async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Service) -> ArmResult<Option<String>> {
     let label = Some(annotation(service, "dns-label-name")).filter(|label| !label.is_empty());
     let found = region.resource(id);
-    let found = found
-        .filter(|found| properties::<PublicIpAddressProperties>(found).dns_settings().domain_name_label() == label);
+    let found =
+        found.filter(|found| PublicIpAddressProperties::of_resource(found).dns_settings().domain_name_label() == label);
     let resource = match (found, ResourceId::parse(id)) {
         (Some(found), _) => found,
         // A deletion of the cluster has removed its group meanwhile.
@@ -161,12 +162,12 @@ async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Ser
             let owner = service::key(service);
             let mut body = json!({"location": cluster.location, "sku": {"name": "Standard"}, "tags": {TAG: owner}});
             if label.is_some() {
-                *Resource::of_mut(&mut body).properties_mut() = json!({"dnsSettings": {"domainNameLabel": label}});
+                PublicIpAddressProperties::of_resource_mut(&mut body).dns_settings_mut().set_domain_name_label(label);
             }
             region.put_resource(&id, |_| Ok(body)).await?.1
         }
     };
-    Ok(properties::<PublicIpAddressProperties>(&resource).ip_address().map(String::from))
+    Ok(PublicIpAddressProperties::of_resource(&resource).ip_address().map(String::from))
 }
 
 /// The address that a Service names, in the node resource group or in the group that it names, and its id.
@@ -175,9 +176,9 @@ fn users_address(region: &Region, cluster: &Cluster, service: &Service) -> Optio
     let group = group.unwrap_or(cluster.node_resource_group());
     let folder = format!("/subscriptions/{}/resourceGroups/{group}/providers/{KIND}/", cluster.subscription);
     let found = region.children(&folder.to_lowercase()).into_iter().find(|(_, address)| {
-        properties::<PublicIpAddressProperties>(address).ip_address() == Some(requested_address(service))
-            || Resource::of(address).name().eq_ignore_ascii_case(annotation(service, "pip-name"))
+        PublicIpAddressProperties::of_resource(address).ip_address() == Some(requested_address(service))
+            || Resource::of(address).name().unwrap_or_default().eq_ignore_ascii_case(annotation(service, "pip-name"))
     });
     let (id, resource) = found?;
-    Some((properties::<PublicIpAddressProperties>(&resource).ip_address()?.to_owned(), id))
+    Some((PublicIpAddressProperties::of_resource(&resource).ip_address()?.to_owned(), id))
 }

@@ -64,10 +64,6 @@ pub struct Vault {
 }
 
 impl Vault {
-    pub fn property(&self, name: &str) -> &Value {
-        &self.properties().json()[name]
-    }
-
     pub fn properties(&self) -> &VaultProperties {
         VaultProperties::of_resource(&self.resource)
     }

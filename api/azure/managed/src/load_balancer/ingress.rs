@@ -18,9 +18,8 @@ pub async fn sync(kubernetes: &Kubernetes, services: &[Service]) -> ArmResult<Bo
     let mut params = ListParams::default();
     let list = client.list::<Ingress>(&INGRESSES, "", &params).await.map_err(failed)?;
     let own = list.items.iter().filter(|ingress| ingress.spec().ingress_class_name() == Some(CLASS));
-    for ingress in
-        own.filter(|ingress| !address.is_empty() && ingress.status().load_balancer().ingress()[0].ip() != address)
-    {
+    let is_stale = |ingress: &&Ingress| ingress.status().load_balancer().ingress()[0].ip() != address;
+    for ingress in own.filter(|ingress| !address.is_empty() && is_stale(ingress)) {
         let namespace = ingress.metadata().namespace();
         let name = ingress.metadata().name();
         let patch = json!({"status": {"loadBalancer": {"ingress": [{"ip": address}]}}});

@@ -12,8 +12,9 @@ use super::service::{self, annotation, present_address, requested_address};
 use crate::cluster::Cluster;
 use crate::error::ArmResult;
 use crate::region::Region;
-use crate::region::documents::{Resource, SubnetProperties, properties};
 use crate::resource::ResourceId;
+use crate::resource::documents::network::AddressSpace;
+use crate::resource::documents::{Properties, Resource};
 
 /// The subnet of a cluster without a network of the user's.
 const DEFAULT_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 224, 0, 0), 16);
@@ -28,7 +29,7 @@ pub fn is_internal(service: &Service) -> bool {
 }
 
 fn range_of(region: &Region, subnet: &str) -> Option<Ipv4Net> {
-    properties::<SubnetProperties>(&region.resource(subnet)?).ipv4_range()
+    AddressSpace::of_resource(&region.resource(subnet)?).ipv4_range()
 }
 
 /// Ids of the user's subnets that have nodes.
@@ -94,7 +95,7 @@ pub async fn sync_private_links(region: &Region, cluster: &Cluster, services: &[
         }
     }
     for (key, link) in region.resources.list(&cluster.network_resource(LINKS, "").to_lowercase()) {
-        if Resource::of(&link).has_tag(OWNER_TAG) && !needed.contains(&key) {
+        if Resource::of(&link).tag(OWNER_TAG).is_some() && !needed.contains(&key) {
             region.resources.delete(&key).await?;
         }
     }

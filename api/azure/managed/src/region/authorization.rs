@@ -2,24 +2,20 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kelson_objects::{List, Object, json_object};
+use kelson_objects::Object;
 use serde_json::Value;
 
 use super::Region;
-use super::documents::{Resource, RoleAssignmentProperties, properties};
 use super::operation::{OperationKind, OperationStatus, Target};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::{self, ASSIGNMENT, Action, Condition};
+use crate::resource::documents::authorization::RoleAssignmentProperties;
+use crate::resource::documents::graph::DirectoryObject;
+use crate::resource::documents::{Properties, Resource};
 
 /// Prefix of the keys of the directory's groups among the region's resources.
 pub const GROUPS: &str = "/directory/groups/";
-
-#[json_object]
-struct DirectoryGroup {
-    id: String,
-    members: List<String>,
-}
 
 /// The last segment of the id of an assignment's role, in lower case.
 pub(super) fn role_of(assignment: &RoleAssignmentProperties) -> String {
@@ -37,11 +33,11 @@ pub(super) struct Grants<'a> {
 impl Grants<'_> {
     /// Whether one of the assignments allows an action on `scope`, which is in lower case.
     pub(super) fn allows(&self, action: Action<'_>, scope: &str) -> bool {
-        let assignments = self.assignments.iter().map(|assignment| properties::<RoleAssignmentProperties>(assignment));
+        let assignments = self.assignments.iter().map(|assignment| RoleAssignmentProperties::of_resource(assignment));
         let applying = assignments.filter(|assignment| {
             // An earlier release stored any condition. One that cannot be evaluated allows nothing.
-            let condition = assignment.condition();
-            rbac::contains(&assignment.scope().to_lowercase(), scope)
+            let condition = assignment.condition().as_str().unwrap_or_default();
+            rbac::contains(&assignment.scope().unwrap_or_default().to_lowercase(), scope)
                 && (condition.is_empty() || Condition::parse(condition).is_ok_and(|parsed| parsed.holds(action)))
         });
 
@@ -56,8 +52,11 @@ impl Region {
     /// Ids of the groups that have this member.
     pub(crate) fn groups_of(&self, object: &str) -> Vec<String> {
         let all = self.resources.list(GROUPS);
-        let groups = all.iter().map(|(_, group)| DirectoryGroup::of(group));
-        groups.filter(|group| group.members().contains(object)).map(|group| group.id().to_lowercase()).collect()
+        let groups = all.iter().map(|(_, group)| DirectoryObject::of(group));
+        groups
+            .filter(|group| group.members().contains(object))
+            .map(|group| group.id().unwrap_or_default().to_lowercase())
+            .collect()
     }
 
     /// The built-in and custom role definitions.
@@ -76,7 +75,7 @@ impl Region {
     pub(super) fn grants(&self, principals: &[String]) -> Grants<'_> {
         let all = self.resources_of(ASSIGNMENT).into_iter().map(|(_, assignment)| assignment);
         let own = all.filter(|assignment| {
-            principals.contains(&properties::<RoleAssignmentProperties>(assignment).principal_id().to_lowercase())
+            principals.contains(&RoleAssignmentProperties::of_resource(assignment).principal_id().to_lowercase())
         });
         Grants { region: self, assignments: own.collect(), roles: OnceLock::new() }
     }
@@ -127,13 +126,17 @@ impl Region {
 
     /// Refuses a role assignment that changes, that exists under another name, or whose name another scope has.
     pub(super) fn check_role_assignment(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
-        if Resource::of(resource).r#type().to_lowercase() != ASSIGNMENT.to_lowercase() {
+        if !Resource::of(resource).is(ASSIGNMENT) {
             return Ok(());
         }
-        let name_of = |one: &Value| Resource::of(one).name().to_lowercase();
+        let name_of = |one: &Value| Resource::of(one).name().unwrap_or_default().to_lowercase();
         let meaning = |one: &Value| {
-            let assignment: &RoleAssignmentProperties = properties(one);
-            (role_of(assignment), assignment.principal_id().to_lowercase(), assignment.scope().to_lowercase())
+            let assignment = RoleAssignmentProperties::of_resource(one);
+            (
+                role_of(assignment),
+                assignment.principal_id().to_lowercase(),
+                assignment.scope().unwrap_or_default().to_lowercase(),
+            )
         };
         let wanted = meaning(resource);
         let others = if before.is_none() { self.resources_of(ASSIGNMENT) } else { Vec::new() };

@@ -4,16 +4,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kelson_objects::Object;
+use kelson_objects::{List, Object};
 use serde_json::Value;
 
 use super::Region;
 use super::authorization::role_of;
-use super::documents::{Resource, RoleAssignmentProperties, RoleDefinitionProperties, properties};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::{self, ASSIGNMENT, Action, DEFINITION};
 use crate::resource::ResourceId;
+use crate::resource::documents::authorization::{RoleAssignmentProperties, RoleDefinitionProperties};
+use crate::resource::documents::{Properties, Resource};
 use crate::resource::references::LinkedAction;
 
 fn is_within(scopes: &BTreeSet<String>, inner: &str) -> bool {
@@ -23,12 +24,12 @@ fn is_within(scopes: &BTreeSet<String>, inner: &str) -> bool {
 impl Region {
     fn custom_role(&self, name: &str) -> Option<Arc<Value>> {
         let mut roles = self.resources_of(DEFINITION).into_iter().map(|(_, role)| role);
-        roles.find(|role| Resource::of(role).name().to_lowercase() == name.to_lowercase())
+        roles.find(|role| Resource::of(role).name().unwrap_or_default().to_lowercase() == name.to_lowercase())
     }
 
     /// Where the role with this GUID is stored, or would be. Earlier releases used the path of the request.
     pub(crate) fn custom_role_id(&self, name: &str) -> ResourceId {
-        let stored = self.custom_role(name).map(|role| Resource::of(&role).id().to_owned());
+        let stored = self.custom_role(name).and_then(|role| Resource::of(&role).id().map(String::from));
         let subscription = &self.identity().subscription;
         let id = stored.unwrap_or_else(|| format!("/subscriptions/{subscription}/providers/{DEFINITION}/{name}"));
         ResourceId::parse(&id).unwrap_or_default()
@@ -36,10 +37,13 @@ impl Region {
 
     /// In lower case. The subscription stands for all that is above it, and a role without a list has its own scope.
     fn assignable_scopes(&self, role: &Value) -> BTreeSet<String> {
-        let listed = properties::<RoleDefinitionProperties>(role).assignable_scopes().iter();
+        // An earlier release stored any value. One that is no text stands for the subscription.
+        let listed = List::<Value>::of(RoleDefinitionProperties::of_resource(role).assignable_scopes().json()).iter();
         let mut scopes: Vec<String> = listed.map(|scope| scope.as_str().unwrap_or_default().to_lowercase()).collect();
         if scopes.is_empty() {
-            scopes.extend(ResourceId::parse(&Resource::of(role).id().to_lowercase()).map(|id| id.scope));
+            scopes.extend(
+                ResourceId::parse(&Resource::of(role).id().unwrap_or_default().to_lowercase()).map(|id| id.scope),
+            );
         }
 
         let normalize = |scope: &String| match ResourceId::parse(scope).filter(|id| id.subscription.is_some()) {
@@ -54,8 +58,8 @@ impl Region {
         let name = name.to_lowercase();
         let all = self.resources_of(ASSIGNMENT);
         let own =
-            all.iter().map(|(_, one)| properties::<RoleAssignmentProperties>(one)).filter(|one| role_of(one) == name);
-        own.map(|assignment| assignment.scope().to_lowercase()).collect()
+            all.iter().map(|(_, one)| RoleAssignmentProperties::of_resource(one)).filter(|one| role_of(one) == name);
+        own.map(|assignment| assignment.scope().unwrap_or_default().to_lowercase()).collect()
     }
 
     /// The roles that can be assigned at `scope`, which is in lower case, or where the caller may read roles.
@@ -124,7 +128,7 @@ impl Region {
             return Ok(());
         }
 
-        let role = self.custom_role(&role_of(properties(resource)));
+        let role = self.custom_role(&role_of(RoleAssignmentProperties::of_resource(resource)));
         if role.is_none_or(|role| is_within(&self.assignable_scopes(&role), &id.scope.to_lowercase())) {
             return Ok(());
         }
@@ -135,15 +139,16 @@ impl Region {
 
     /// Refuses a role with the GUID or the name of another one, whose assignments would get its permissions.
     pub(super) fn check_role(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
-        if Resource::of(resource).r#type().to_lowercase() != DEFINITION.to_lowercase() {
+        if !Resource::of(resource).is(DEFINITION) {
             return Ok(());
         }
 
-        let name_of = |role: &Value| properties::<RoleDefinitionProperties>(role).role_name().to_lowercase();
+        let name_of =
+            |role: &Value| RoleDefinitionProperties::of_resource(role).role_name().unwrap_or_default().to_lowercase();
         let name = name_of(resource);
         let has_new_name = before.is_none_or(|before| name_of(before) != name);
         let collides = |other: &Value| {
-            (before.is_none() && rbac::has_id(other, &Resource::of(resource).name().to_lowercase()))
+            (before.is_none() && rbac::has_id(other, &Resource::of(resource).name().unwrap_or_default().to_lowercase()))
                 || (has_new_name && name_of(other) == name)
         };
         if self.roles().iter().any(collides) {

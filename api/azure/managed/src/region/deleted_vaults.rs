@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::Region;
 use super::clock::now;
-use super::documents::{Resource, VaultProperties, properties};
 use crate::error::{ArmError, ArmResult};
 use crate::resource::ResourceId;
+use crate::resource::documents::key_vault::VaultProperties;
+use crate::resource::documents::{Properties, Resource};
 use crate::vault::{VAULTS, Vault};
 
 /// Prefix of their keys among the region's resources. The name in lower case follows.
@@ -27,7 +28,7 @@ pub(super) struct DeletedVault {
 impl DeletedVault {
     /// The key that the vault had among the region's resources.
     pub(super) fn key(&self) -> String {
-        self.vault().id().to_lowercase()
+        self.vault().id().unwrap_or_default().to_lowercase()
     }
 
     /// `time` is in milliseconds since 1970.
@@ -35,8 +36,8 @@ impl DeletedVault {
         self.until() <= time / 1000
     }
 
-    fn purge_protection(&self) -> &Value {
-        properties::<VaultProperties>(self.vault().json()).enable_purge_protection()
+    fn properties(&self) -> &VaultProperties {
+        VaultProperties::of_resource(self.vault().json())
     }
 }
 
@@ -52,7 +53,7 @@ impl Region {
             return Ok(());
         };
 
-        let record_key = record_key(Resource::of(&resource).name());
+        let record_key = record_key(Resource::of(&resource).name().unwrap_or_default());
         let since = self.clock.latest() / 1000;
         let vault = Vault { key: key.into(), resource };
         let record = json!({"vault": *vault.resource, "since": since, "until": vault.end_of_retention(since)});
@@ -64,7 +65,7 @@ impl Region {
         let found = self.resources.get(&record_key(name))?;
         let found = DeletedVault::of(&found);
         // The wall clock alone frees the name only of a vault that could be purged anyway.
-        let time = if *found.purge_protection() == true { self.clock.earliest() } else { now() };
+        let time = if found.properties().enable_purge_protection() { self.clock.earliest() } else { now() };
         (!found.is_expired(time) && self.resources.get(&found.key()).is_none()).then(|| found.clone())
     }
 
@@ -76,14 +77,15 @@ impl Region {
             let vault = record.vault();
             let subscription = &self.identity().subscription;
             let location = vault.location().unwrap_or_default().to_lowercase();
-            let place = format!("locations/{location}/deletedVaults/{}", vault.name().to_lowercase());
+            let place =
+                format!("locations/{location}/deletedVaults/{}", vault.name().unwrap_or_default().to_lowercase());
             json!({
                 "id": format!("/subscriptions/{subscription}/providers/Microsoft.KeyVault/{place}"),
                 "name": vault.name(), "type": "Microsoft.KeyVault/deletedVaults",
                 "properties": {
                     "vaultId": vault.id(), "location": vault.location(), "tags": vault.tags(),
                     "deletionDate": time(record.since()), "scheduledPurgeDate": time(record.until()),
-                    "purgeProtectionEnabled": record.purge_protection(),
+                    "purgeProtectionEnabled": record.properties().stored_purge_protection(),
                 },
             })
         });
@@ -93,7 +95,7 @@ impl Region {
     /// Deletes a deleted vault for good, unless it is protected.
     pub(crate) async fn purge_vault(&self, name: &str) -> ArmResult<()> {
         let Some(record) = self.deleted_vault(name) else { return Ok(()) };
-        if *record.purge_protection() == true {
+        if record.properties().enable_purge_protection() {
             return Err(ArmError::new(405, "MethodNotAllowed", format!("The vault '{name}' has purge protection.")));
         }
         self.forget_vault(&record).await
@@ -104,7 +106,7 @@ impl Region {
         if self.resources.get(&key).is_none() {
             self.delete_secrets(&format!("{key}/")).await?;
         }
-        self.resources.delete(&record_key(record.vault().name())).await
+        self.resources.delete(&record_key(record.vault().name().unwrap_or_default())).await
     }
 
     /// Comes before each write of a vault. Replaces the `body` that asks for a recovery with the deleted vault.
@@ -113,9 +115,9 @@ impl Region {
     /// If a deleted vault has the name of a new one, or if there is none to recover.
     pub(crate) async fn prepare_vault(&self, id: &ResourceId, body: &mut Value) -> ArmResult<()> {
         let earliest = self.clock.earliest();
-        for (_, record) in
-            self.resources.list(DELETED).into_iter().filter(|(_, one)| DeletedVault::of(one).is_expired(earliest))
-        {
+        let mut expired = self.resources.list(DELETED);
+        expired.retain(|(_, record)| DeletedVault::of(record).is_expired(earliest));
+        for (_, record) in expired {
             self.forget_vault(DeletedVault::of(&record)).await?;
         }
         let key = id.text.to_lowercase();
@@ -123,7 +125,7 @@ impl Region {
             return Ok(());
         }
 
-        let is_recovery = properties::<VaultProperties>(body).create_mode().to_lowercase() == "recover";
+        let is_recovery = VaultProperties::of_resource(body).create_mode().to_lowercase() == "recover";
         match (self.deleted_vault(id.name()), is_recovery) {
             (Some(record), true) if record.key() == key => {
                 *body = record.vault().json().clone();

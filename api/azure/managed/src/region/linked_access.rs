@@ -5,18 +5,18 @@ use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
-use super::documents::{Resource, UserAssignedIdentityProperties, VaultProperties, properties};
 use crate::cluster::Cluster;
 use crate::cluster::documents::{Envelope, ManagedClusterProperties};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::Action;
 use crate::resource::ResourceId;
+use crate::resource::documents::key_vault::VaultProperties;
+use crate::resource::documents::managed_identity::{IDENTITIES, UserAssignedIdentityProperties};
+use crate::resource::documents::{Properties, Resource};
 use crate::resource::references::{LinkedAction, linked_actions};
 use crate::template::field;
 use crate::vault::VAULTS;
-
-const IDENTITIES: &str = "Microsoft.ManagedIdentity/userAssignedIdentities";
 
 impl Region {
     /// Checks the actions that a request for `source` needs on other scopes.
@@ -83,7 +83,7 @@ impl Region {
         vault: &Value,
         before: &Value,
     ) -> ArmResult<()> {
-        let has_rbac = |vault: &Value| properties::<VaultProperties>(vault).enable_rbac_authorization();
+        let has_rbac = |vault: &Value| VaultProperties::of_resource(vault).enable_rbac_authorization();
         if has_rbac(vault) == has_rbac(before) {
             return Ok(());
         }
@@ -128,7 +128,7 @@ impl Region {
         let mut own = cluster.properties.clone();
         own.insert("agentPoolProfiles".into(), cluster.user_pools().map(|record| json!(record.pool)).collect());
         let mut settings = Value::Object(cluster.envelope.clone());
-        *Resource::of_mut(&mut settings).properties_mut() = own.into();
+        *Value::of_resource_mut(&mut settings) = own.into();
 
         let id = ResourceId::parse(&cluster.id()).unwrap_or_default();
         let before = before.map(Cluster::document).unwrap_or_default();
@@ -143,7 +143,7 @@ impl Region {
     /// A user-assigned identity. Other types can have any `principalId` in their properties.
     pub(super) fn user_assigned_identity(&self, id: &str) -> Option<UserAssignedIdentityProperties> {
         let found = self.resource(id).filter(|found| Resource::of(found).is(IDENTITIES))?;
-        Some(properties::<UserAssignedIdentityProperties>(&found).clone())
+        Some(UserAssignedIdentityProperties::of_resource(&found).clone())
     }
 
     /// Whether the identity of a cluster may take an action on `scope`. It may do everything in its node resource

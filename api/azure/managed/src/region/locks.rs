@@ -1,22 +1,17 @@
 //! Management locks (`Microsoft.Authorization/locks`).
 
-use kelson_objects::json_object;
 use serde_json::Value;
 
 use super::Region;
-use super::documents::properties;
 use crate::error::{ArmError, ArmResult};
+use crate::resource::documents::Properties;
+use crate::resource::documents::authorization::ManagementLockProperties;
 
 /// Part of a lock's id between its scope and its name.
 const LOCKS: &str = "/providers/microsoft.authorization/locks/";
 
-#[json_object]
-struct ManagementLockProperties {
-    level: String,
-}
-
 fn has_level(lock: &Value, level: &str) -> bool {
-    properties::<ManagementLockProperties>(lock).level().eq_ignore_ascii_case(level)
+    ManagementLockProperties::of_resource(lock).level().eq_ignore_ascii_case(level)
 }
 
 impl Region {

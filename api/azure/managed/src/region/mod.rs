@@ -7,7 +7,6 @@ mod control_plane;
 mod custom_roles;
 mod deallocation;
 mod deleted_vaults;
-pub(crate) mod documents;
 mod driver;
 mod extension_hosts;
 mod group;

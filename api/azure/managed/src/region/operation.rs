@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use kelson_objects::json_object;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::clock::now;
 use crate::error::ArmError;
+use crate::resource::documents::container_service::OperationStatusResult;
 
 /// What an operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,13 +75,6 @@ pub struct Operation {
     pub ended: Option<u64>,
 }
 
-/// An error response has its `error` in the same place.
-#[json_object]
-struct OperationStatusResult {
-    end_time: String,
-    error: Value,
-}
-
 impl Operation {
     pub(super) fn new(kind: OperationKind, target: Target) -> Operation {
         let status = OperationStatus::InProgress;
@@ -96,7 +89,7 @@ impl Operation {
         }));
         document.set_end_time(self.ended.map(time));
         if let Some(error) = &self.error {
-            *document.error_mut() = OperationStatusResult::from(error.body()).error_mut().take();
+            *document.error_mut() = error.detail();
         }
         document.into()
     }

@@ -4,10 +4,10 @@ use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
-use super::documents::Resource;
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::resource::ResourceId;
+use crate::resource::documents::Resource;
 
 /// Tag of the resources that the region keeps for the outbound traffic of a cluster.
 pub(super) const MANAGED_TAG: &str = "aks-managed-type";
@@ -46,7 +46,7 @@ impl Region {
         for kind in ["natGateways", "publicIPAddresses"] {
             for (key, resource) in self.resources.list(&cluster.network_resource(kind, "").to_lowercase()) {
                 let is_needed = addresses.iter().chain(&gateway).any(|id| id.to_lowercase() == key);
-                if Resource::of(&resource).has_tag(MANAGED_TAG) && !is_needed {
+                if Resource::of(&resource).tag(MANAGED_TAG).is_some() && !is_needed {
                     self.resources.delete(&key).await?;
                 }
             }

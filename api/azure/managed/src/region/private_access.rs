@@ -8,11 +8,12 @@ use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
-use super::documents::{DelegationProperties, Resource, SubnetProperties, properties};
 use crate::cluster::{AuthorizedRanges, Cluster, PrivateAddress, PrivateZone, invalid_access};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{GATEWAY, NODE_SUBNET};
 use crate::resource::ResourceId;
+use crate::resource::documents::network::AddressSpace;
+use crate::resource::documents::{Properties, Resource};
 
 /// Tag of the resources that the region keeps for an API server, with the uid of its cluster.
 const OWNER_TAG: &str = "aks-managed-api-server";
@@ -84,10 +85,10 @@ impl Region {
     }
 
     /// The properties and the IPv4 range of a subnet.
-    fn subnet(&self, id: &str) -> ArmResult<(SubnetProperties, Ipv4Net)> {
+    fn subnet(&self, id: &str) -> ArmResult<(AddressSpace, Ipv4Net)> {
         let is_subnet = ResourceId::parse(id).is_some_and(|id| id.is("Microsoft.Network/virtualNetworks/subnets"));
         let found = self.resource(id).filter(|_| is_subnet).unwrap_or_default();
-        let subnet: &SubnetProperties = properties(&found);
+        let subnet = AddressSpace::of_resource(&found);
         let range = subnet.ipv4_range().ok_or_else(|| {
             ArmError::bad("GetSubnetError", format!("The subnet {id} was not found, or has no IPv4 range."))
         })?;
@@ -108,8 +109,7 @@ impl Region {
 
     fn check_delegated_subnet(&self, cluster: &Cluster, id: &str) -> ArmResult<()> {
         let (subnet, range) = self.subnet(id)?;
-        let mut services =
-            subnet.delegations().iter().map(|one| DelegationProperties::of(one.properties()).service_name());
+        let mut services = subnet.delegations().iter().map(|one| one.properties().service_name());
         let why = match cluster.node_subnet() {
             _ if !services.any(|name| name.eq_ignore_ascii_case(SERVICE)) => format!("be delegated to {SERVICE}"),
             _ if range.prefix_len() > MAX_PREFIX => format!("be a /{MAX_PREFIX} or larger"),
@@ -150,7 +150,7 @@ impl Region {
         let Some(own) = &cluster.extensions.private_address else { return Ok(()) };
         let wanted = if cluster.deleting { Vec::new() } else { resources(cluster, own) };
         for (key, resource) in self.resources.list("/subscriptions/") {
-            let is_left = Resource::of(&resource).tags().get(OWNER_TAG) == Some(cluster.uid.as_str())
+            let is_left = Resource::of(&resource).tag(OWNER_TAG) == Some(cluster.uid.as_str())
                 && !wanted.iter().any(|(id, _)| id.eq_ignore_ascii_case(&key));
             if is_left && self.may_change(cluster, &key, "delete") {
                 self.resources.delete(&key).await?;
@@ -167,7 +167,7 @@ impl Region {
                 tracing::warn!("{id} is not written: it is locked, or the identity of the cluster has no role on it");
                 continue;
             }
-            Resource::of_mut(&mut body).tags_mut().insert(OWNER_TAG, cluster.uid.as_str());
+            *Resource::of_mut(&mut body).tags_mut() = json!({OWNER_TAG: cluster.uid});
             self.put_by_id(&id, body).await?;
         }
         Ok(())

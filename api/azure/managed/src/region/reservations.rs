@@ -2,36 +2,26 @@
 
 use std::time::UNIX_EPOCH;
 
-use kelson_objects::{List, Object, json_object};
+use kelson_objects::Object;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
 use super::Region;
-use super::documents::Resource;
 use crate::billing::{Reservation, Scope, Term};
 use crate::error::{ArmError, ArmResult};
+use crate::resource::documents::capacity::ReservationOrderProperties;
+use crate::resource::documents::{Properties, Resource};
 
 /// Prefix of their keys among the region's resources.
 pub const FOLDER: &str = "/providers/microsoft.capacity/reservationorders/";
 /// Most VMs of one purchase.
 const MAX_QUANTITY: u64 = 100_000;
 
-#[json_object]
-struct PurchaseRequestProperties {
-    term: String,
-    quantity: u64,
-    reserved_resource_type: Option<String>,
-    benefit_start_time: String,
-    renew: bool,
-    applied_scope_type: Option<String>,
-    applied_scopes: List<String>,
-}
-
 /// A purchase as the billing sees it.
 pub fn read(document: &Value) -> ArmResult<Reservation> {
+    let properties = ReservationOrderProperties::of_resource(document);
     let document = Resource::of(document);
-    let properties = PurchaseRequestProperties::of(document.properties());
-    let required = |text: &str, field: &str| match text {
+    let required = |text: Option<&str>, field: &str| match text.unwrap_or_default() {
         "" => Err(ArmError::parameter(field, format!("{field} is missing."))),
         text => Ok(text.to_owned()),
     };
@@ -52,18 +42,18 @@ pub fn read(document: &Value) -> ArmResult<Reservation> {
     let begin = begin.and_then(|begin| begin.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
     Ok(Reservation {
         id: required(document.id(), "id")?,
-        size: required(document.sku().name(), "sku.name")?,
-        region: crate::catalogue::normalize_region(&required(document.location().unwrap_or_default(), "location")?),
+        size: required(document.sku().name().as_str(), "sku.name")?,
+        region: crate::catalogue::normalize_region(&required(document.location(), "location")?),
         quantity: quantity.ok_or_else(|| ArmError::parameter("quantity", "The quantity must be 1 or more."))?,
         term,
         scope: scope(properties)?,
         begin: i64::try_from(begin.as_secs()).unwrap_or(i64::MAX),
-        renews: properties.renew(),
+        renews: properties.renew() == Some(true),
     })
 }
 
 /// `Shared`, or one subscription or resource group by its id.
-fn scope(properties: &PurchaseRequestProperties) -> ArmResult<Scope> {
+fn scope(properties: &ReservationOrderProperties) -> ArmResult<Scope> {
     if properties.applied_scope_type().unwrap_or("Shared") == "Shared" {
         return Ok(Scope::Shared);
     }

@@ -9,11 +9,12 @@ use serde_json::Value;
 
 use super::Region;
 use super::clock::now_text;
-use super::documents::{PublicIpAddressProperties, Resource, properties};
 use super::outbound::MANAGED_TAG;
 use super::unenforced::is_unenforced;
 use crate::catalogue::normalize_region;
 use crate::error::{ArmError, ArmResult};
+use crate::resource::documents::network::PublicIpAddressProperties;
+use crate::resource::documents::{Properties, Resource};
 use crate::resource::{self, InlineChild, ResourceId, ServiceFacts};
 use crate::secrets;
 
@@ -85,10 +86,10 @@ impl Region {
 
     fn complete(&self, id: &ResourceId, body: &mut Value, before: Option<&Value>) -> ArmResult<()> {
         // Outbound addresses come from the end of the range, so that users' addresses have the short numbers.
-        let is_outbound = Resource::of(body).has_tag(MANAGED_TAG);
+        let is_outbound = Resource::of(body).tag(MANAGED_TAG).is_some();
         let free_address = || {
             let addresses = self.resources_of("Microsoft.Network/publicIPAddresses");
-            let addresses = addresses.iter().map(|(_, found)| properties::<PublicIpAddressProperties>(found));
+            let addresses = addresses.iter().map(|(_, found)| PublicIpAddressProperties::of_resource(found));
             let taken: HashSet<Ipv4Addr> = addresses.filter_map(|found| found.ip_address()?.parse().ok()).collect();
             let mut all = (0..ADDRESSES).map(|offset| Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + offset));
             let is_free = |address: &Ipv4Addr| !taken.contains(address);
@@ -101,7 +102,7 @@ impl Region {
     /// A stored resource with the fields that its service sets and that an earlier release did not.
     pub(super) fn with_new_fields(&self, stored: &Value) -> Value {
         let mut resource = stored.clone();
-        let id = ResourceId::parse(Resource::of(stored).id()).filter(|id| id.subscription.is_some());
+        let id = Resource::of(stored).id().and_then(ResourceId::parse).filter(|id| id.subscription.is_some());
         let is_complete = id.is_some_and(|id| self.complete(&id, &mut resource, Some(stored)).is_ok());
         if is_complete { resource } else { stored.clone() }
     }

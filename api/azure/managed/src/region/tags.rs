@@ -3,12 +3,12 @@
 use kelson_objects::Object;
 use serde_json::{Map, Value};
 
-use super::documents::Resource;
 use super::outbound::MANAGED_TAG;
 use super::{Region, private_access};
 use crate::cluster::Cluster;
 use crate::cluster::documents::Envelope;
 use crate::error::ArmResult;
+use crate::resource::documents::Resource;
 
 /// The region finds its own resources by tags with this prefix, so the tags of a cluster do not replace them.
 const OWN_PREFIX: &str = "aks-managed-";
@@ -37,7 +37,7 @@ impl Region {
 
         for key in self.own_resources(cluster) {
             let tagged = self.resources.update(&key, |resource| {
-                let stored = Resource::of_mut(resource).tags_mut().json_mut();
+                let stored = Resource::of_mut(resource).tags_mut();
                 let mut tags = stored.as_object().cloned().unwrap_or_default();
                 apply(&mut tags);
                 *stored = tags.into();
@@ -54,7 +54,7 @@ impl Region {
         ids.extend(private_access::tagged_ids(cluster).map(|id| id.to_lowercase()));
 
         let all = self.resources.list(&cluster.node_group_prefix()).into_iter();
-        let own = all.filter(|(key, resource)| ids.contains(key) || Resource::of(resource).has_tag(MANAGED_TAG));
+        let own = all.filter(|(key, resource)| ids.contains(key) || Resource::of(resource).tag(MANAGED_TAG).is_some());
         own.map(|(key, _)| key).collect()
     }
 }

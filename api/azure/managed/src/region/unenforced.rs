@@ -3,7 +3,7 @@
 use kelson_objects::Object;
 use serde_json::Value;
 
-use super::documents::Resource;
+use crate::resource::documents::Resource;
 
 /// Types, in lower case, that are not enforced: they restrict access, or promise to run or change something.
 const UNENFORCED: [&str; 8] = [

@@ -7,9 +7,10 @@ use serde_json::Value;
 
 use super::Region;
 use super::clock::now;
-use super::documents::{AccessPolicyEntry, Resource, VaultProperties, properties};
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::Action;
+use crate::resource::documents::Resource;
+use crate::resource::documents::key_vault::AccessPolicyEntry;
 use crate::vault::{MAX_SECRETS, Permission, Secret, VAULTS, Vault, no_secret};
 
 impl Region {
@@ -24,7 +25,7 @@ impl Region {
     /// Refuses a new vault with the name of another one: the name alone is its address.
     pub(super) fn check_vault_name(&self, resource: &Value, before: Option<&Value>) -> ArmResult<()> {
         let resource = Resource::of(resource);
-        let name = resource.name();
+        let name = resource.name().unwrap_or_default();
         if before.is_none() && resource.is(VAULTS) && self.vault(name).is_ok() {
             return Err(ArmError::conflict("VaultAlreadyExists", format!("The vault name '{name}' is in use.")));
         }
@@ -51,7 +52,7 @@ impl Region {
         let principals = self.principals_of(object);
         let scope = if name.is_empty() { vault.key.clone() } else { vault.secret_key(name) };
         let action = permission.action();
-        let settings: &VaultProperties = properties(&vault.resource);
+        let settings = vault.properties();
         let (is_allowed, means) = if settings.enable_rbac_authorization() {
             (self.is_assigned(&principals, Action::Data(&action.to_lowercase()), &scope), "role assignment")
         } else {
@@ -144,7 +145,7 @@ impl Region {
     /// Whether a deleted secret is hidden, and its name is free. The wall clock alone decides that only for a secret
     /// that could be purged anyway.
     fn is_expired(&self, vault: &Vault, secret: &Secret) -> bool {
-        let is_protected = *properties::<VaultProperties>(&vault.resource).enable_purge_protection() == true;
+        let is_protected = vault.properties().enable_purge_protection();
         is_purged(vault, secret, if is_protected { self.clock.earliest() } else { now() })
     }
 

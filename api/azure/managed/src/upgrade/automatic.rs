@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_objects::Object;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
@@ -13,8 +12,8 @@ use crate::cluster::version::{VERSIONS, Version};
 use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::ArmResult;
 use crate::pool;
-use crate::region::documents::Resource;
 use crate::region::{OperationKind, Region, now};
+use crate::resource::documents::Properties;
 
 /// How often channels and windows are looked at.
 const LOOK: Duration = Duration::from_secs(60);
@@ -54,7 +53,7 @@ fn is_allowed(region: &Region, cluster: &Cluster, configuration: &str) -> bool {
     let folder = format!("{}/maintenanceconfigurations", cluster.id().to_lowercase());
     let find = |name: &str| region.resources.get(&format!("{folder}/{name}"));
     let found = find(configuration).or_else(|| find("default"));
-    found.is_none_or(|found| window::is_open(Resource::of(&found).properties(), OffsetDateTime::now_utc()))
+    found.is_none_or(|found| window::is_open(Value::of_resource(&found), OffsetDateTime::now_utc()))
 }
 
 async fn upgrade(region: &Region, key: &str, cluster: &Cluster) -> ArmResult<()> {

@@ -1,10 +1,10 @@
 //! The backups and the sleep of managed clusters.
 
-use kelson_objects::Object;
 use std::collections::HashSet;
 
 use anyhow::Result;
 use http::Method;
+use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::clusters::Clusters;

@@ -73,10 +73,7 @@ pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -
 /// Whether an object was refused because the cluster does not have its kind.
 async fn is_unserved(client: &Client, gvr: &Gvr, namespace: &str, error: &ApiError) -> bool {
     error.is_not_found()
-        && client
-            .list::<PartialObjectMetadata>(gvr, namespace, &ListParams::default())
-            .await
-            .is_err_and(|error| error.is_not_found())
+        && client.list::<Json>(gvr, namespace, &ListParams::default()).await.is_err_and(|error| error.is_not_found())
 }
 
 /// Creates an object, or changes what differs from the last time. Returns what was done.

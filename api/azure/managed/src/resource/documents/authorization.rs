@@ -21,6 +21,7 @@ pub struct Permission {
 
 #[json_object]
 pub struct RoleAssignmentProperties {
+    role_definition_id: String,
     principal_id: String,
     scope: Option<String>,
     condition: Value,

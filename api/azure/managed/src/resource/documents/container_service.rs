@@ -28,4 +28,6 @@ pub struct OperationStatusResult {
     name: String,
     resource_id: String,
     percent_complete: u64,
+    end_time: String,
+    error: Value,
 }

@@ -9,7 +9,12 @@ pub struct VaultProperties {
     access_policies: List<AccessPolicyEntry>,
     public_network_access: String,
     network_acls: NetworkRuleSet,
+    create_mode: String,
+    enable_rbac_authorization: bool,
     enable_purge_protection: bool,
+    /// The same field as it is stored, for the document of a deleted vault.
+    #[json("enablePurgeProtection")]
+    stored_purge_protection: Value,
     soft_delete_retention_in_days: Option<u64>,
 }
 

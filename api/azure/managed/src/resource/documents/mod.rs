@@ -32,6 +32,17 @@ pub struct Resource {
     properties: ResourceProperties,
 }
 
+impl Resource {
+    /// Whether it has this type, in any letter case.
+    pub fn is(&self, kind: &str) -> bool {
+        self.r#type().eq_ignore_ascii_case(kind)
+    }
+
+    pub fn tag(&self, name: &str) -> Option<&str> {
+        self.tags()[name].as_str()
+    }
+}
+
 /// What the properties of all types have. [`Properties`] reads them as those of one type.
 #[json_object]
 pub struct ResourceProperties {

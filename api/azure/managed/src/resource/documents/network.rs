@@ -1,7 +1,10 @@
 //! `Microsoft.Network`: virtual networks and public addresses.
 
+use kelson_common::cidr::Ipv4Net;
 use kelson_objects::{List, json_object};
 use serde_json::Value;
+
+use crate::ipv4_range;
 
 #[json_object]
 pub struct VirtualNetworkProperties {
@@ -19,6 +22,25 @@ pub struct Subnet {
 pub struct AddressSpace {
     address_prefixes: List<String>,
     address_prefix: String,
+    /// Only a subnet has these.
+    delegations: List<Delegation>,
+}
+
+impl AddressSpace {
+    /// The first of its ranges that is one of IPv4.
+    pub fn ipv4_range(&self) -> Option<Ipv4Net> {
+        [self.address_prefix()].into_iter().chain(self.address_prefixes()).find_map(ipv4_range::parse)
+    }
+}
+
+#[json_object]
+pub struct Delegation {
+    properties: DelegationProperties,
+}
+
+#[json_object]
+pub struct DelegationProperties {
+    service_name: String,
 }
 
 #[json_object]

@@ -13,15 +13,11 @@ use super::objects::{self, Budget, DaemonSet, Node, Pod};
 use super::profile::{AutoscalerProfile, Expander};
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
+use crate::cluster::addons::{BUDGETS, namespaced};
 use crate::cluster::kubernetes::failed;
 use crate::error::ArmResult;
 use crate::pool::{NodePhase, NodeVm};
 
-const fn namespaced(group: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
-    Gvr { group, version: "v1", resource, kind, namespaced: true }
-}
-
-const BUDGETS: Gvr = namespaced("policy", "poddisruptionbudgets", "PodDisruptionBudget");
 /// The controllers that are known to replace an evicted pod.
 pub const CONTROLLERS: [Gvr; 4] = [
     namespaced("", "replicationcontrollers", "ReplicationController"),

@@ -11,7 +11,7 @@ use super::Cluster;
 use super::kubernetes::NodeDetails;
 use crate::catalogue::{Catalogue, VmSize};
 use crate::error::ArmResult;
-use crate::pool::{DEFAULT_SIZE, NodePhase, NodeVm, PoolRecord};
+use crate::pool::{DEFAULT_SIZE, NodeVm, PoolRecord};
 
 /// Labels with the name of a node's pool in AKS, EKS, GKE and Karpenter.
 const POOL_LABELS: [&str; 5] = [
@@ -27,7 +27,7 @@ const TRANSIENT_TAINTS: [&str; 2] = ["ToBeDeletedByClusterAutoscaler", "Deletion
 /// Most nodes of a pool.
 const MAX_NODES: usize = 1000;
 
-/// A Node, in the part that decides its pool.
+/// A Node, in the part that decides its pool. A fork holds all nodes at once, so they are not parsed as trees.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct FoundNode {
@@ -128,18 +128,7 @@ pub fn simulate(record: &mut PoolRecord) {
 fn vm(node: &FoundNode, record: &PoolRecord, now: u64) -> NodeVm {
     let zone = node.label("topology.kubernetes.io/zone").and_then(|zone| zone.rsplit('-').next());
     let zone = record.pool.availability_zones.iter().find(|known| Some(known.as_str()) == zone);
-    NodeVm {
-        name: node.metadata.name.to_string(),
-        pool: record.pool.name.clone(),
-        zone: zone.cloned().unwrap_or_default(),
-        version: record.target_version.clone(),
-        image: record.target_image.clone(),
-        surge: false,
-        unneeded: false,
-        phase: NodePhase::Running,
-        created: now,
-        network_policy: String::new(),
-    }
+    NodeVm::new(node.metadata.name.to_string(), record, zone.cloned().unwrap_or_default(), now)
 }
 
 /// Pools cannot have such labels and taints. Nodes keep theirs until they are replaced.

@@ -4,12 +4,14 @@ use serde_json::Value;
 
 use super::Region;
 use crate::error::{ArmError, ArmResult};
+use crate::resource::documents::Properties;
+use crate::resource::documents::authorization::ManagementLockProperties;
 
 /// Part of a lock's id between its scope and its name.
 const LOCKS: &str = "/providers/microsoft.authorization/locks/";
 
 fn has_level(lock: &Value, level: &str) -> bool {
-    lock["properties"]["level"].as_str().is_some_and(|found| found.eq_ignore_ascii_case(level))
+    ManagementLockProperties::of_resource(lock).level().eq_ignore_ascii_case(level)
 }
 
 impl Region {

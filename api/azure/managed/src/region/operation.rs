@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::clock::now;
 use crate::error::ArmError;
+use crate::resource::documents::container_service::OperationStatusResult;
 
 /// What an operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,15 +84,13 @@ impl Operation {
     /// The document that clients poll.
     pub fn document(&self, id: &str, path: &str) -> Value {
         let time = |at: u64| kelson_wire::kube::timestamp::format(std::time::UNIX_EPOCH + Duration::from_millis(at));
-        let mut document = json!({
+        let mut document = OperationStatusResult::from(json!({
             "id": path, "name": id, "status": format!("{:?}", self.status), "startTime": time(self.started),
-        });
-        if let Some(ended) = self.ended {
-            document["endTime"] = time(ended).into();
-        }
+        }));
+        document.set_end_time(self.ended.map(time));
         if let Some(error) = &self.error {
-            document["error"] = error.body()["error"].take();
+            *document.error_mut() = error.detail();
         }
-        document
+        document.into()
     }
 }

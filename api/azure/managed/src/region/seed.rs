@@ -93,7 +93,11 @@ impl Region {
         for vm in vms {
             self.put_vm(&cluster, vm).await?;
         }
-        self.change_cluster(key, |record| (record.pools, record.extensions.seed) = (cluster.pools, None)).await
+        let adopted = self.change_cluster(key, |record| {
+            record.pools = cluster.pools;
+            record.extensions.seed = None;
+        });
+        adopted.await
     }
 
     fn without_vm(&self, cluster: &Cluster, nodes: &[FoundNode]) -> Vec<String> {

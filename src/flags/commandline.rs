@@ -1,17 +1,11 @@
 //! Flags as Go's `pflag` package reads them: `--name=value`, `--name value`, `--switch`, `-v2`, and `_` for `-` in a
 //! name.
 
+pub use kelson_common::flags::CommandLineError;
+use kelson_common::flags::Dialect;
+
 use super::table::{Flag, Program};
 use super::values::FlagValues;
-
-/// Why a command line was not taken.
-#[derive(Debug, PartialEq, Eq)]
-pub enum CommandLineError {
-    /// Help was asked for.
-    Help,
-    /// A mistake, in pflag's words.
-    Mistake(String),
-}
 
 /// Reads a command line without the program's name.
 ///
@@ -20,88 +14,16 @@ pub enum CommandLineError {
 pub fn parse(program: impl Into<Program>, arguments: &[String]) -> Result<FlagValues, CommandLineError> {
     let program = program.into();
     let mut values = FlagValues::new(program);
-    let mut others: Vec<&str> = Vec::new();
-    let mut rest = arguments.iter().map(String::as_str);
-    while let Some(argument) = rest.next() {
-        if argument == "--" {
-            others.extend(rest.by_ref());
-        } else if let Some(long) = argument.strip_prefix("--") {
-            read_long(argument, long, &mut rest, &mut values)?;
-        } else if let Some(short) = argument.strip_prefix('-').filter(|short| !short.is_empty()) {
-            read_short(short, &mut rest, &mut values)?;
-        } else {
-            others.push(argument);
-        }
-    }
-    if others.iter().any(|other| !other.is_empty()) {
-        let shown: Vec<_> = others.iter().map(|other| format!("{other:?}")).collect();
+    let find = |name: &str| program.find(name).map(|flag| (flag, flag.kind.is_switch()));
+    let set = |flag: &'static Flag, text: &str| flag.kind.parse(text).map(|value| values.set(flag, value));
+    let operands = Dialect::Pflag.parse(arguments, find, set)?;
+
+    if operands.iter().any(|operand| !operand.is_empty()) {
+        let shown: Vec<_> = operands.iter().map(|operand| format!("{operand:?}")).collect();
         let message = format!("{:?} does not take any arguments, got [{}]", program.command, shown.join(" "));
         return Err(CommandLineError::Mistake(message));
     }
     Ok(values)
-}
-
-fn read_long<'a>(
-    argument: &str,
-    long: &'a str,
-    rest: &mut impl Iterator<Item = &'a str>,
-    values: &mut FlagValues,
-) -> Result<(), CommandLineError> {
-    if long.starts_with(['-', '=']) {
-        return Err(CommandLineError::Mistake(format!("bad flag syntax: {argument}")));
-    }
-    let (name, value) = match long.split_once('=') {
-        Some((name, value)) => (name, Some(value)),
-        None => (long, None),
-    };
-    let Some(flag) = values.program.find(&name.replace('_', "-")) else {
-        return Err(if name == "help" {
-            CommandLineError::Help
-        } else {
-            CommandLineError::Mistake(format!("unknown flag: --{name}"))
-        });
-    };
-    let value = value.or_else(|| flag.kind.implied());
-    let Some(value) = value.or_else(|| rest.next()) else {
-        return Err(CommandLineError::Mistake(format!("flag needs an argument: --{name}")));
-    };
-    set(flag, value, values)
-}
-
-/// Letters behind one dash; the only flags that have one are `-v` and `-h`.
-fn read_short<'a>(
-    short: &'a str,
-    rest: &mut impl Iterator<Item = &'a str>,
-    values: &mut FlagValues,
-) -> Result<(), CommandLineError> {
-    let letter = short.chars().next().unwrap_or_default();
-    let flag = match letter {
-        'h' => return Err(CommandLineError::Help),
-        'v' => values.program.find("v"),
-        _ => None,
-    };
-    let Some(flag) = flag else {
-        return Err(CommandLineError::Mistake(format!("unknown shorthand flag: {letter:?} in -{short}")));
-    };
-    let attached = &short[1..];
-    let value = match attached.strip_prefix('=') {
-        Some(value) => Some(value),
-        None => Some(attached).filter(|attached| !attached.is_empty()).or_else(|| rest.next()),
-    };
-    let Some(value) = value else {
-        return Err(CommandLineError::Mistake(format!("flag needs an argument: {letter:?} in -{short}")));
-    };
-    set(flag, value, values)
-}
-
-fn set(flag: &'static Flag, text: &str, values: &mut FlagValues) -> Result<(), CommandLineError> {
-    let shown = if flag.name == "v" { "-v, --v".to_owned() } else { format!("--{}", flag.name) };
-    let value = flag
-        .kind
-        .parse(text)
-        .map_err(|why| CommandLineError::Mistake(format!("invalid argument {text:?} for {shown:?} flag: {why}")))?;
-    values.set(flag, value);
-    Ok(())
 }
 
 /// Reads a valid command line whose words are separated by blanks.

@@ -12,7 +12,7 @@ pub fn parse(program: Program, flags: &[String], is_owned: impl Fn(&str) -> bool
     let values = match commandline::parse(program, &arguments) {
         Ok(values) => values,
         Err(CommandLineError::Help) => bail!("`{} --help` lists the flags", program.command),
-        Err(CommandLineError::Mistake(why)) => bail!("{why}"),
+        Err(mistake) => bail!("{mistake}"),
     };
     for flag in program.flags().filter(|flag| values.is_set(flag.name)) {
         if is_owned(flag.name) {

@@ -55,7 +55,7 @@ pub fn arguments(program: Program) -> impl Iterator<Item = Arg> {
         let default = flag.default_for(program);
         let default = if default.is_empty() { String::new() } else { format!(" [default: {default}]") };
         let argument = Arg::new(flag.name).long(flag.name).help(format!("{}{default}", flag.help));
-        if flag.kind.implied().is_some() { argument.num_args(0..=1).require_equals(true) } else { argument }
+        if flag.kind.is_switch() { argument.num_args(0..=1).require_equals(true) } else { argument }
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use kelson_common::duration::GoDuration;
-use kelson_common::strconv::{NumberError, parse_bool, parse_int};
+use kelson_common::flags::Dialect::Pflag;
 
 /// What a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +49,9 @@ pub enum FlagValue {
 }
 
 impl FlagKind {
-    /// The value of a flag that stands alone.
-    pub fn implied(self) -> Option<&'static str> {
-        matches!(self, FlagKind::Bool | FlagKind::Version).then_some("true")
+    /// Whether the flag may stand without a value.
+    pub fn is_switch(self) -> bool {
+        matches!(self, FlagKind::Bool | FlagKind::Version)
     }
 
     /// Reads a value.
@@ -60,19 +60,11 @@ impl FlagKind {
     /// Go's text for what is wrong.
     pub fn parse(self, text: &str) -> Result<FlagValue, String> {
         match self {
-            FlagKind::Bool => parse_bool(text)
-                .map(FlagValue::Bool)
-                .ok_or_else(|| format!("strconv.ParseBool: parsing {text:?}: invalid syntax")),
-            FlagKind::Int => integer(text).map(FlagValue::Int),
-            FlagKind::Int32 => match integer(text)? {
-                wide if i32::try_from(wide).is_err() => Err(out_of_range("ParseInt", text)),
-                fitting => Ok(FlagValue::Int(fitting)),
-            },
-            FlagKind::Float => match text.parse::<f64>() {
-                Ok(number) => Ok(FlagValue::Float(number)),
-                Err(_) => Err(format!("strconv.ParseFloat: parsing {text:?}: invalid syntax")),
-            },
-            FlagKind::Duration => GoDuration::parse(text).map(FlagValue::Duration).map_err(|error| error.to_string()),
+            FlagKind::Bool => Pflag.boolean(text).map(FlagValue::Bool),
+            FlagKind::Int => Pflag.signed(text).map(FlagValue::Int),
+            FlagKind::Int32 => Pflag.signed::<i32>(text).map(|number| FlagValue::Int(number.into())),
+            FlagKind::Float => Pflag.float(text).map(FlagValue::Float),
+            FlagKind::Duration => Pflag.duration(text).map(FlagValue::Duration),
             FlagKind::Text | FlagKind::Version => Ok(FlagValue::Text(text.to_owned())),
             FlagKind::Ip if text.is_empty() => Ok(FlagValue::Text(String::new())),
             FlagKind::Ip => match text.trim().parse::<IpAddr>() {
@@ -83,8 +75,7 @@ impl FlagKind {
                 Ok(address) => Ok(FlagValue::Text(address.to_string())),
                 Err(_) => Err("expected IP:PORT, such as 127.0.0.1:6443".into()),
             },
-            FlagKind::List if text.is_empty() => Ok(FlagValue::List(Vec::new())),
-            FlagKind::List => Ok(FlagValue::List(text.split(',').map(str::to_owned).collect())),
+            FlagKind::List => Ok(FlagValue::List(Pflag.list(text))),
             FlagKind::Texts if text.is_empty() => Ok(FlagValue::List(Vec::new())),
             FlagKind::Texts => Ok(FlagValue::List(vec![text.to_owned()])),
             FlagKind::Ports => ports(text).map(|(first, last)| FlagValue::Ports(first, last)),
@@ -96,12 +87,10 @@ impl FlagKind {
             }
             FlagKind::Switches => {
                 let pairs = pairs(text, "bool")?;
-                match pairs.iter().find(|(_, value)| parse_bool(value).is_none()) {
-                    Some((name, value)) => Err(format!(
-                        "invalid value of {name}: {value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax"
-                    )),
-                    None => Ok(FlagValue::Pairs(pairs)),
+                for (name, value) in &pairs {
+                    Pflag.boolean(value).map_err(|why| format!("invalid value of {name}: {value}, err: {why}"))?;
                 }
+                Ok(FlagValue::Pairs(pairs))
             }
         }
     }
@@ -122,17 +111,6 @@ impl FlagValue {
             (_, next) => next,
         }
     }
-}
-
-fn integer(text: &str) -> Result<i64, String> {
-    parse_int(text).map_err(|wrong| match wrong {
-        NumberError::Syntax => format!("strconv.ParseInt: parsing {text:?}: invalid syntax"),
-        NumberError::Range => out_of_range("ParseInt", text),
-    })
-}
-
-fn out_of_range(function: &str, text: &str) -> String {
-    format!("strconv.{function}: parsing {text:?}: value out of range")
 }
 
 /// The first and the last port of a range; `0-0` for an empty text.

@@ -15,12 +15,9 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 pub use embedded::{controllers_config, scheduler_config};
 
-use crate::apiserver::print;
-use crate::flags::commandline::{self, CommandLineError};
+use crate::flags::run::{run_as_upstream, with_flags};
 use crate::flags::table::{FlagEffect, Program};
 use crate::flags::values::FlagValues;
-use crate::flags::{help, log};
-use crate::memory;
 
 /// Runs the controllers; `arguments` are those after the program's name.
 pub fn controller_manager(arguments: &[String]) -> ExitCode {
@@ -33,34 +30,16 @@ pub fn scheduler(arguments: &[String]) -> ExitCode {
 }
 
 fn main(program: Program, arguments: &[String], run: impl AsyncFnOnce(&FlagValues) -> Result<()>) -> ExitCode {
-    let values = match commandline::parse(program, arguments) {
-        Ok(values) => values,
-        Err(CommandLineError::Help) => return print(&help::help(program)),
-        Err(CommandLineError::Mistake(why)) => {
-            eprintln!("Error: {why}");
-            return ExitCode::FAILURE;
-        }
-    };
-    if let Some(text) = help::version(&values.text("version")) {
-        return print(&text);
-    }
-    // Test suites start many processes that hold little.
-    memory::use_small_pages();
-    if let Err(error) = log::install(&values) {
-        eprintln!("Error: {error:#}");
-        return ExitCode::FAILURE;
-    }
-    log::warn_of_flags(&values);
-    let outcome = check(&values).and_then(|()| {
-        let runtime = crate::runtime::for_clients()?;
-        let ended = runtime.block_on(run(&values));
-        // Blocking tasks that still wait for a name server must not delay the end.
-        runtime.shutdown_background();
-        ended
-    });
-    let Err(error) = outcome else { return ExitCode::SUCCESS };
-    tracing::error!(err = format!("{error:#}"), "command failed");
-    ExitCode::FAILURE
+    with_flags(program, arguments, |values| {
+        run_as_upstream(values, || {
+            check(values)?;
+            let runtime = crate::runtime::for_clients()?;
+            let ended = runtime.block_on(run(values));
+            // Blocking tasks that still wait for a name server must not delay the end.
+            runtime.shutdown_background();
+            ended
+        })
+    })
 }
 
 fn check(values: &FlagValues) -> Result<()> {
@@ -79,6 +58,7 @@ fn check(values: &FlagValues) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::flags::{commandline, help};
 
     #[test]
     fn the_documented_tables_are_these_and_all_defaults_can_be_read() {

@@ -8,6 +8,7 @@ pub mod clock;
 pub mod cron;
 pub mod duration;
 pub mod file;
+pub mod flags;
 pub mod json;
 pub mod prometheus;
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Flags as Go's `flag` package reads them: `-name value`, `--name=value`, `--switch`, `--switch=false`.
 
+use kelson_common::flags::{CommandLineError as ParseError, Dialect};
+
 use crate::flags::{self, Flag};
 use crate::value::Value;
 
@@ -20,46 +22,14 @@ pub enum CommandLineError {
 /// Reads a command line without the program's name.
 pub fn parse(arguments: &[String]) -> Result<Given, CommandLineError> {
     let mut given = Given::new();
-    let mut rest = arguments.iter();
-    while let Some(argument) = rest.next() {
-        let Some(bare) = argument.strip_prefix('-').filter(|bare| !bare.is_empty()) else {
-            return Err(CommandLineError::Invalid(format!("{argument:?} is not a valid flag")));
-        };
-        let bare = bare.strip_prefix('-').unwrap_or(bare);
-        if bare.is_empty() {
-            // "--" ends the flags, and etcd takes nothing else.
-            return match rest.next() {
-                None => Ok(given),
-                Some(other) => Err(CommandLineError::Invalid(format!("{other:?} is not a valid flag"))),
-            };
-        }
-        if bare.starts_with('-') || bare.starts_with('=') {
-            return Err(CommandLineError::Usage(format!("bad flag syntax: {argument}")));
-        }
-        let (name, value) = match bare.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (bare, None),
-        };
-        let Some(flag) = flags::find(name) else {
-            let help = name == "help" || name == "h";
-            let unknown = || CommandLineError::Usage(format!("flag provided but not defined: -{name}"));
-            return Err(if help { CommandLineError::Help } else { unknown() });
-        };
-        let read = |text: &str| flag.kind.parse(text);
-        let value = if flag.kind.is_switch() {
-            let text = value.unwrap_or("true");
-            read(text)
-                .map_err(|why| CommandLineError::Usage(format!("invalid boolean value {text:?} for -{name}: {why}")))?
-        } else {
-            let Some(text) = value.or_else(|| rest.next().map(String::as_str)) else {
-                return Err(CommandLineError::Usage(format!("flag needs an argument: -{name}")));
-            };
-            read(text)
-                .map_err(|why| CommandLineError::Usage(format!("invalid value {text:?} for flag -{name}: {why}")))?
-        };
-        given.push((flag, value));
+    let find = |name: &str| flags::find(name).map(|flag| (flag, flag.kind.is_switch()));
+    let set = |flag: &'static Flag, text: &str| flag.kind.parse(text).map(|value| given.push((flag, value)));
+    match Dialect::Standard.parse(arguments, find, set).as_deref() {
+        Ok([]) => Ok(given),
+        Ok([operand, ..]) => Err(CommandLineError::Invalid(format!("{operand:?} is not a valid flag"))),
+        Err(ParseError::Help) => Err(CommandLineError::Help),
+        Err(mistake) => Err(CommandLineError::Usage(mistake.to_string())),
     }
-    Ok(given)
 }
 
 /// The arguments with the values of secret flags taken out, for the log.

@@ -1,7 +1,7 @@
 //! Values of flags, by kind, read as Go's `flag` package and etcd's own kinds read them.
 
 use kelson_common::duration::GoDuration;
-use kelson_common::strconv::{NumberError, parse_bool, parse_int, parse_uint};
+use kelson_common::flags::Dialect::{Pflag, Standard};
 
 use crate::features::Features;
 use crate::url::Url;
@@ -52,15 +52,6 @@ pub enum Value {
     Unchanged,
 }
 
-/// The texts of Go's `flag` package.
-fn plainly(wrong: NumberError) -> String {
-    match wrong {
-        NumberError::Syntax => "parse error",
-        NumberError::Range => "value out of range",
-    }
-    .to_owned()
-}
-
 impl FlagKind {
     /// Whether the flag stands without a value.
     pub fn is_switch(self) -> bool {
@@ -72,19 +63,14 @@ impl FlagKind {
     /// # Errors
     /// The text that etcd puts behind `invalid value "…" for flag -…:`.
     pub fn parse(self, text: &str) -> Result<Value, String> {
-        let list = || text.split(',').map(str::to_owned).collect::<Vec<_>>();
+        let list = || Standard.list(text);
         match self {
-            FlagKind::Bool => parse_bool(text).map(Value::Bool).ok_or_else(|| "parse error".to_owned()),
-            FlagKind::Uint => parse_uint(text).map(Value::Number).map_err(plainly),
-            FlagKind::Int => parse_int(text).map(Value::Signed).map_err(plainly),
-            FlagKind::Uint32 => {
-                let number = parse_uint(text).and_then(|n| u32::try_from(n).map_err(|_| NumberError::Range));
-                number.map(|n| Value::Number(n.into())).map_err(|wrong| {
-                    let what = if wrong == NumberError::Syntax { "invalid syntax" } else { "value out of range" };
-                    format!("strconv.ParseUint: parsing {text:?}: {what}")
-                })
-            }
-            FlagKind::Duration => GoDuration::parse(text).map(Value::Duration).map_err(|_| "parse error".to_owned()),
+            FlagKind::Bool => Standard.boolean(text).map(Value::Bool),
+            FlagKind::Uint => Standard.unsigned(text).map(Value::Number),
+            FlagKind::Int => Standard.signed(text).map(Value::Signed),
+            // etcd defines this kind itself, and passes on the error of `strconv` as pflag does.
+            FlagKind::Uint32 => Pflag.unsigned::<u32>(text).map(|number| Value::Number(number.into())),
+            FlagKind::Duration => Standard.duration(text).map(Value::Duration),
             FlagKind::Text => Ok(Value::Text(text.to_owned())),
             FlagKind::Urls if text.is_empty() => Ok(Value::Unchanged),
             FlagKind::Urls => Url::parse_list(text).map(Value::Urls),

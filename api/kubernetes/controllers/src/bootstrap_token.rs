@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use base64::prelude::BASE64_STANDARD;
+use kelson_common::tls::jws;
+use kelson_objects::core::ConfigMap;
+use kelson_objects::{Map, Object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
@@ -76,15 +79,14 @@ impl BootstrapToken {
 
 /// Returns a detached JSON Web Signature (RFC 7515, appendix F) of a text.
 fn signature(content: &str, id: &str, secret: &str) -> String {
-    let header = BASE64_URL_SAFE_NO_PAD.encode(json!({"alg": "HS256", "kid": id}).to_string());
-    let message = format!("{header}.{}", BASE64_URL_SAFE_NO_PAD.encode(content));
-    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), message.as_bytes());
-    format!("{header}..{}", BASE64_URL_SAFE_NO_PAD.encode(tag))
+    let header = json!({"alg": "HS256", "kid": id}).to_string();
+    let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+    jws::detach(&jws::sign_token_with_secret(&secret, &header, content))
 }
 
 /// Returns the changes of the ConfigMap's data as a merge patch. `None` if its signatures are correct.
 fn plan(data: &Value, tokens: &[Arc<BootstrapToken>], now: Seconds) -> Option<Value> {
-    let content = data["kubeconfig"].as_str()?;
+    let content = Map::<String>::of(data).get("kubeconfig")?;
     let mut patch = json!({});
     for (key, _) in data.as_object()?.iter().filter(|(key, _)| key.starts_with(SIGNATURE_PREFIX)) {
         patch[key] = Value::Null;
@@ -145,11 +147,11 @@ impl BootstrapTokens {
         if self.context.config_maps.get(&cluster_info()).is_none() {
             return Ok(());
         }
-        let map: Value = client.get(&Gvr::CONFIG_MAPS, namespace, name).await?;
+        let map: ConfigMap = client.get(&Gvr::CONFIG_MAPS, namespace, name).await?;
         let mut tokens = self.tokens.all();
         tokens.retain(|token| &*token.metadata.namespace == NAMESPACE);
-        if let Some(data) = plan(&map["data"], &tokens, since_epoch(SystemTime::now())) {
-            let meta: ObjectMeta = serde_json::from_value(map["metadata"].clone())?;
+        if let Some(data) = plan(map.data().json(), &tokens, since_epoch(SystemTime::now())) {
+            let meta: ObjectMeta = serde_json::from_value(map.metadata().json().clone())?;
             let patch = json!({"metadata": {"resourceVersion": meta.resource_version}, "data": data});
             control::patch(client, &Gvr::CONFIG_MAPS, &meta, &patch).await?;
         }

@@ -3,16 +3,17 @@
 //! Users create them. This controller adds the token, the namespace and the certificate authority, and deletes them
 //! with their service account.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use base64::prelude::BASE64_STANDARD;
+use kelson_objects::core::ServiceAccount;
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectKey, ObjectMeta};
-use ring::digest::{SHA256, digest as hash};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -181,15 +182,15 @@ impl ServiceAccountTokens {
     async fn fill(&self, secret: &TokenSecret, account: &ObjectMeta, step: &Step) -> Result<(), Error> {
         let &Step::Fill { token, namespace, authority } = step else { return Ok(()) };
         let meta = &secret.metadata;
-        let mut data = json!({});
+        let mut data = BTreeMap::new();
         if authority {
-            data["ca.crt"] = json!(self.authority);
+            data.insert("ca.crt", self.authority.clone());
         }
         if namespace {
-            data["namespace"] = json!(BASE64_STANDARD.encode(&*meta.namespace));
+            data.insert("namespace", BASE64_STANDARD.encode(&*meta.namespace));
         }
         if let Some(key) = self.key.as_ref().filter(|_| token) {
-            data["token"] = json!(BASE64_STANDARD.encode(sign(key, &claims(meta, account))?));
+            data.insert("token", BASE64_STANDARD.encode(key.sign_token(&claims(meta, account))?));
         }
         let patch = json!({
             "metadata": {
@@ -207,14 +208,15 @@ impl ServiceAccountTokens {
         let ObjectKey { namespace, name } = ObjectKey::parse(secret);
         let known = self.context.service_accounts.get(&join(namespace, account));
         let Some(known) = known.filter(|known| uid.is_empty() || *uid == *known.metadata.uid) else { return Ok(()) };
-        let found: Option<Value> = control::get_live(client, &Gvr::SERVICE_ACCOUNTS, namespace, account).await?;
+        let found: Option<ServiceAccount> =
+            control::get_live(client, &Gvr::SERVICE_ACCOUNTS, namespace, account).await?;
         let found = found.unwrap_or_default();
-        let Some(secrets) = found["secrets"].as_array() else { return Ok(()) };
-        let kept: Vec<&Value> = secrets.iter().filter(|secret| secret["name"] != name).collect();
-        if kept.len() == secrets.len() {
+        let kept: Vec<_> = found.secrets().iter().filter(|secret| secret.name() != name).collect();
+        if kept.len() == found.secrets().len() {
             return Ok(());
         }
-        let metadata = json!({"uid": known.metadata.uid, "resourceVersion": found["metadata"]["resourceVersion"]});
+
+        let metadata = json!({"uid": known.metadata.uid, "resourceVersion": found.metadata().resource_version()});
         let patch = json!({"metadata": metadata, "secrets": kept});
         control::patch(client, &Gvr::SERVICE_ACCOUNTS, &known.metadata, &patch).await
     }
@@ -257,18 +259,10 @@ fn claims(secret: &ObjectMeta, account: &ObjectMeta) -> Value {
     })
 }
 
-/// Returns a signed JSON Web Token (RFC 7519). The key identifier is the hash of the public key, as in Kubernetes.
-fn sign(key: &SigningKey, claims: &Value) -> Result<String, Error> {
-    let identifier = BASE64_URL_SAFE_NO_PAD.encode(hash(&SHA256, &key.public_key_info()));
-    let header = json!({"alg": key.token_algorithm(), "kid": identifier});
-    let encode = |part: &Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
-    let message = format!("{}.{}", encode(&header), encode(claims));
-    let signature = BASE64_URL_SAFE_NO_PAD.encode(key.sign_token(message.as_bytes())?);
-    Ok(format!("{message}.{signature}"))
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+
     use super::*;
 
     fn secret(uid: &str, data: Value) -> TokenSecret {
@@ -297,7 +291,7 @@ mod tests {
     fn tokens_have_three_parts_and_the_claims() {
         let key = SigningKey::from_pem(&rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
         let robot = ObjectMeta { name: "robot".into(), uid: "u".into(), ..ObjectMeta::default() };
-        let token = sign(&key, &claims(&secret("", json!({})).metadata, &robot)).unwrap();
+        let token = key.sign_token(&claims(&secret("", json!({})).metadata, &robot)).unwrap();
         let [header, claims, signature] = <[&str; 3]>::try_from(token.split('.').collect::<Vec<_>>()).unwrap();
         let read = |part: &str| BASE64_URL_SAFE_NO_PAD.decode(part).unwrap();
         let header: Value = serde_json::from_slice(&read(header)).unwrap();

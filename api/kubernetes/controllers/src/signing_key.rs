@@ -1,32 +1,20 @@
 //! Private keys that sign certificates and service account tokens: ECDSA with P-256, and RSA.
 
-use ring::rand::SystemRandom;
-use ring::signature::{
-    ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair, RSA_PKCS1_SHA256,
-    RsaKeyPair,
-};
+use kelson_common::tls::TlsError;
+use kelson_common::tls::jws::{self, JwsPrivateKey, SignatureAlgorithm};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject;
+use serde_json::{Value, json};
 use yasna::DERWriter;
 use yasna::models::ObjectIdentifier;
 
 use crate::error::Error;
 
-const EC_PUBLIC_KEY: &[u64] = &[1, 2, 840, 10045, 2, 1];
-const P256: &[u64] = &[1, 2, 840, 10045, 3, 1, 7];
 const ECDSA_WITH_SHA256: &[u64] = &[1, 2, 840, 10045, 4, 3, 2];
-const RSA_ENCRYPTION: &[u64] = &[1, 2, 840, 113549, 1, 1, 1];
 const SHA256_WITH_RSA: &[u64] = &[1, 2, 840, 113549, 1, 1, 11];
 
 /// Private key. It is never logged.
-pub(crate) enum SigningKey {
-    /// The same key for signatures in certificates (ASN.1) and in tokens (two numbers of fixed length).
-    Ecdsa {
-        asn1: Box<EcdsaKeyPair>,
-        fixed: Box<EcdsaKeyPair>,
-    },
-    Rsa(Box<RsaKeyPair>),
-}
+pub(crate) struct SigningKey(JwsPrivateKey);
 
 impl SigningKey {
     /// Reads a key in PEM format: PKCS#8, PKCS#1 or SEC 1.
@@ -36,59 +24,27 @@ impl SigningKey {
     pub(crate) fn from_pem(pem: &str) -> Result<SigningKey, Error> {
         let invalid = |reason: &str| Error::Invalid(format!("signing key: {reason}"));
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid("no private key in PEM format"))?;
-        let ecdsa = |pkcs8: &[u8]| {
-            let random = SystemRandom::new();
-            let asn1 = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8, &random).ok()?;
-            let fixed = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8, &random).ok()?;
-            Some(SigningKey::Ecdsa { asn1: Box::new(asn1), fixed: Box::new(fixed) })
-        };
-        let read = match &key {
-            PrivateKeyDer::Pkcs8(der) => {
-                let der = der.secret_pkcs8_der();
-                ecdsa(der).or_else(|| RsaKeyPair::from_pkcs8(der).ok().map(|key| SigningKey::Rsa(Box::new(key))))
-            }
-            PrivateKeyDer::Pkcs1(der) => {
-                RsaKeyPair::from_der(der.secret_pkcs1_der()).ok().map(|key| SigningKey::Rsa(Box::new(key)))
-            }
-            PrivateKeyDer::Sec1(der) => ecdsa(&pkcs8_of_sec1(der.secret_sec1_der())),
-            _ => None,
-        };
-        read.ok_or_else(|| invalid("neither ECDSA with P-256 nor RSA with at least 2048 bits"))
+        let read = |name| JwsPrivateKey::for_algorithm(&key, SignatureAlgorithm::named(name)?).ok()?;
+        let key = read("ES256").or_else(|| read("RS256"));
+        key.map(SigningKey).ok_or_else(|| invalid("neither ECDSA with P-256 nor RSA with at least 2048 bits"))
     }
 
     /// Returns the signature of a certificate.
     pub(crate) fn sign_certificate(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        match self {
-            SigningKey::Ecdsa { asn1, .. } => {
-                asn1.sign(&SystemRandom::new(), message).map(|signature| signature.as_ref().to_vec()).map_err(failed)
-            }
-            SigningKey::Rsa(key) => sign_rsa(key, message),
-        }
+        self.0.sign_for_certificate(message).map_err(failed)
     }
 
-    /// Returns the signature of a JSON Web Token.
-    pub(crate) fn sign_token(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        match self {
-            SigningKey::Ecdsa { fixed, .. } => {
-                fixed.sign(&SystemRandom::new(), message).map(|signature| signature.as_ref().to_vec()).map_err(failed)
-            }
-            SigningKey::Rsa(key) => sign_rsa(key, message),
-        }
-    }
-
-    /// Returns the algorithm of [`SigningKey::sign_token`].
-    pub(crate) fn token_algorithm(&self) -> &'static str {
-        match self {
-            SigningKey::Ecdsa { .. } => "ES256",
-            SigningKey::Rsa(_) => "RS256",
-        }
+    /// Returns a signed JSON Web Token (RFC 7519). The key identifier is the hash of the public key, as in Kubernetes.
+    pub(crate) fn sign_token(&self, claims: &Value) -> Result<String, Error> {
+        let header = json!({"alg": self.0.public().algorithm(), "kid": self.0.public().fingerprint()});
+        jws::sign_token(&self.0, &header.to_string(), &claims.to_string()).map_err(failed)
     }
 
     /// Writes the algorithm of [`SigningKey::sign_certificate`].
     pub(crate) fn write_certificate_algorithm(&self, writer: DERWriter<'_>) {
-        writer.write_sequence(|writer| match self {
-            SigningKey::Ecdsa { .. } => writer.next().write_oid(&oid(ECDSA_WITH_SHA256)),
-            SigningKey::Rsa(_) => {
+        writer.write_sequence(|writer| match self.0.public().algorithm() {
+            "ES256" => writer.next().write_oid(&oid(ECDSA_WITH_SHA256)),
+            _ => {
                 writer.next().write_oid(&oid(SHA256_WITH_RSA));
                 writer.next().write_null();
             }
@@ -97,22 +53,7 @@ impl SigningKey {
 
     /// Returns the public key as `SubjectPublicKeyInfo`.
     pub(crate) fn public_key_info(&self) -> Vec<u8> {
-        let (algorithm, key) = match self {
-            SigningKey::Ecdsa { asn1, .. } => (EC_PUBLIC_KEY, asn1.public_key().as_ref()),
-            SigningKey::Rsa(key) => (RSA_ENCRYPTION, key.public_key().as_ref()),
-        };
-        yasna::construct_der(|writer| {
-            writer.write_sequence(|writer| {
-                writer.next().write_sequence(|writer| {
-                    writer.next().write_oid(&oid(algorithm));
-                    match self {
-                        SigningKey::Ecdsa { .. } => writer.next().write_oid(&oid(P256)),
-                        SigningKey::Rsa(_) => writer.next().write_null(),
-                    }
-                });
-                writer.next().write_bitvec_bytes(key, key.len() * 8);
-            });
-        })
+        self.0.public().der().to_vec()
     }
 }
 
@@ -120,28 +61,8 @@ pub(crate) fn oid(numbers: &[u64]) -> ObjectIdentifier {
     ObjectIdentifier::from_slice(numbers)
 }
 
-fn failed<E>(_: E) -> Error {
+fn failed(_: TlsError) -> Error {
     Error::Invalid("signing failed: the system has no random numbers".into())
-}
-
-fn sign_rsa(key: &RsaKeyPair, message: &[u8]) -> Result<Vec<u8>, Error> {
-    let mut signature = vec![0; key.public().modulus_len()];
-    key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signature).map_err(failed)?;
-    Ok(signature)
-}
-
-/// Wraps an `ECPrivateKey` (RFC 5915) with P-256 into PKCS#8 (RFC 5958).
-fn pkcs8_of_sec1(key: &[u8]) -> Vec<u8> {
-    yasna::construct_der(|writer| {
-        writer.write_sequence(|writer| {
-            writer.next().write_u8(0);
-            writer.next().write_sequence(|writer| {
-                writer.next().write_oid(&oid(EC_PUBLIC_KEY));
-                writer.next().write_oid(&oid(P256));
-            });
-            writer.next().write_bytes(key);
-        });
-    })
 }
 
 #[cfg(test)]
@@ -159,9 +80,11 @@ mod tests {
         let public = generated.public_key_raw();
         let signature = key.sign_certificate(b"text").unwrap();
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, public).verify(b"text", &signature).unwrap();
-        let signature = key.sign_token(b"text").unwrap();
-        UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, public).verify(b"text", &signature).unwrap();
-        assert_eq!(key.token_algorithm(), "ES256");
+        let token = key.sign_token(&json!({})).unwrap();
+        let (signed, signature) = token.rsplit_once('.').unwrap();
+        let signature = jws::Base64Rules::Canonical.decode(signature).unwrap();
+        UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, public).verify(signed.as_bytes(), &signature).unwrap();
+        assert_eq!(key.0.public().algorithm(), "ES256");
     }
 
     #[test]

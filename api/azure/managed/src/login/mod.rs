@@ -219,18 +219,18 @@ impl Login {
         let token = token.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let claims = token::verify_access(&self.key, token.ok_or("is no bearer token")?.1.trim(), now)?;
         // The webhooks and logs of a cluster may see its tokens, so these open nothing else.
-        if claims["aud"] == CLUSTER_AUDIENCE {
+        if claims.aud() == CLUSTER_AUDIENCE {
             return Err("has a token for clusters");
         }
         let owners = [self.identity.principal_object(), self.identity.user_object()];
-        let object = claims["oid"].as_str().unwrap_or(&owners[0]).to_owned();
+        let object = claims.oid().unwrap_or(&owners[0]).to_owned();
         Ok(Caller { is_owner: owners.contains(&object), object })
     }
 
     /// The object id in a token for clusters.
     pub(crate) fn authenticate_for_cluster(&self, token: &str, now: u64) -> Option<String> {
         let claims = token::verify_access(&self.key, token, now).ok()?;
-        claims["oid"].as_str().filter(|_| claims["aud"] == CLUSTER_AUDIENCE).map(String::from)
+        claims.oid().filter(|_| claims.aud() == CLUSTER_AUDIENCE).map(String::from)
     }
 
     /// A token of a managed identity whose federated credential was checked.
@@ -271,39 +271,43 @@ impl Login {
         };
         let audience =
             if scope.contains(CLUSTER_AUDIENCE) { CLUSTER_AUDIENCE.into() } else { format!("{}/", self.url) };
-        let claims = |more: Value| {
-            let mut claims = json!({
-                "oid": object, "sub": object, "tid": id, "iss": format!("{}/{tenant}", self.url), "iat": now,
-                "nbf": now, "exp": now + ACCESS_LIFE,
-            });
-            if is_user {
-                claims["name"] = "Administrator".into();
-                ["preferred_username", "upn", "unique_name"]
-                    .iter()
-                    .for_each(|name| claims[*name] = user.as_str().into());
-            }
-            more.as_object().into_iter().flatten().for_each(|(name, value)| claims[name] = value.clone());
-            claims
-        };
-        let mut access = claims(json!({"aud": audience, "appid": client, "idtyp": "app", "ver": "1.0"}));
+
+        let mut claims = json!({
+            "oid": object, "sub": object, "tid": id, "iss": format!("{}/{tenant}", self.url), "iat": now, "nbf": now,
+            "exp": now + ACCESS_LIFE,
+        });
+        let mut access = json!({"aud": audience, "appid": client, "idtyp": "app", "ver": "1.0"});
         if is_user {
-            access["idtyp"] = "user".into();
-            access["scp"] = "openid profile user_impersonation".into();
+            let names = json!({"name": "Administrator", "preferred_username": user, "upn": user, "unique_name": user});
+            claims = merged(claims, names);
+            access = merged(access, json!({"idtyp": "user", "scp": "openid profile user_impersonation"}));
         }
+
         let mut answer = json!({
             "token_type": "Bearer",
             "expires_in": ACCESS_LIFE,
             "ext_expires_in": ACCESS_LIFE,
-            "access_token": token::access(&self.key, &access),
+            "access_token": token::access(&self.key, &merged(claims.clone(), access)),
         });
         if is_user {
-            answer["scope"] = scope.into();
-            answer["refresh_token"] = token::sign(&self.key, Kind::Refresh, now + REFRESH_LIFE).into();
-            answer["id_token"] = token::id(&self.key, &claims(json!({"aud": client}))).into();
-            answer["client_info"] = URL_SAFE_NO_PAD.encode(json!({"uid": object, "utid": id}).to_string()).into();
+            let session = json!({
+                "scope": scope,
+                "refresh_token": token::sign(&self.key, Kind::Refresh, now + REFRESH_LIFE),
+                "id_token": token::id(&self.key, &merged(claims, json!({"aud": client}))),
+                "client_info": URL_SAFE_NO_PAD.encode(json!({"uid": object, "utid": id}).to_string()),
+            });
+            answer = merged(answer, session);
         }
         (200, answer)
     }
+}
+
+/// An object with the members of both. Those of `more` win.
+fn merged(mut object: Value, more: Value) -> Value {
+    if let (Some(members), Value::Object(more)) = (object.as_object_mut(), more) {
+        members.extend(more);
+    }
+    object
 }
 
 #[cfg(test)]

@@ -1,9 +1,19 @@
 //! Signed tokens: they need no memory, and are valid after a restart.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kelson_common::tls::jws::{Base64Rules, CompactToken, encode_part, sign_token_with_secret};
+use kelson_objects::json_object;
 use ring::hmac;
 use serde_json::Value;
+
+/// The claims of an access token that the region reads.
+#[json_object]
+pub struct Claims {
+    aud: String,
+    /// Object id of the principal.
+    oid: Option<String>,
+    /// In seconds since 1970.
+    exp: u64,
+}
 
 /// What a token is good for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +23,7 @@ pub enum Kind {
 }
 
 fn signature(key: &hmac::Key, kind: Kind, expires: &str) -> String {
-    URL_SAFE_NO_PAD.encode(hmac::sign(key, format!("{kind:?}.{expires}").as_bytes()))
+    encode_part(hmac::sign(key, format!("{kind:?}.{expires}").as_bytes()).as_ref())
 }
 
 /// Header of an access token. It differs from that of an ID token, which has the same key and opens nothing.
@@ -31,7 +41,7 @@ pub fn sign(key: &hmac::Key, kind: Kind, expires: u64) -> String {
 /// What is wrong with it.
 pub fn verify(key: &hmac::Key, kind: Kind, token: &str, now: u64) -> Result<(), &'static str> {
     let (expires, signature) = token.split_once('.').ok_or("is malformed")?;
-    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "is malformed")?;
+    let signature = Base64Rules::Canonical.decode(signature).map_err(|_| "is malformed")?;
     let signed = format!("{kind:?}.{expires}");
     hmac::verify(key, signed.as_bytes(), &signature).map_err(|_| "is not from this region")?;
     if expires.parse::<u64>().is_ok_and(|expires| now < expires) { Ok(()) } else { Err("has expired") }
@@ -41,33 +51,27 @@ pub fn verify(key: &hmac::Key, kind: Kind, token: &str, now: u64) -> Result<(), 
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn verify_access(key: &hmac::Key, token: &str, now: u64) -> Result<Value, &'static str> {
-    let Some((signed, signature)) = token.rsplit_once('.').filter(|(signed, _)| signed.contains('.')) else {
-        return verify(key, Kind::Access, token, now).map(|()| Value::Null);
+pub fn verify_access(key: &hmac::Key, token: &str, now: u64) -> Result<Claims, &'static str> {
+    let Some(token) = CompactToken::parse(token, Base64Rules::Canonical) else {
+        return verify(key, Kind::Access, token, now).map(|()| Claims::default());
     };
-    let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "is malformed")?;
-    hmac::verify(key, signed.as_bytes(), &signature).map_err(|_| "is not from this region")?;
-    let (header, claims) = signed.split_once('.').ok_or("is malformed")?;
-    if header != URL_SAFE_NO_PAD.encode(ACCESS_HEADER) {
+    if !token.is_signed_with_secret(key) {
+        return Err("is not from this region");
+    }
+    if !token.has_header(ACCESS_HEADER) {
         return Err("is no access token");
     }
-    let claims = URL_SAFE_NO_PAD.decode(claims).map_err(|_| "is malformed")?;
-    let claims: Value = serde_json::from_slice(&claims).map_err(|_| "is malformed")?;
-    if claims["exp"].as_u64().is_some_and(|expires| now < expires) { Ok(claims) } else { Err("has expired") }
-}
 
-fn jwt(key: &hmac::Key, header: &str, claims: &Value) -> String {
-    let signed = format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims.to_string()));
-    let signature = URL_SAFE_NO_PAD.encode(hmac::sign(key, signed.as_bytes()));
-    format!("{signed}.{signature}")
+    let claims: Claims = token.claims().ok_or("is malformed")?;
+    if now < claims.exp() { Ok(claims) } else { Err("has expired") }
 }
 
 /// An ID token with these claims.
 pub fn id(key: &hmac::Key, claims: &Value) -> String {
-    jwt(key, ID_HEADER, claims)
+    sign_token_with_secret(key, ID_HEADER, &claims.to_string())
 }
 
 /// An access token with these claims, `exp` among them. Some clients read their own identity from it.
 pub fn access(key: &hmac::Key, claims: &Value) -> String {
-    jwt(key, ACCESS_HEADER, claims)
+    sign_token_with_secret(key, ACCESS_HEADER, &claims.to_string())
 }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use kelson_objects::Object;
 use kelson_schema::cel::types::Type;
 use kelson_schema::validate::format::dns_subdomain;
 use kelson_schema::validate::{Errors, Path};
 use serde_json::{Map, Value, json};
 
 use super::config::{ClaimSource, ExtraMapping, JwtSpec};
+use super::jwt::IdClaims;
 use super::user::UserInfo;
 use crate::expression::{ConfigExpression, Variable, record};
 
@@ -162,7 +164,8 @@ impl ClaimMapper {
             Source::Expression(expression) => values(expression, &claims, "group")?,
         };
         user.uid = self.uid.text(&claims, "uid")?;
-        if let Some(id) = claims["jti"].as_str().filter(|id| !id.is_empty()) {
+        let id = IdClaims::of(&claims).jti();
+        if !id.is_empty() {
             user.extra.insert(CREDENTIAL_ID.into(), vec![format!("JTI={id}")]);
         }
         for (key, expression) in &self.extra {

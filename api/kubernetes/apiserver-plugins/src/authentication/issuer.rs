@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kelson_objects::Object;
 use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::claims::ClaimMapper;
 use super::config::IssuerSpec;
-use super::jwt::Jwt;
+use super::jwt::{IdClaims, Jwt};
 use super::provider::Provider;
 use super::user::UserInfo;
 use crate::metrics::Metric;
@@ -57,9 +58,9 @@ impl Issuer {
 
     async fn check(&self, token: Jwt<'_>) -> Result<(UserInfo, Duration), String> {
         let left = self.provider.verify(&token).await.map_err(|why| format!("verify token: oidc: {why}"))?;
-        let mut claims = token.claims;
+        let mut claims = Value::from(token.claims);
         if let Some(name) = self.mapper.groups_claim().filter(|name| claims.get(name).is_none()) {
-            let found = self.distributed_claim(&claims, name).await;
+            let found = self.distributed_claim(IdClaims::of(&claims), name).await;
             if let Some(groups) = found.map_err(|why| format!("could not expand distributed claims: {why}"))? {
                 claims[name] = groups;
             }
@@ -68,12 +69,16 @@ impl Issuer {
     }
 
     /// A claim that a verified token leaves to another server, which answers with a token of its own.
-    async fn distributed_claim(&self, claims: &Value, name: &str) -> Result<Option<Value>, String> {
-        let Some(source) = claims["_claim_names"][name].as_str() else { return Ok(None) };
+    async fn distributed_claim(&self, claims: &IdClaims, name: &str) -> Result<Option<Value>, String> {
+        let Some(source) = claims.claim_names().get(name) else { return Ok(None) };
         let missing = || format!("id token _claim_names contained a source {source} missing in _claims_sources");
-        let source = claims["_claim_sources"].get(source).ok_or_else(missing)?;
-        let Some(url) = source["endpoint"].as_str().filter(|url| !url.is_empty()) else { return Ok(None) };
-        let answer = self.provider.get(url, source["access_token"].as_str().unwrap_or_default()).await?;
+        let source = claims.claim_sources().get(source).ok_or_else(missing)?;
+        let url = source.endpoint();
+        if url.is_empty() {
+            return Ok(None);
+        }
+
+        let answer = self.provider.get(url, source.access_token()).await?;
         let token = std::str::from_utf8(&answer).ok().and_then(|text| Jwt::parse(text.trim()));
         let token = token.ok_or_else(|| format!("the answer of {url} is no token"))?;
         let provider = self.claim_issuer(token.issuer());
@@ -81,7 +86,7 @@ impl Issuer {
         let _ = provider.renew_keys().await;
         provider.verify(&token).await.map_err(|why| format!("verify distributed claim token: {why}"))?;
         let absent = || format!("jwt returned by distributed claim endpoint {url:?} did not contain claim: {name}");
-        token.claims.get(name).cloned().map(Some).ok_or_else(absent)
+        token.claims.json().get(name).cloned().map(Some).ok_or_else(absent)
     }
 
     fn claim_issuer(&self, url: &str) -> Arc<Provider> {

@@ -177,6 +177,6 @@ impl Reload for JwtAuthenticator {
 /// Checks that any text is read as a token and as a key set, or is refused. For fuzzing.
 #[doc(hidden)]
 pub fn check_input(token: &str, keys: &[u8]) {
-    let keys = jwt::Jwk::parse_set(keys).unwrap_or_default();
+    let keys = jwt::parse_key_set(keys).unwrap_or_default();
     let _ = Jwt::parse(token).map(|token| token.is_signed_by(&keys));
 }

@@ -6,13 +6,15 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
+use kelson_common::tls::jws::WebKey;
+use kelson_objects::json_object;
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::claims::strings;
 use super::config::IssuerSpec;
-use super::jwt::{Jwk, Jwt};
+use super::jwt::{Jwt, parse_key_set};
 use crate::metrics::{Metric, Registry, hash_label, unix_seconds};
 use crate::webhook::{DEFAULT_TIMEOUT, Endpoint, HttpClient};
 
@@ -35,6 +37,13 @@ static KEY_SET: Metric = Metric::gauge(
     "Hash of the keys of an issuer.",
 );
 
+#[json_object]
+struct DiscoveryDocument {
+    issuer: Value,
+    #[json("jwks_uri")]
+    jwks_uri: Option<String>,
+}
+
 /// What all providers of a server share.
 pub(super) struct Environment {
     pub http: Arc<dyn HttpClient>,
@@ -49,7 +58,7 @@ pub(super) struct Provider {
     pub hash: String,
     pub environment: Arc<Environment>,
     /// With the time until which they are used without a new request.
-    keys: ArcSwapOption<(Vec<Jwk>, Instant)>,
+    keys: ArcSwapOption<(Vec<WebKey>, Instant)>,
     /// Held during a request, so that there is one at a time.
     fetch: Mutex<FetchState>,
 }
@@ -113,15 +122,15 @@ impl Provider {
         if url.is_empty() {
             url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         }
-        let document = serde_json::from_slice::<Value>(&self.get(&url, "").await?);
+        let document = serde_json::from_slice::<DiscoveryDocument>(&self.get(&url, "").await?);
         let document = document.map_err(|error| format!("failed to decode provider discovery object: {error}"))?;
-        if document["issuer"] != **issuer {
-            let found = &document["issuer"];
+        let found = document.issuer();
+        if found != issuer {
             return Err(format!(
                 "issuer did not match the issuer returned by provider, expected {issuer:?} got {found}"
             ));
         }
-        let url = document["jwks_uri"].as_str().ok_or("provider did not return JWKS URL")?;
+        let url = document.jwks_uri().ok_or("provider did not return JWKS URL")?;
         Ok(state.keys_url.insert(url.into()).clone())
     }
 
@@ -148,7 +157,7 @@ impl Provider {
     async fn fetch_keys(&self, url: &str) -> Result<(), String> {
         let registry = &self.environment.registry;
         let outcome = self.get(url, "").await.and_then(|text| {
-            let keys = Jwk::parse_set(&text).ok_or("failed to decode keys")?;
+            let keys = parse_key_set(&text).ok_or("failed to decode keys")?;
             self.keys.store(Some(Arc::new((keys, Instant::now() + MAX_KEY_AGE))));
             registry.remove(&KEY_SET, &self.hash);
             registry.set(&KEY_SET, &[registry.server_hash(), &hash_label(&text), &self.hash], 1.0);
@@ -173,14 +182,15 @@ impl Provider {
             return Err(format!("id token signed with unsupported algorithm, expected {allowed:?} got {algorithm:?}"));
         }
         let wanted = &self.spec.audiences;
-        let audiences = strings(token.claims["aud"].clone()).unwrap_or_default();
+        let audiences = strings(token.claims.aud().clone()).unwrap_or_default();
         if !audiences.iter().any(|audience| wanted.contains(audience)) {
             return Err(format!("expected audience in {wanted:?} got {audiences:?}"));
         }
-        let time = |name: &str| token.claims[name].as_f64().or_else(|| token.claims[name].as_str()?.parse().ok());
-        let left = time("exp").and_then(|end| Duration::try_from_secs_f64(end - unix_seconds()).ok());
+        let time = |claim: &Value| claim.as_f64().or_else(|| claim.as_str()?.parse().ok());
+        let left = time(token.claims.exp()).and_then(|end| Duration::try_from_secs_f64(end - unix_seconds()).ok());
         let left = left.ok_or("token is expired")?;
-        if !token.claims["nbf"].is_null() && !time("nbf").is_some_and(|start| start <= unix_seconds() + CLOCK_SKEW) {
+        let not_before = token.claims.nbf();
+        if !not_before.is_null() && !time(not_before).is_some_and(|start| start <= unix_seconds() + CLOCK_SKEW) {
             return Err("the current time is before the nbf (not before) time".into());
         }
         let is_signed = || self.keys.load().as_ref().is_some_and(|keys| token.is_signed_by(&keys.0));

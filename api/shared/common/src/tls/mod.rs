@@ -5,7 +5,7 @@ mod algorithms;
 mod client;
 mod error;
 mod handshake_error;
-mod jws;
+pub mod jws;
 mod local_certificate;
 mod log_limiter;
 mod pem;

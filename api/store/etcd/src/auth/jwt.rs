@@ -3,59 +3,22 @@
 //! The store does not keep them. A token becomes invalid with every change of users and roles; the client then
 //! authenticates again.
 
-use std::sync::Arc;
+use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kelson_common::tls::jws::{self, Base64Rules, CompactToken, JwsPrivateKey, JwsPublicKey, SignatureAlgorithm};
 use ring::hmac;
-use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
-use rustls::SignatureScheme as Scheme;
-use rustls::sign::SigningKey;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use serde_json::{Value, json};
-
-use super::keys;
-
-/// Signing method.
-enum Method {
-    Pair {
-        scheme: Scheme,
-        verify: &'static dyn VerificationAlgorithm,
-        /// Bytes of each of the two integers in an ECDSA signature.
-        half: Option<usize>,
-    },
-    Hmac(hmac::Algorithm),
-}
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
 const METHODS: &str = "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384, HS512";
 
-fn method(name: &str) -> Option<(&'static str, Method)> {
-    let pair = |scheme, verify, half| Method::Pair { scheme, verify, half };
-    Some(match name {
-        "RS256" => ("RS256", pair(Scheme::RSA_PKCS1_SHA256, &signature::RSA_PKCS1_2048_8192_SHA256, None)),
-        "RS384" => ("RS384", pair(Scheme::RSA_PKCS1_SHA384, &signature::RSA_PKCS1_2048_8192_SHA384, None)),
-        "RS512" => ("RS512", pair(Scheme::RSA_PKCS1_SHA512, &signature::RSA_PKCS1_2048_8192_SHA512, None)),
-        "PS256" => ("PS256", pair(Scheme::RSA_PSS_SHA256, &signature::RSA_PSS_2048_8192_SHA256, None)),
-        "PS384" => ("PS384", pair(Scheme::RSA_PSS_SHA384, &signature::RSA_PSS_2048_8192_SHA384, None)),
-        "PS512" => ("PS512", pair(Scheme::RSA_PSS_SHA512, &signature::RSA_PSS_2048_8192_SHA512, None)),
-        "ES256" => ("ES256", pair(Scheme::ECDSA_NISTP256_SHA256, &signature::ECDSA_P256_SHA256_FIXED, Some(32))),
-        "ES384" => ("ES384", pair(Scheme::ECDSA_NISTP384_SHA384, &signature::ECDSA_P384_SHA384_FIXED, Some(48))),
-        "EdDSA" => ("EdDSA", pair(Scheme::ED25519, &signature::ED25519, None)),
-        "HS256" => ("HS256", Method::Hmac(hmac::HMAC_SHA256)),
-        "HS384" => ("HS384", Method::Hmac(hmac::HMAC_SHA384)),
-        "HS512" => ("HS512", Method::Hmac(hmac::HMAC_SHA512)),
-        _ => return None,
-    })
-}
-
 enum Key {
-    Pair {
-        scheme: Scheme,
-        half: Option<usize>,
-        /// Signs tokens; `None` only verifies them.
-        private: Option<Arc<dyn SigningKey>>,
-        public: UnparsedPublicKey<Vec<u8>>,
-    },
+    Private(JwsPrivateKey),
+    /// Only verifies tokens.
+    Public(JwsPublicKey),
     Hmac(hmac::Key),
 }
 
@@ -84,66 +47,63 @@ impl Jwt {
         private: Option<&[u8]>,
         ttl: Duration,
     ) -> Result<Self, String> {
-        let (name, method) = method(name).ok_or_else(|| format!("sign-method {name:?} is not one of {METHODS}"))?;
-        let given = |pem: &Option<&[u8]>| pem.is_some_and(|pem| !pem.is_empty());
-        let public = public.filter(|_| given(&public));
-        let private = private.filter(|_| given(&private));
-        let key = match method {
-            Method::Hmac(algorithm) => Key::Hmac(hmac::Key::new(algorithm, private.ok_or("missing key data")?)),
-            Method::Pair { scheme, verify, half } => {
-                let private = private.map(|pem| keys::private(pem, scheme)).transpose()?;
-                let of_private = private.as_deref().map(keys::public_half).transpose()?;
-                let given = public.map(|pem| keys::public(pem, scheme)).transpose()?;
-                let public = match (of_private, given) {
-                    (None, None) => return Err("missing key data".into()),
-                    (Some(one), Some(other)) if one != other => {
-                        return Err("public and private keys don't match".into());
-                    }
-                    (Some(key), _) | (None, Some(key)) => key,
-                };
-                Key::Pair { scheme, half, private, public: UnparsedPublicKey::new(verify, public) }
+        let method = METHODS.split(", ").find(|method| *method == name);
+        let unknown = || format!("sign-method {name:?} is not one of {METHODS}");
+        let method = method.ok_or_else(unknown)?;
+        let public = public.filter(|pem| !pem.is_empty());
+        let private = private.filter(|pem| !pem.is_empty());
+
+        if let Some(algorithm) = jws::hmac_algorithm(method) {
+            let secret = hmac::Key::new(algorithm, private.ok_or("missing key data")?);
+            return Ok(Self { method, key: Key::Hmac(secret), ttl });
+        }
+
+        let algorithm = SignatureAlgorithm::named(method).ok_or_else(unknown)?;
+        let private = private.map(|pem| private_key(pem, algorithm)).transpose();
+        let private = private.map_err(|why| format!("private key: {why}"))?;
+        let public = public.map(|pem| public_key(pem, algorithm)).transpose();
+        let public = public.map_err(|why| format!("public key: {why}"))?;
+        let key = match (private, public) {
+            (None, None) => return Err("missing key data".into()),
+            (Some(private), Some(public)) if private.public().der() != public.der() => {
+                return Err("public and private keys don't match".into());
             }
+            (Some(private), _) => Key::Private(private),
+            (None, Some(public)) => Key::Public(public),
         };
-        Ok(Self { method: name, key, ttl })
+        Ok(Self { method, key, ttl })
     }
 
     /// Creates a token for a user at a revision of the auth state.
     pub(super) fn sign(&self, user: &str, revision: u64, now: SystemTime) -> Result<String, String> {
-        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let expiry = seconds(now.checked_add(self.ttl).unwrap_or(now));
-        let head = part(&json!({"alg": self.method, "typ": "JWT"}));
-        let claims = part(&json!({"username": user, "revision": revision, "exp": expiry}));
-        let signed = format!("{head}.{claims}");
-        let signature = match &self.key {
-            Key::Hmac(key) => hmac::sign(key, signed.as_bytes()).as_ref().to_vec(),
-            Key::Pair { scheme, half, private, .. } => {
-                let private = private.as_ref().ok_or(VERIFY_ONLY)?;
-                let signer = private.choose_scheme(&[*scheme]).ok_or("the key does not fit the method")?;
-                let signature = signer.sign(signed.as_bytes()).map_err(|error| error.to_string())?;
-                match half {
-                    Some(half) => keys::fixed(&signature, *half).ok_or("the signature is malformed")?,
-                    None => signature,
-                }
-            }
-        };
-        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+        let header = json!({"alg": self.method, "typ": "JWT"}).to_string();
+        let claims = json!({"username": user, "revision": revision, "exp": expiry}).to_string();
+        match &self.key {
+            Key::Private(key) => jws::sign_token(key, &header, &claims).map_err(|error| error.to_string()),
+            Key::Public(_) => Err(VERIFY_ONLY.into()),
+            Key::Hmac(secret) => Ok(jws::sign_token_with_secret(secret, &header, &claims)),
+        }
     }
 
     /// Returns user and auth revision of a token that is valid at `now`.
     pub(super) fn verify(&self, token: &str, now: SystemTime) -> Option<(String, u64)> {
-        let (signed, signature) = token.rsplit_once('.')?;
-        let (head, claims) = signed.split_once('.').filter(|(_, claims)| !claims.contains('.'))?;
-        let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
-        let head: Value = parse(head)?;
+        let token = CompactToken::parse(token, Base64Rules::Canonical)?;
         // The token must not choose the method that verifies it.
-        if head.get("alg")?.as_str()? != self.method {
+        if token.header::<Value>()?.get("alg")? != self.method {
             return None;
         }
-        match &self.key {
-            Key::Hmac(key) => hmac::verify(key, signed.as_bytes(), &signature).ok()?,
-            Key::Pair { public, .. } => public.verify(signed.as_bytes(), &signature).ok()?,
+
+        let is_signed = match &self.key {
+            Key::Private(key) => token.is_signed_by(key.public()),
+            Key::Public(key) => token.is_signed_by(key),
+            Key::Hmac(secret) => token.is_signed_with_secret(secret),
+        };
+        if !is_signed {
+            return None;
         }
-        let claims: Value = parse(claims)?;
+
+        let claims: Value = token.claims()?;
         let now = seconds(now) as f64;
         // A missing time and 0 set no limit, as in etcd's JWT library.
         let time = |name: &str| match claims.get(name) {
@@ -158,8 +118,22 @@ impl Jwt {
     }
 }
 
-fn parse(part: &str) -> Option<Value> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
+/// Reads a private key: PKCS#8, PKCS#1 (RSA) or SEC1 (EC).
+fn private_key(pem: &[u8], algorithm: &'static SignatureAlgorithm) -> Result<JwsPrivateKey, Box<dyn Error>> {
+    let key = JwsPrivateKey::for_algorithm(&PrivateKeyDer::from_pem_slice(pem)?, algorithm)?;
+    Ok(key.ok_or("it is not of the kind that the method signs with")?)
+}
+
+/// Reads a public key, or the key of a certificate. A key of another kind is refused: it could never verify a token.
+fn public_key(pem: &[u8], algorithm: &'static SignatureAlgorithm) -> Result<JwsPublicKey, Box<dyn Error>> {
+    let der = match SubjectPublicKeyInfoDer::from_pem_slice(pem) {
+        Ok(der) => SubjectPublicKeyInfo::from_der(&der)?.1.raw.to_vec(),
+        Err(no_key) => {
+            let certificate = CertificateDer::from_pem_slice(pem).map_err(|_| no_key)?;
+            X509Certificate::from_der(&certificate)?.1.public_key().raw.to_vec()
+        }
+    };
+    Ok(JwsPublicKey::for_algorithm(&der, algorithm).ok_or("it is not of the kind that the method verifies with")?)
 }
 
 fn seconds(time: SystemTime) -> u64 {
@@ -168,6 +142,9 @@ fn seconds(time: SystemTime) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
     use super::*;
 
     const TTL: Duration = Duration::from_secs(300);
@@ -299,15 +276,5 @@ mod tests {
         let token = jwt.sign("alice", 1, at(0)).unwrap();
         let checks = Jwt::new("ES256", Some(certificate.pem().as_bytes()), None, TTL).unwrap();
         assert!(checks.verify(&token, at(0)).is_some());
-    }
-
-    #[test]
-    fn short_numbers_of_a_signature_are_filled_up() {
-        let der = [0x30, 7, 2, 1, 5, 2, 2, 0, 0xff];
-        assert_eq!(keys::fixed(&der, 4), Some(vec![0, 0, 0, 5, 0, 0, 0, 0xff]));
-        for wrong in [&der[..8], &[0x30, 0], &[0x31, 7, 2, 1, 5, 2, 2, 0, 0xff], &[0x30, 6, 2, 1, 5, 2, 1], &[]] {
-            assert_eq!(keys::fixed(wrong, 4), None);
-        }
-        assert_eq!(keys::fixed(&[0x30, 9, 2, 5, 1, 2, 3, 4, 5, 2, 0], 4), None, "too long");
     }
 }

@@ -6,7 +6,6 @@
 mod authenticator;
 mod caller;
 mod jwt;
-mod keys;
 mod options;
 mod password;
 mod service;

@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kelson_common::tls::JwsPublicKey;
+use kelson_common::tls::jws::{Base64Rules, JwsPublicKey, encode_part};
+use kelson_wire::grpc;
 use prost::Message;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::grpc;
 use crate::metrics::{Metric, REQUEST_BUCKETS, Registry};
 
 /// Time for which the start waits for the signer, and the pause between its attempts.
@@ -124,7 +122,7 @@ impl ExternalSigner {
     /// # Errors
     /// The signer fails, or its header is not that of a token which others can verify.
     pub async fn sign(&self, claims: &[u8]) -> Result<String, String> {
-        let claims = URL_SAFE_NO_PAD.encode(claims);
+        let claims = encode_part(claims);
         let signed = self.call("Sign", SignRequest { claims: claims.clone() }, Some(&SIGNATURES)).await;
         let Signature { header, signature } = signed.map_err(|why| format!("while signing jwt: {why}"))?;
         let id = key_id_of(&header).map_err(|why| format!("while validating header: {why}"))?;
@@ -195,7 +193,7 @@ fn key_id_of(header: &str) -> Result<String, String> {
         kid: String,
         typ: String,
     }
-    let text = URL_SAFE_NO_PAD.decode(header).map_err(|error| format!("while unwrapping header: {error}"))?;
+    let text = Base64Rules::Canonical.decode(header).map_err(|error| format!("while unwrapping header: {error}"))?;
     let Header { alg, kid, typ } =
         serde_json::from_slice(&text).map_err(|error| format!("while parsing header JSON: {error}"))?;
     match kid.len() {

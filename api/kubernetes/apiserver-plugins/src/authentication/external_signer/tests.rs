@@ -27,7 +27,7 @@ async fn a_signer_is_asked_for_unknown_keys_and_its_headers_are_checked() {
             Some("Metadata") => grpc::frame(&Metadata { max_life: 3600 }),
             Some("FetchKeys") => grpc::frame(&KeyList { keys, read_at, refresh_seconds: i64::MAX }),
             _ => grpc::frame(&Signature {
-                header: URL_SAFE_NO_PAD.encode(script.header.to_string()),
+                header: encode_part(script.header.to_string().as_bytes()),
                 signature: "s".into(),
             }),
         }

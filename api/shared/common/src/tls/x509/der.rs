@@ -3,15 +3,15 @@
 use x509_parser::asn1_rs::{Any, FromDer};
 
 pub(super) const BOOLEAN: u8 = 0x01;
-pub(super) const INTEGER: u8 = 0x02;
+pub(in crate::tls) const INTEGER: u8 = 0x02;
 pub(super) const BIT_STRING: u8 = 0x03;
 pub(super) const OCTET_STRING: u8 = 0x04;
 pub(super) const OBJECT_IDENTIFIER: u8 = 0x06;
-pub(super) const SEQUENCE: u8 = 0x30;
+pub(in crate::tls) const SEQUENCE: u8 = 0x30;
 pub(super) const SET: u8 = 0x31;
 
 /// One element.
-pub(super) struct Element<'a> {
+pub(in crate::tls) struct Element<'a> {
     /// The first byte: class, form and number.
     pub tag: u8,
     pub content: &'a [u8],
@@ -28,12 +28,12 @@ pub(super) fn take_any<'a>(input: &mut &'a [u8]) -> Option<Element<'a>> {
 }
 
 /// Takes the first element off `input` if it has this tag.
-pub(super) fn take<'a>(input: &mut &'a [u8], tag: u8) -> Option<Element<'a>> {
+pub(in crate::tls) fn take<'a>(input: &mut &'a [u8], tag: u8) -> Option<Element<'a>> {
     if input.first() == Some(&tag) { take_any(input) } else { None }
 }
 
 /// Encodes an element.
-pub(super) fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
+pub(in crate::tls) fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len().to_be_bytes();
     let digits = &length[content.len().leading_zeros() as usize / 8..];
     match u8::try_from(content.len()) {

@@ -2,7 +2,7 @@
 //! refuse: version 1 without extensions, a CA certificate used by a client, or a self-signed certificate.
 
 mod chain;
-mod der;
+pub(super) mod der;
 mod key_forms;
 mod name_constraints;
 mod names;

@@ -11,10 +11,7 @@ mod validate;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use base64::Engine;
-use base64::alphabet::URL_SAFE;
-use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, URL_SAFE_NO_PAD};
-use kelson_common::tls::{JwsPrivateKey, JwsPublicKey};
+use kelson_common::tls::jws::{self, Base64Rules, CompactToken, JwsPrivateKey, JwsPublicKey};
 use kelson_generic::authentication::{ExternalSigner, VerifyingKey};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -38,8 +35,6 @@ const MAX_TOKEN: usize = 64 << 10;
 /// Time for which clients may keep keys that were read from files.
 const KEY_CACHE_TIME: Duration = Duration::from_secs(3600);
 
-/// Reads parts of tokens as Go does, which ignores the last bits of a part that have no meaning.
-const LENIENT: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 /// What kube-apiserver says about a token that another key signed.
 const WRONG_SIGNATURE: &str = "go-jose/go-jose: error in cryptographic primitive";
 
@@ -80,19 +75,17 @@ struct Header {
 struct ParsedToken<'a> {
     header: Header,
     claims: TokenClaims,
-    signed: &'a str,
-    signature: Vec<u8>,
+    compact: CompactToken<'a>,
 }
 
 impl ParsedToken<'_> {
     fn verify(self, keys: &[VerifyingKey]) -> Result<VerifiedToken, Refusal> {
-        let ParsedToken { header, claims, signed, signature } = self;
+        let ParsedToken { header, claims, compact } = self;
         let mut keys = keys.iter().filter(|key| header.kid.is_empty() || key.id == header.kid).peekable();
         if keys.peek().is_none() {
             return Err(Some("invalid signature, no keys found".into()));
         }
-        let signs =
-            |key: &VerifyingKey| key.key.algorithm() == header.alg && key.key.verify(signed.as_bytes(), &signature);
+        let signs = |key: &VerifyingKey| key.key.algorithm() == header.alg && compact.is_signed_by(&key.key);
         if !keys.any(signs) {
             return Err(Some(WRONG_SIGNATURE.into()));
         }
@@ -118,14 +111,15 @@ impl ServiceAccountTokens {
                 if keys.is_empty() {
                     keys.extend(JwsPublicKey::read_all(what, pem.as_bytes()).map_err(failed)?);
                 }
-                Some(Signer { id: key_id(key.public()), key })
+                Some(Signer { id: key.public().fingerprint(), key })
             }
             None => None,
         };
         if keys.is_empty() {
             return Ok(None);
         }
-        let keys = keys.into_iter().map(|key| VerifyingKey { id: key_id(&key), key, is_published: true }).collect();
+        let keys =
+            keys.into_iter().map(|key| VerifyingKey { id: key.fingerprint(), key, is_published: true }).collect();
         Ok(Some(ServiceAccountTokens { keys, signer, ..ServiceAccountTokens::without_keys(config) }))
     }
 
@@ -186,12 +180,8 @@ impl ServiceAccountTokens {
         let signer = self.signer.as_ref().ok_or("there is no signing key")?;
         claims.iss = self.issuers.first().cloned().unwrap_or_default();
         let header = serde_json::json!({"alg": signer.key.public().algorithm(), "kid": signer.id});
-        let claims = serde_json::to_vec(&claims).map_err(|error| error.to_string())?;
-        let mut token = format!("{}.{}", URL_SAFE_NO_PAD.encode(header.to_string()), URL_SAFE_NO_PAD.encode(claims));
-        let signature = signer.key.sign(token.as_bytes()).map_err(|error| error.to_string())?;
-        token.push('.');
-        URL_SAFE_NO_PAD.encode_string(signature, &mut token);
-        Ok(token)
+        let claims = serde_json::to_string(&claims).map_err(|error| error.to_string())?;
+        jws::sign_token(&signer.key, &header.to_string(), &claims).map_err(|error| error.to_string())
     }
 
     /// The user of a token, and those of its audiences that are wanted. `ours`: audiences of this API server, which
@@ -253,31 +243,25 @@ impl ServiceAccountTokens {
     }
 
     fn parse<'a>(&self, token: &'a str) -> Result<ParsedToken<'a>, Refusal> {
-        let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= MAX_TOKEN).ok_or(None)?;
-        let (header, claims) = signed.split_once('.').filter(|(_, claims)| !claims.contains('.')).ok_or(None)?;
-        let claims: TokenClaims = part(claims).ok_or(None)?;
+        if token.len() > MAX_TOKEN {
+            return Err(None);
+        }
+        let compact = CompactToken::parse(token, Base64Rules::AllowTrailingBits).ok_or(None)?;
+        let claims: TokenClaims = compact.claims().ok_or(None)?;
         // Another issuer's tokens are for another authenticator.
         if claims.iss != legacy::ISSUER && !self.issuers.contains(&claims.iss) {
             return Err(None);
         }
-        let header: Header = part(header).ok_or(None)?;
-        let signature = LENIENT.decode(signature).map_err(|_| None)?;
-        Ok(ParsedToken { header, claims, signed, signature })
+        let header = compact.header().ok_or(None)?;
+        Ok(ParsedToken { header, claims, compact })
     }
-}
-
-/// One of the first two parts of a token.
-fn part<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
-    serde_json::from_slice(&LENIENT.decode(text).ok()?).ok()
-}
-
-/// The name of a key in tokens: it does not reveal the key.
-fn key_id(key: &JwsPublicKey) -> String {
-    URL_SAFE_NO_PAD.encode(Sha256::digest(key.der()))
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
     use super::*;
 
     fn tokens(key: &rcgen::KeyPair, issuer: &str) -> ServiceAccountTokens {

@@ -11,7 +11,6 @@ pub mod election;
 pub mod encryption;
 mod expression;
 pub mod flow;
-mod grpc;
 pub mod metric_filter;
 pub mod metrics;
 mod resource_attributes;

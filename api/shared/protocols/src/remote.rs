@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tonic::{Code, Status};
 
+use crate::grpc::frame;
 use crate::http2::connection::client::RequestSender;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request as RequestOpKind;
@@ -100,7 +101,7 @@ impl RemoteStore {
     }
 
     fn range(&self, request: &RangeRequest) -> impl Future<Output = Result<RangeResponse, StoreError>> + use<'_> {
-        self.call(Method::Range, grpc::encode(request))
+        self.call(Method::Range, frame(request))
     }
 
     /// Makes a transaction of [`guarded`].
@@ -168,7 +169,7 @@ impl RemoteStore {
     /// Asks the watches with this prefix, or all.
     fn send_progress_requests(&self, prefix: Option<&Bytes>) {
         let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        let request = grpc::encode(&WatchRequest { request_union: Some(progress) });
+        let request = frame(&WatchRequest { request_union: Some(progress) });
         let watches = self.shared.watches.lock();
         for (_, requests) in watches.iter().filter(|(watched, _)| prefix.is_none_or(|prefix| prefix == watched)) {
             // A request that still waits will be answered with a revision at least as new.
@@ -265,17 +266,17 @@ impl Store for RemoteStore {
     }
 
     async fn compact(&self, revision: i64) -> Result<(), StoreError> {
-        let request = grpc::encode(&CompactionRequest { revision, physical: false });
+        let request = frame(&CompactionRequest { revision, physical: false });
         self.call::<CompactionResponse>(Method::Compact, request).await.map(drop)
     }
 
     async fn grant_lease(&self, ttl: i64) -> Result<i64, StoreError> {
-        let request = grpc::encode(&LeaseGrantRequest { ttl, id: 0 });
+        let request = frame(&LeaseGrantRequest { ttl, id: 0 });
         Ok(self.call::<LeaseGrantResponse>(Method::LeaseGrant, request).await?.id)
     }
 
     async fn size(&self) -> Result<Option<i64>, StoreError> {
-        Ok(Some(self.call::<StatusResponse>(Method::Status, grpc::encode(&StatusRequest {})).await?.db_size))
+        Ok(Some(self.call::<StatusResponse>(Method::Status, frame(&StatusRequest {})).await?.db_size))
     }
 }
 
@@ -289,7 +290,7 @@ fn guarded(key: Bytes, expected: i64, write: RequestOpKind) -> Bytes {
         range_end: Bytes::new(),
     };
     let read = RequestOpKind::RequestRange(RangeRequest { key, ..Default::default() });
-    grpc::encode(&TxnRequest {
+    frame(&TxnRequest {
         compare: vec![guard],
         success: vec![RequestOp { request: Some(write) }],
         failure: vec![RequestOp { request: Some(read) }],

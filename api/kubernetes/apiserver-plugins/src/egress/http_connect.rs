@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kelson_common::tls::{Verifier, client_config, load_certificate, system_authorities};
+use kelson_wire::grpc;
 use kelson_wire::proxy::{TunnelError, request_tunnel};
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
@@ -11,7 +12,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::Tunnel;
-use crate::grpc;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]

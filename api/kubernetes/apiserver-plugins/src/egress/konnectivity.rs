@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
+use kelson_wire::grpc::{self, Call};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
 use super::Tunnel;
-use crate::grpc::{self, Call};
 
 const METHOD: &str = "/ProxyService/Proxy";
 /// Bytes of a packet at most, and of the buffer in each direction.
@@ -69,8 +69,8 @@ pub(super) async fn dial(socket: &str, address: &str) -> Result<Box<dyn Tunnel>,
     let dial_request = Some(DialRequest { protocol: "tcp".into(), address: address.into(), random });
     let request = Packet { kind: DIAL_REQUEST, dial_request, ..Packet::default() };
     packets.send(grpc::frame(&request)).await.map_err(|error| error.to_string())?;
-    let call = Call::start(socket, METHOD, stream::poll_fn(move |context| outgoing.poll_recv(context))).await;
-    let mut call = call.map_err(|error| error.to_string())?;
+    let requests = stream::poll_fn(move |context| outgoing.poll_recv(context)).boxed();
+    let mut call = Call::start(socket, METHOD, requests).await.map_err(|error| error.to_string())?;
     let answer = call.next::<Packet>().await.map_err(|error| error.to_string())?;
     let answer = answer.and_then(|packet| packet.dial_response).ok_or("dial closed")?;
     if !answer.error.is_empty() {

@@ -1,3 +1,4 @@
+use kelson_wire::grpc::frame;
 use prost::Message;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -5,7 +6,6 @@ use tokio::net::UnixListener;
 
 use super::konnectivity::{DialResponse, Packet};
 use super::*;
-use crate::grpc::frame;
 use crate::testing::grpc_server;
 
 fn selector(name: &str, protocol: &str, transport: Value) -> Result<EgressSelector, String> {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kelson_wire::grpc;
 use prost::Message;
 
 use super::config::KmsSpec;
-use crate::grpc;
 use crate::metrics::{Metric, Registry};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -3,13 +3,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt;
+use kelson_wire::grpc::frame;
 use kelson_wire::model::ModelStore;
 use prost::Message;
 use serde_json::{Value, json};
 
 use super::plugin::{KeyRequest, KeyResponse, StatusResponse};
 use super::*;
-use crate::grpc::frame;
 use crate::testing::grpc_server;
 
 const SECRETS: &str = "/registry/secrets/";

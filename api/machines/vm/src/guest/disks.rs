@@ -1,7 +1,6 @@
 //! The node service of a CSI driver. A volume is a folder that all VMs of a cluster can mount, so it follows its pod.
 //! The controllers provision and attach it, and keep a ReadWriteOnce volume on one node at a time.
 
-use std::convert::Infallible;
 use std::fs::Permissions;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -10,15 +9,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response};
-use http_body_util::combinators::BoxBody;
-use http_body_util::{BodyExt, Limited, StreamBody};
-use hyper::body::{Frame, Incoming};
-use hyper::server::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use futures_util::TryFutureExt;
 use kelson_managed::pool::RealVm;
+use kelson_wire::grpc::{self, Handler, frame};
 use prost::Message;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 
 use crate::folder::is_plain_name;
 use crate::network::proxy::{listen, serve_all};
@@ -31,13 +26,6 @@ pub const DISK_FOLDER: &str = "/var/lib/kelson/disks";
 /// The kubelet sends the escaped path of this socket as `:authority`. HTTP allows escapes there only before an `@`.
 const REGISTRATION: &str = "plugins_registry/disks@node";
 const ENDPOINT: &str = "plugins/disks.sock";
-/// Longest request, in bytes.
-const MAX_REQUEST: usize = 1 << 20;
-/// Bytes before a gRPC message: a flag for compression, and the length.
-const PREFIX: usize = 5;
-/// gRPC's codes. After `FAILED_PRECONDITION` the kubelet knows that nothing was mounted.
-const FAILED_PRECONDITION: u16 = 9;
-const UNIMPLEMENTED: u16 = 12;
 /// CSI's access modes for several nodes.
 const MULTI_NODE: std::ops::RangeInclusive<i32> = 3..=5;
 
@@ -107,7 +95,7 @@ pub fn serve(vm: &RealVm, kubelet: &Path) -> Result<impl Future<Output = ()> + u
     };
     let registration = open(REGISTRATION)?;
     let endpoint = open(ENDPOINT)?;
-    let service = Arc::new(NodeService {
+    let service = NodeService {
         plugin: PluginInfo {
             kind: "CSIPlugin".into(),
             name: DRIVER.into(),
@@ -115,63 +103,25 @@ pub fn serve(vm: &RealVm, kubelet: &Path) -> Result<impl Future<Output = ()> + u
             versions: vec!["1.0.0".into()],
         },
         node: NodeInfo { node_id: vm.node.name.clone(), max_volumes: vm.data_disks.into() },
-    });
+    };
+    let handler: Arc<Handler> =
+        Arc::new(move |method, request| service.call(method, request).map_err(|error| format!("{error:#}")));
     Ok(async move {
-        tokio::join!(accept(registration, &service), accept(endpoint, &service));
+        tokio::join!(accept(registration, &handler), accept(endpoint, &handler));
     })
 }
 
-async fn accept(listener: UnixListener, service: &Arc<NodeService>) {
-    serve_all(|| async { Ok(serve_connection(listener.accept().await?.0, service.clone())) }).await;
-}
-
-async fn serve_connection(stream: UnixStream, service: Arc<NodeService>) -> Result<()> {
-    let service = hyper::service::service_fn(move |request| respond(request, service.clone()));
-    Ok(http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await?)
-}
-
-async fn respond(
-    request: Request<Incoming>,
-    service: Arc<NodeService>,
-) -> Result<Response<BoxBody<Bytes, Infallible>>, http::Error> {
-    let (head, body) = request.into_parts();
-    let result = match Limited::new(body, MAX_REQUEST).collect().await {
-        Ok(body) => service.call(head.uri.path(), body.to_bytes().get(PREFIX..).unwrap_or_default()),
-        Err(error) => Err(anyhow::Error::from_boxed(error)),
-    };
-    let body = StreamBody::new(futures_util::stream::iter(frames(result).into_iter().map(Ok)));
-    Response::builder().header("content-type", "application/grpc").body(body.boxed())
-}
-
-/// The body of a gRPC response.
-fn frames(result: Result<Option<Vec<u8>>>) -> Vec<Frame<Bytes>> {
-    let mut frames = Vec::new();
-    let mut trailers = HeaderMap::new();
-    let status = match result {
-        Ok(Some(message)) => {
-            let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
-            frames.push(Frame::data([&[0], &length[..], &message[..]].concat().into()));
-            0
-        }
-        Ok(None) => UNIMPLEMENTED,
-        Err(error) => {
-            if let Ok(message) = HeaderValue::try_from(format!("{error:#}")) {
-                trailers.insert("grpc-message", message);
-            }
-            FAILED_PRECONDITION
-        }
-    };
-    trailers.insert("grpc-status", status.into());
-    frames.push(Frame::trailers(trailers));
-    frames
+async fn accept(listener: UnixListener, handler: &Arc<Handler>) {
+    let serve = |stream| grpc::serve_connection(stream, handler.clone()).err_into();
+    serve_all(|| async { Ok(serve(listener.accept().await?.0)) }).await;
 }
 
 impl NodeService {
-    /// The response to a request; `None` for an unknown method.
-    fn call(&self, method: &str, request: &[u8]) -> Result<Option<Vec<u8>>> {
+    /// The response to a request; `None` for an unknown method. An error means to the kubelet that nothing was mounted.
+    fn call(&self, method: &str, request: &[u8]) -> Result<Option<Bytes>> {
         match method {
-            "/pluginregistration.Registration/GetInfo" => return Ok(Some(self.plugin.encode_to_vec())),
-            "/csi.v1.Node/NodeGetInfo" => return Ok(Some(self.node.encode_to_vec())),
+            "/pluginregistration.Registration/GetInfo" => return Ok(Some(frame(&self.plugin))),
+            "/csi.v1.Node/NodeGetInfo" => return Ok(Some(frame(&self.node))),
             "/pluginregistration.Registration/NotifyRegistrationStatus" | "/csi.v1.Node/NodeGetCapabilities" => {}
             "/csi.v1.Node/NodePublishVolume" => publish(&PublishRequest::decode(request)?)?,
             "/csi.v1.Node/NodeUnpublishVolume" => {
@@ -179,7 +129,7 @@ impl NodeService {
             }
             _ => return Ok(None),
         }
-        Ok(Some(Vec::new()))
+        Ok(Some(frame(&())))
     }
 }
 

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use futures_util::stream;
 
-use super::grpc::{self, Answers, GrpcChannel, Method};
+use super::grpc::{Answers, GrpcChannel, Method};
+use crate::grpc::frame;
 use crate::http2::connection::client::RequestSender;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -21,7 +22,7 @@ pub(super) async fn open(
     let create =
         WatchCreateRequest { key, range_end, start_revision, prev_kv, progress_notify: true, ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let opened = channel.open(Method::Watch, grpc::encode(&create)).await;
+    let opened = channel.open(Method::Watch, frame(&create)).await;
     let mut answers = opened.map_err(|error| super::store_error(&error.status))?;
     let first = next(&mut answers).await?;
     if first.canceled {

@@ -190,7 +190,8 @@ impl Transfer {
 }
 
 fn failure(endpoint: &str, status: &Status) -> TransferError {
-    let (endpoint, message) = (endpoint.to_owned(), super::endpoint::describe(status));
+    let endpoint = endpoint.to_owned();
+    let message = super::endpoint::describe(status);
     let refused = match status.code() {
         Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => true,
         // The response of etcd to a request without a token while auth is enabled.

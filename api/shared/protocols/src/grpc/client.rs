@@ -1,0 +1,123 @@
+//! A client for servers on a Unix socket: KMS plugins, token signers and Konnectivity.
+
+use std::convert::Infallible;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use http::Request;
+use http_body::Frame;
+use http_body_util::StreamBody;
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
+use tokio::net::UnixStream;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+use super::message::ResponseMessages;
+
+/// Bytes of a received message at most, as in Go's library.
+const MAX_MESSAGE: usize = 4 << 20;
+/// Go's names of the status codes.
+#[rustfmt::skip]
+const CODES: [&str; 17] = [
+    "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
+    "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
+    "DataLoss", "Unauthenticated",
+];
+
+/// A failed call.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("rpc error: code = {code} desc = {message}")]
+#[non_exhaustive]
+pub struct RpcError {
+    /// Go's name of the status code.
+    pub code: &'static str,
+    message: String,
+}
+
+impl RpcError {
+    fn of(status: Status) -> RpcError {
+        RpcError { code: CODES[status.code() as usize], message: status.message().into() }
+    }
+}
+
+/// Connects to a Unix socket. A name that begins with `@` is in the abstract namespace.
+///
+/// # Errors
+/// The name is invalid, or no server listens there.
+pub async fn connect(socket: &str) -> std::io::Result<UnixStream> {
+    let address = match socket.strip_prefix('@') {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(socket)?,
+    };
+    UnixStream::connect_addr(&address.into()).await
+}
+
+/// A call with a connection of its own, which ends with it.
+#[non_exhaustive]
+pub struct Call {
+    messages: ResponseMessages<Incoming>,
+    _connection: AbortOnDropHandle<()>,
+}
+
+impl Call {
+    /// Begins a call that sends these results of [`frame`](super::frame).
+    #[inline(never)]
+    pub fn start<'a>(
+        socket: &'a str,
+        method: &'a str,
+        requests: BoxStream<'static, Bytes>,
+    ) -> BoxFuture<'a, Result<Call, RpcError>> {
+        Box::pin(async move { Call::open(socket, method, requests).await.map_err(RpcError::of) })
+    }
+
+    async fn open(socket: &str, method: &str, requests: BoxStream<'static, Bytes>) -> Result<Call, Status> {
+        let unavailable = |error: hyper::Error| Status::unavailable(error.to_string());
+        let stream = connect(socket).await;
+        let stream = stream.map_err(|error| Status::unavailable(format!("dial unix {socket}: {error}")))?;
+        let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
+        let (mut sender, connection) = handshake.await.map_err(unavailable)?;
+        // The call reports the failures of its connection.
+        let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
+
+        let frames: BoxStream<'static, Result<Frame<Bytes>, Infallible>> = requests.map(Frame::data).map(Ok).boxed();
+        let request = Request::post(format!("http://localhost{method}"))
+            .header("content-type", "application/grpc")
+            .header("te", "trailers")
+            .body(StreamBody::new(frames))
+            .map_err(|error| Status::internal(error.to_string()))?;
+        let response = sender.send_request(request).await.map_err(unavailable)?;
+        Ok(Call { messages: ResponseMessages::new(response, MAX_MESSAGE)?, _connection: connection })
+    }
+
+    /// The next message; `None` at the end of the call.
+    ///
+    /// # Errors
+    /// The server reports a failure, the connection breaks, or the message is malformed.
+    pub async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, RpcError> {
+        self.messages.next().await.map_err(RpcError::of)
+    }
+}
+
+/// A call with one message in each direction. `request` is a result of [`frame`](super::frame).
+///
+/// # Errors
+/// As [`Call::next`], or no message arrives in time.
+pub async fn unary<M: Message + Default>(
+    socket: &str,
+    method: &str,
+    request: Bytes,
+    timeout: Duration,
+) -> Result<M, RpcError> {
+    let call = async {
+        let mut call = Call::start(socket, method, stream::iter([request]).boxed()).await?;
+        call.next().await?.ok_or_else(|| RpcError::of(Status::internal("the server sent no response")))
+    };
+    let late = |_| Err(RpcError::of(Status::deadline_exceeded("context deadline exceeded")));
+    tokio::time::timeout(timeout, call).await.unwrap_or_else(late)
+}

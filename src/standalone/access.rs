@@ -6,6 +6,10 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use http::{HeaderMap, Method, StatusCode, header};
 use kelson_kube::User;
+use kelson_objects::Object;
+use kelson_objects::authentication::{TokenReview, UserInfo};
+use kelson_objects::authorization::SubjectAccessReview;
+use kelson_objects::core::ConfigMap;
 use kelson_wire::kube::{Client, Gvr, Kubeconfig, RestConfig};
 use serde_json::{Value, json};
 
@@ -49,8 +53,8 @@ impl Access {
         let named = content(values, "client-ca-file")?;
         let looks_up = named.is_none() && !values.switch("authentication-skip-lookup");
         let Some(client) = self.authentication.as_ref().filter(|_| looks_up) else { return Ok(named) };
-        match client.get::<Value>(&Gvr::CONFIG_MAPS, "kube-system", "extension-apiserver-authentication").await {
-            Ok(map) => Ok(map["data"]["client-ca-file"].as_str().filter(|pem| !pem.is_empty()).map(String::from)),
+        match client.get::<ConfigMap>(&Gvr::CONFIG_MAPS, "kube-system", "extension-apiserver-authentication").await {
+            Ok(map) => Ok(map.data().get("client-ca-file").filter(|pem| !pem.is_empty()).map(String::from)),
             Err(error) if error.is_not_found() || values.switch("authentication-tolerate-lookup-failure") => {
                 tracing::warn!(%error, "client certificates are not accepted; name their CA with --client-ca-file");
                 Ok(None)
@@ -71,41 +75,42 @@ impl Access {
         headers: &HeaderMap,
     ) -> Result<(), StatusCode> {
         let user = match certificate {
-            Some(user) => json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra}),
+            Some(user) => {
+                json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra}).into()
+            }
             None => self.authenticate(headers).await?,
         };
         let covers = |open: &String| open.strip_suffix('*').map_or(open == path, |prefix| path.starts_with(prefix));
-        let is_master =
-            user["groups"].as_array().is_some_and(|groups| groups.iter().any(|one| one == "system:masters"));
-        if is_master || self.open_paths.iter().any(covers) {
+        if user.groups().contains("system:masters") || self.open_paths.iter().any(covers) {
             return Ok(());
         }
         let spec = json!({
-            "user": user["username"], "uid": user["uid"], "groups": user["groups"], "extra": user["extra"],
+            "user": user.username(), "uid": user.uid(), "groups": user.groups(), "extra": user.extra(),
             "nonResourceAttributes": {"path": path, "verb": method.as_str().to_ascii_lowercase()},
         });
         let client = self.authorization.as_ref().ok_or(StatusCode::FORBIDDEN)?;
-        let status = ask(client, &ACCESS_REVIEWS, spec).await.ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
-        if status["allowed"] == true { Ok(()) } else { Err(StatusCode::FORBIDDEN) }
+        let review = ask(client, &ACCESS_REVIEWS, spec).await.unwrap_or_default();
+        let status = SubjectAccessReview::of(&review).status().present().ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
+        if status.allowed() { Ok(()) } else { Err(StatusCode::FORBIDDEN) }
     }
 
     /// Returns the user of a request, in the form of a TokenReview.
-    async fn authenticate(&self, headers: &HeaderMap) -> Result<Value, StatusCode> {
+    async fn authenticate(&self, headers: &HeaderMap) -> Result<UserInfo, StatusCode> {
         let credentials = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
         let token = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let (Some((_, token)), Some(client)) = (token, &self.authentication) else {
-            return Ok(json!({"username": "system:anonymous", "groups": ["system:unauthenticated"]}));
+            return Ok(json!({"username": "system:anonymous", "groups": ["system:unauthenticated"]}).into());
         };
-        let status = ask(client, &TOKEN_REVIEWS, json!({"token": token.trim()})).await;
-        let status = status.filter(|status| status["authenticated"] == true).ok_or(StatusCode::UNAUTHORIZED)?;
-        Ok(status["user"].clone())
+        let review = ask(client, &TOKEN_REVIEWS, json!({"token": token.trim()})).await.unwrap_or_default();
+        let status = TokenReview::of(&review).status();
+        if status.authenticated() { Ok(status.user().clone()) } else { Err(StatusCode::UNAUTHORIZED) }
     }
 }
 
-/// Returns the status of a review. `None` if it fails.
+/// Returns the response to a review. `None` if it fails.
 async fn ask(client: &Client, gvr: &Gvr, spec: Value) -> Option<Value> {
     let review = json!({"apiVersion": gvr.api_version(), "kind": gvr.kind, "spec": spec});
     let response = client.create::<Value>(gvr, "", &review).await;
     let response = response.inspect_err(|error| tracing::warn!(%error, "a {} failed", gvr.kind));
-    response.ok()?.get("status").cloned()
+    response.ok()
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kelson_objects::{Map, Object, json_object};
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
@@ -235,6 +236,11 @@ impl Sender {
     }
 }
 
+#[json_object]
+struct AuditEvent {
+    annotations: Map<String>,
+}
+
 /// An event of at most `limit` bytes, if leaving out its objects gives one.
 fn truncate(text: String, limit: usize) -> Option<String> {
     if text.len() <= limit {
@@ -242,7 +248,7 @@ fn truncate(text: String, limit: usize) -> Option<String> {
     }
     let mut event: Value = serde_json::from_str(&text).ok()?;
     event.as_object_mut()?.retain(|name, _| !matches!(name.as_str(), "requestObject" | "responseObject"));
-    event["annotations"]["audit.k8s.io/truncated"] = "true".into();
+    AuditEvent::of_mut(&mut event).annotations_mut().insert("audit.k8s.io/truncated", "true");
     Some(event.to_string()).filter(|text| text.len() <= limit)
 }
 

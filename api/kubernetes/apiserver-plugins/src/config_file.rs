@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kelson_common::duration::GoDuration;
 use kelson_common::yaml;
+use kelson_objects::json_object;
 use kelson_schema::validate::Errors;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
@@ -17,6 +18,15 @@ use crate::metrics::{Metric, Registry, hash_label};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polls until contents that failed for a passing reason are tried again.
 const RETRY_POLLS: u32 = 60;
+
+/// The fields of a configuration that are read before it is decoded strictly.
+#[json_object]
+pub(crate) struct ConfigDocument {
+    kind: Value,
+    static_manifests_dir: String,
+    image_policy: Value,
+    pod_node_selector_plugin_config: Value,
+}
 
 /// The contents of a configuration file, and where they come from.
 #[derive(Clone, Default, PartialEq, Eq)]

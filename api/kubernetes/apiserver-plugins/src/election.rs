@@ -6,8 +6,11 @@
 use std::time::{Duration, SystemTime};
 
 use kelson_cel::Semver;
+use kelson_objects::coordination::Lease;
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The one strategy that chooses a holder here. With another one, the Lease is left to its controller.
 const OLDEST_EMULATION_VERSION: &str = "OldestEmulationVersion";
@@ -43,34 +46,42 @@ pub enum ElectionStep {
     Decide(Value),
 }
 
-/// A LeaseCandidate.
-#[derive(Clone, Copy)]
-struct Candidate<'a>(&'a Value);
+/// A LeaseCandidate. The shared types lack it, because it has only a beta version.
+#[json_object]
+struct Candidate {
+    metadata: ObjectMeta,
+    spec: CandidateSpec,
+}
 
-impl<'a> Candidate<'a> {
-    fn name(self) -> &'a Value {
-        &self.0["metadata"]["name"]
+#[json_object]
+struct CandidateSpec {
+    binary_version: String,
+    emulation_version: String,
+    ping_time: Option<String>,
+    renew_time: Option<String>,
+    strategy: Option<String>,
+}
+
+impl Candidate {
+    fn created(&self) -> Option<SystemTime> {
+        timestamp::parse(self.metadata().creation_timestamp()?)
     }
 
-    fn renewed(self) -> Option<SystemTime> {
-        time(&self.0["spec"]["renewTime"])
+    fn renewed(&self) -> Option<SystemTime> {
+        timestamp::parse(self.spec().renew_time()?)
     }
 
-    fn pinged(self) -> Option<SystemTime> {
-        time(&self.0["spec"]["pingTime"])
+    fn pinged(&self) -> Option<SystemTime> {
+        timestamp::parse(self.spec().ping_time()?)
     }
 
-    fn owes_answer(self) -> bool {
+    fn owes_answer(&self) -> bool {
         self.renewed() < self.pinged()
     }
 
-    fn version(self, name: &str) -> Option<Semver> {
-        Semver::parse(self.0["spec"][name].as_str()?).ok()
+    fn binary_version(&self) -> Option<Semver> {
+        Semver::parse(self.spec().binary_version()).ok()
     }
-}
-
-fn time(text: &Value) -> Option<SystemTime> {
-    timestamp::parse(text.as_str()?)
 }
 
 /// Whether less than `span` has passed since a time.
@@ -80,53 +91,57 @@ fn is_within(time: Option<SystemTime>, span: Duration, now: SystemTime) -> bool 
 
 /// Whether the holder of a Lease has not renewed it in time.
 pub fn is_expired(lease: &Value, now: SystemTime) -> bool {
-    let seconds = lease["spec"]["leaseDurationSeconds"].as_u64().unwrap_or_default();
-    !is_within(time(&lease["spec"]["renewTime"]), Duration::from_secs(seconds), now)
+    let spec = Lease::of(lease).spec();
+    let seconds = u64::try_from(spec.lease_duration_seconds().unwrap_or_default()).unwrap_or_default();
+    !is_within(spec.renew_time().and_then(timestamp::parse), Duration::from_secs(seconds), now)
 }
 
 /// Whether a LeaseCandidate can be deleted.
 pub fn is_abandoned(candidate: &Value, now: SystemTime) -> bool {
-    let seen = Candidate(candidate).renewed().or_else(|| time(&candidate["metadata"]["creationTimestamp"]));
+    let candidate = Candidate::of(candidate);
+    let seen = candidate.renewed().or_else(|| candidate.created());
     !is_within(seen, CANDIDATE_LIFE, now)
 }
 
 /// The strategy of the newest program; `None` if its candidates disagree.
-fn strategy<'a>(candidates: &[Candidate<'a>]) -> Option<&'a str> {
-    let newest = candidates.iter().map(|one| one.version("binaryVersion")).max()?;
-    let voters = candidates.iter().filter(|one| one.version("binaryVersion") == newest);
-    let mut strategies = voters.map(|one| one.0["spec"]["strategy"].as_str());
+fn strategy<'a>(candidates: &[&'a Candidate]) -> Option<&'a str> {
+    let newest = candidates.iter().map(|one| one.binary_version()).max()?;
+    let voters = candidates.iter().filter(|one| one.binary_version() == newest);
+    let mut strategies = voters.map(|one| one.spec().strategy());
     let first = strategies.next()?;
     first.filter(|_| strategies.all(|other| other == first))
 }
 
 /// The name of the candidate with the oldest emulated version, then the oldest program, then the oldest object.
-fn best<'a>(candidates: &[Candidate<'a>]) -> Option<&'a Value> {
-    let rank = |one: &Candidate<'a>| {
-        let created = time(&one.0["metadata"]["creationTimestamp"]);
-        Some(((one.version("emulationVersion")?, one.version("binaryVersion")?, created), one.name()))
+fn best<'a>(candidates: &[&'a Candidate]) -> Option<&'a str> {
+    let rank = |one: &&'a Candidate| {
+        let emulated = Semver::parse(one.spec().emulation_version()).ok()?;
+        Some(((emulated, one.binary_version()?, one.created()), one.metadata().name()))
     };
     candidates.iter().filter_map(rank).min_by(|one, other| one.0.cmp(&other.0)).map(|(_, name)| name)
 }
 
 /// Decides about a Lease, which is null if it does not exist. `candidates` are all that name it.
 pub fn next_step(candidates: &[Value], lease: &Value, now: SystemTime) -> ElectionStep {
-    let all = candidates.iter().map(Candidate);
+    let all = Candidate::of_slice(candidates).iter();
     let mut candidates: Vec<_> = all.filter(|one| is_within(one.renewed(), CANDIDATE_LIFE, now)).collect();
-    let holder = &lease["spec"]["holderIdentity"];
-    let is_vacant = holder.as_str().is_none_or(str::is_empty);
-    let has_better =
-        strategy(&candidates) == Some(OLDEST_EMULATION_VERSION) && best(&candidates).is_some_and(|name| name != holder);
+    let old = Lease::of(lease).spec();
+    let holder = old.holder_identity();
+    let is_vacant = holder.is_none_or(str::is_empty);
+    let has_better = strategy(&candidates) == Some(OLDEST_EMULATION_VERSION)
+        && best(&candidates).is_some_and(|name| Some(name) != holder);
     let has_silent = candidates.iter().any(|one| !is_within(one.renewed(), CANDIDATE_LIFE / 2, now));
     if !(is_vacant || is_expired(lease, now) || has_better || has_silent) {
         return ElectionStep::Wait;
     }
+
     let is_recent = |time| is_within(time, ELECTION, now);
     let unasked = candidates.iter().filter(|one| !is_recent(one.renewed()) && !one.owes_answer());
     let pings: Vec<Value> = unasked
         .map(|one| {
-            let mut pinged = one.0.clone();
-            pinged["spec"]["pingTime"] = timestamp::format_micro(now).into();
-            pinged
+            let mut pinged = Candidate::clone(one);
+            pinged.spec_mut().set_ping_time(timestamp::format_micro(now));
+            pinged.into()
         })
         .collect();
     if !pings.is_empty() {
@@ -135,25 +150,30 @@ pub fn next_step(candidates: &[Value], lease: &Value, now: SystemTime) -> Electi
     if candidates.iter().any(|one| one.owes_answer() && is_recent(one.pinged())) {
         return ElectionStep::Wait;
     }
+
     candidates.retain(|one| is_recent(one.renewed()));
     let Some(strategy) = strategy(&candidates) else { return ElectionStep::Wait };
     let winner = best(&candidates).filter(|_| strategy == OLDEST_EMULATION_VERSION);
-    let mut spec = lease["spec"].as_object().cloned().unwrap_or_default();
-    spec.insert("strategy".into(), strategy.into());
-    let successor = winner.filter(|winner| *winner != holder);
+    let successor = winner.filter(|winner| Some(*winner) != holder);
+
+    let mut spec = old.clone();
+    spec.set_strategy(strategy);
     if lease.is_null() || (successor.is_some() && (is_vacant || is_expired(lease, now))) {
-        spec.retain(|name, _| name != "preferredHolder" && name != "acquireTime");
-        spec.extend(successor.map(|name| ("holderIdentity".into(), name.clone())));
-        spec.insert("renewTime".into(), timestamp::format_micro(now).into());
-        spec.insert("leaseDurationSeconds".into(), json!(LEASE_SECONDS));
+        spec.set_preferred_holder(None::<&str>);
+        spec.set_acquire_time(None::<&str>);
+        spec.set_holder_identity(successor);
+        spec.set_renew_time(timestamp::format_micro(now));
+        spec.set_lease_duration_seconds(LEASE_SECONDS);
     } else if let Some(name) = successor {
-        spec.insert("preferredHolder".into(), name.clone());
+        spec.set_preferred_holder(name);
     }
-    if lease["spec"].as_object() == Some(&spec) { ElectionStep::Wait } else { ElectionStep::Decide(spec.into()) }
+    if spec == *old { ElectionStep::Wait } else { ElectionStep::Decide(spec.into()) }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn at(second: u64) -> SystemTime {

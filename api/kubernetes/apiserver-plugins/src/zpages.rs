@@ -5,6 +5,8 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, header};
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
@@ -27,6 +29,14 @@ pub struct Component<'a> {
     /// The paths for diagnosis that it serves.
     pub paths: &'a [&'a str],
     pub flags: &'a BTreeMap<String, String>,
+}
+
+/// The fields that all pages have.
+#[json_object]
+struct Page {
+    kind: String,
+    api_version: String,
+    metadata: ObjectMeta,
 }
 
 impl Component<'_> {
@@ -58,9 +68,11 @@ impl Component<'_> {
 
     fn page(&self, kind: &str, accept: &str, mut object: Value, text: &str) -> Option<Response<Bytes>> {
         let (media, version) = accept.split(',').find_map(|range| form(range, kind))?;
-        object["kind"] = kind.into();
-        object["apiVersion"] = format!("{GROUP}/{version}").into();
-        object["metadata"] = json!({"name": self.name});
+        let page = Page::of_mut(&mut object);
+        page.set_kind(kind);
+        page.set_api_version(format!("{GROUP}/{version}"));
+        page.metadata_mut().set_name(self.name);
+
         let body = match media {
             "application/json" => object.to_string().into_bytes(),
             "application/yaml" => kelson_common::yaml::from_json(&object).ok()?,

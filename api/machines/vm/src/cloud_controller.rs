@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::Object;
+use kelson_objects::core::{PersistentVolumeSpec, PersistentVolumeStatus};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Client, Gvr, ListParams};
 use tokio::sync::{Mutex, Notify};
@@ -66,9 +68,11 @@ pub async fn run(client: Client, router: Arc<Router>, applied: Arc<Mutex<Applied
 
 /// The disk that goes with a deleted volume. A volume that vanishes while it is bound, as in a restore, keeps its disk.
 fn released_disk(volume: &ApiObject) -> Option<&str> {
-    let is_released = volume.status["phase"] == "Released" && volume.spec["persistentVolumeReclaimPolicy"] == "Delete";
-    let source = &volume.spec["csi"];
-    source["volumeHandle"].as_str().filter(|name| is_released && source["driver"] == DRIVER && is_plain_name(name))
+    let spec = PersistentVolumeSpec::of(&volume.spec);
+    let phase = PersistentVolumeStatus::of(&volume.status).phase();
+    let is_released = phase == "Released" && spec.persistent_volume_reclaim_policy() == "Delete";
+    let disk = spec.csi().volume_handle();
+    (is_released && spec.csi().driver() == DRIVER && is_plain_name(disk)).then_some(disk)
 }
 
 #[cfg(test)]

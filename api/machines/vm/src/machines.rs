@@ -10,11 +10,12 @@ use anyhow::{Context, Result, anyhow, bail};
 use kelson_common::file::replace_private;
 use kelson_managed::pool::{NodeRegistration, PoolMachine};
 use kelson_node::credentials::{create_node_token, delete_node_tokens};
+use kelson_objects::core::Pod;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::folder::ClusterFolder;
@@ -173,9 +174,9 @@ impl Machines {
         delete_node_tokens(client, name).await?;
         unless_absent(client.delete(&Gvr::NODES, "", name, &now).await)?;
         let on_node = ListParams { field_selector: format!("spec.nodeName={name}"), ..ListParams::default() };
-        for pod in client.list::<Value>(&Gvr::PODS, "", &on_node).await?.items {
-            let text = |key: &str| pod["metadata"][key].as_str().unwrap_or_default();
-            unless_absent(client.delete(&Gvr::PODS, text("namespace"), text("name"), &now).await)?;
+        for pod in client.list::<Pod>(&Gvr::PODS, "", &on_node).await?.items {
+            let metadata = pod.metadata();
+            unless_absent(client.delete(&Gvr::PODS, metadata.namespace(), metadata.name(), &now).await)?;
         }
         self.tunnels.remove(name);
         self.save().await

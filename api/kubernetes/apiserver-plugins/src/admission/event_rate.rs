@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
+use kelson_objects::Object;
+use kelson_objects::core::Event;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -76,10 +78,11 @@ impl Limit {
             LimitType::Namespace => origin.namespace.into(),
             LimitType::User => origin.user.into(),
             LimitType::SourceAndObject => {
-                let source = ["component", "host"].map(|field| &origin.event["source"][field]);
-                let object = ["kind", "namespace", "name", "uid", "apiVersion"];
-                let object = object.map(|field| &origin.event["involvedObject"][field]);
-                source.into_iter().chain(object).filter_map(Value::as_str).collect()
+                let event = Event::of(origin.event);
+                let source = [event.source().component(), event.source().host()];
+                let object = event.involved_object();
+                let object = [object.kind(), object.namespace(), object.name(), object.uid(), object.api_version()];
+                source.into_iter().chain(object).collect()
             }
         };
         let key = CacheKey::of(name.as_bytes());

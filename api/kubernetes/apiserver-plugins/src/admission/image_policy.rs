@@ -5,9 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::core::Pod;
+use kelson_objects::{List, Map, Object, json_object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::config_file::ConfigDocument;
 use crate::ttl_cache::{CacheKey, TtlCache};
 use crate::webhook::{DEFAULT_TIMEOUT, Endpoint, HttpClient, Webhook};
 
@@ -26,6 +29,17 @@ struct Settings {
     deny_ttl: i64,
     retry_backoff: i64,
     default_allow: bool,
+}
+
+#[json_object]
+struct ReviewSpec {
+    annotations: Map<String>,
+}
+
+/// A container of any kind. One without an image is reviewed with null.
+#[json_object]
+struct ReviewedContainer {
+    image: Value,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -65,8 +79,8 @@ fn bounded(name: &str, value: i64, default: u64, max: u64) -> Result<u64, String
 
 impl ImagePolicy {
     pub(super) fn new(document: &Value, http: Arc<dyn HttpClient>) -> Result<ImagePolicy, String> {
-        let settings =
-            Settings::deserialize(&document["imagePolicy"]).map_err(|error| format!("imagePolicy: {error}"))?;
+        let settings = Settings::deserialize(ConfigDocument::of(document).image_policy())
+            .map_err(|error| format!("imagePolicy: {error}"))?;
         let backoff = bounded("retryBackoff", settings.retry_backoff, 500, MAX_BACKOFF_MILLISECONDS)?;
         let endpoint = Endpoint::from_kubeconfig(Path::new(&settings.kube_config_file))?;
         Ok(ImagePolicy {
@@ -80,15 +94,17 @@ impl ImagePolicy {
 
     /// Reviews the containers in these lists of a pod's spec.
     pub async fn review(&self, namespace: &str, pod: &Value, lists: &[&str]) -> ImageVerdict {
-        let containers = lists.iter().filter_map(|list| pod["spec"][list].as_array()).flatten();
-        let containers: Vec<_> = containers.map(|container| json!({"image": container["image"]})).collect();
-        let mut spec = json!({"containers": containers, "namespace": namespace});
-        for (name, value) in pod["metadata"]["annotations"].as_object().into_iter().flatten() {
+        let pod = Pod::of(pod);
+        let containers = lists.iter().flat_map(|list| List::<ReviewedContainer>::of(&pod.spec().json()[list]));
+        let containers: Vec<_> = containers.map(|container| json!({"image": container.image()})).collect();
+        let mut spec = ReviewSpec::from(json!({"containers": containers, "namespace": namespace}));
+        for (name, value) in pod.metadata().annotations().iter() {
             if name.contains(".image-policy.k8s.io/") {
-                spec["annotations"][name] = value.clone();
+                spec.annotations_mut().insert(name, value);
             }
         }
-        let status = match self.ask(spec).await {
+
+        let status = match self.ask(spec.into()).await {
             Ok(status) => status,
             Err(error) if self.allows_on_failure => {
                 tracing::warn!(error, "a pod is admitted without the answer of the image policy webhook");

@@ -10,10 +10,11 @@ mod webhook_credentials;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kelson_objects::Object;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::config_file::{self, ConfigFile};
+use crate::config_file::{self, ConfigDocument, ConfigFile};
 use crate::webhook::HttpClient;
 pub use event_rate::{EventOrigin, EventRateLimit};
 pub use image_policy::{ImagePolicy, ImageVerdict};
@@ -93,7 +94,7 @@ impl AdmissionConfig {
                 return Err("no config specified: name it in --admission-control-config-file".into());
             }
             _ if document.is_null() => {}
-            _ if document["staticManifestsDir"].as_str().is_some_and(|folder| !folder.is_empty()) => {
+            _ if !ConfigDocument::of(&document).static_manifests_dir().is_empty() => {
                 return Err("staticManifestsDir is not supported: create the objects through the API".into());
             }
             "EventRateLimit" => self.event_rate = Some(EventRateLimit::new(document)?),
@@ -113,8 +114,10 @@ impl AdmissionConfig {
 fn entries(file: &ConfigFile) -> Result<Vec<PluginEntry>, String> {
     let document = config_file::parse(&file.text)?;
     // Before it had a kind, the file was the configuration of these two plugins.
-    let old = [("ImagePolicyWebhook", "imagePolicy"), ("PodNodeSelector", "podNodeSelectorPluginConfig")];
-    let old = old.into_iter().filter(|(_, field)| document["kind"].is_null() && !document[field].is_null());
+    let fields = ConfigDocument::of(&document);
+    let old =
+        [("ImagePolicyWebhook", fields.image_policy()), ("PodNodeSelector", fields.pod_node_selector_plugin_config())];
+    let old = old.into_iter().filter(|(_, settings)| fields.kind().is_null() && !settings.is_null());
     let entry = |name: &str| PluginEntry { name: name.into(), path: String::new(), configuration: document.clone() };
     let old: Vec<_> = old.map(|(name, _)| entry(name)).collect();
     if !old.is_empty() {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use kelson_objects::Object;
 use kelson_schema::validate::format::{dns_label, dns_subdomain};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::config_file::decode_value;
+use crate::config_file::{ConfigDocument, decode_value};
 
 /// PodSecurity.
 #[derive(Default, Deserialize)]
@@ -91,7 +92,7 @@ impl LimitedResource {
             limited_resources: Vec<LimitedResource>,
         }
         let old = ["resourcequota.admission.k8s.io/v1beta1", "resourcequota.admission.k8s.io/v1alpha1"];
-        let config: QuotaConfig = match document["kind"] == "Configuration" {
+        let config: QuotaConfig = match ConfigDocument::of(&document).kind() == "Configuration" {
             true => decode_value(document, "Configuration", &old)?,
             false => decode_value(document, "ResourceQuotaConfiguration", &["apiserver.config.k8s.io/v1"])?,
         };
@@ -103,6 +104,7 @@ impl LimitedResource {
 }
 
 pub(super) fn node_selectors(document: &Value) -> Result<BTreeMap<String, String>, String> {
-    let selectors = Option::deserialize(&document["podNodeSelectorPluginConfig"]).map_err(|error| error.to_string())?;
+    let selectors = ConfigDocument::of(document).pod_node_selector_plugin_config();
+    let selectors = Option::deserialize(selectors).map_err(|error| error.to_string())?;
     selectors.ok_or_else(|| "podNodeSelectorPluginConfig: Required value".into())
 }

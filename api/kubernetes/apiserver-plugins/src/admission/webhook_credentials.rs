@@ -5,10 +5,11 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kelson_objects::{List, Object, json_object};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::config_file::{self, decode_value};
+use crate::config_file::{self, ConfigDocument, decode_value};
 use crate::webhook::Credentials;
 
 #[derive(Default)]
@@ -25,10 +26,55 @@ struct Settings {
     kube_config_file: String,
 }
 
+#[json_object]
+struct Kubeconfig {
+    #[json("current-context")]
+    current_context: Value,
+    contexts: List<NamedContext>,
+    users: List<NamedUser>,
+}
+
+#[json_object]
+struct NamedContext {
+    name: Value,
+    context: Context,
+}
+
+#[json_object]
+struct Context {
+    user: String,
+}
+
+#[json_object]
+struct NamedUser {
+    name: String,
+    user: User,
+}
+
+#[json_object]
+struct User {
+    #[json("client-certificate")]
+    client_certificate: String,
+    #[json("client-certificate-data")]
+    client_certificate_data: String,
+    #[json("client-key")]
+    client_key: String,
+    #[json("client-key-data")]
+    client_key_data: String,
+    token: String,
+    token_file: String,
+    username: String,
+    password: String,
+    exec: Value,
+    #[json("auth-provider")]
+    auth_provider: Value,
+    r#as: Value,
+}
+
 impl WebhookCredentials {
     pub(super) fn new(mut document: Value) -> Result<WebhookCredentials, String> {
         document.as_object_mut().and_then(|fields| fields.remove("staticManifestsDir"));
-        let settings: Settings = match document["kind"] == "WebhookAdmission" {
+        let settings: Settings = match ConfigDocument::of(&document).kind() == "WebhookAdmission" {
             true => decode_value(document, "WebhookAdmission", &["apiserver.config.k8s.io/v1alpha1"])?,
             false => decode_value(document, "WebhookAdmissionConfiguration", &["apiserver.config.k8s.io/v1"])?,
         };
@@ -44,11 +90,12 @@ impl WebhookCredentials {
 
     fn read(path: &Path) -> Result<WebhookCredentials, String> {
         let file = config_file::parse(&std::fs::read_to_string(path).map_err(|error| error.to_string())?)?;
-        let list = |name: &str| file[name].as_array().into_iter().flatten();
-        let context = list("contexts").find(|context| context["name"] == file["current-context"]);
-        let fallback = context.map_or("", |context| text(&context["context"], "user")).into();
+        let file = Kubeconfig::of(&file);
+        let context = file.contexts().iter().find(|context| context.name() == file.current_context());
+        let fallback = context.map_or("", |context| context.context().user()).into();
+
         let folder = path.parent().unwrap_or(path);
-        let users = list("users").map(|entry| Ok((text(entry, "name").into(), credentials(&entry["user"], folder)?)));
+        let users = file.users().iter().map(|entry| Ok((entry.name().into(), credentials(entry.user(), folder)?)));
         Ok(WebhookCredentials { users: users.collect::<Result<_, String>>()?, fallback })
     }
 
@@ -67,28 +114,25 @@ impl WebhookCredentials {
     }
 }
 
-fn text<'a>(value: &'a Value, name: &str) -> &'a str {
-    value[name].as_str().unwrap_or_default()
-}
-
-fn credentials(user: &Value, folder: &Path) -> Result<Credentials, String> {
-    if let Some(name) = ["exec", "auth-provider", "as"].into_iter().find(|name| !user[name].is_null()) {
+fn credentials(user: &User, folder: &Path) -> Result<Credentials, String> {
+    let unsupported = [("exec", user.exec()), ("auth-provider", user.auth_provider()), ("as", user.r#as())];
+    if let Some((name, _)) = unsupported.iter().find(|(_, value)| !value.is_null()) {
         return Err(format!("{name} is not supported for webhooks: use a token file or a certificate"));
     }
-    let pem = |name: &str| match (text(user, &format!("{name}-data")), text(user, name)) {
+
+    let pem = |name: &str, inline: &str, path: &str| match (inline, path) {
         ("", "") => Ok(String::new()),
         ("", path) => std::fs::read_to_string(folder.join(path)).map_err(|error| format!("{name} {path}: {error}")),
         (inline, _) => (STANDARD.decode(inline).ok().and_then(|pem| String::from_utf8(pem).ok()))
             .ok_or_else(|| format!("{name}-data is not PEM in base64")),
     };
-    let name = text(user, "username");
-    let token_file = text(user, "tokenFile");
+    let name = user.username();
     let credentials = Credentials {
-        client_certificate: pem("client-certificate")?,
-        client_key: pem("client-key")?,
-        token: text(user, "token").into(),
-        token_file: (!token_file.is_empty()).then(|| folder.join(token_file)),
-        basic: if name.is_empty() { String::new() } else { format!("{name}:{}", text(user, "password")) },
+        client_certificate: pem("client-certificate", user.client_certificate_data(), user.client_certificate())?,
+        client_key: pem("client-key", user.client_key_data(), user.client_key())?,
+        token: user.token().into(),
+        token_file: (!user.token_file().is_empty()).then(|| folder.join(user.token_file())),
+        basic: if name.is_empty() { String::new() } else { format!("{name}:{}", user.password()) },
     };
     credentials.check().map(|()| credentials)
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kelson_objects::Object;
 use kelson_schema::validate::{Errors, Path};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::config_file::{self, duration};
+use crate::config_file::{self, ConfigDocument, duration};
 use crate::storage::GroupResource;
 
 #[derive(Default, Deserialize)]
@@ -84,7 +85,9 @@ impl KmsSpec {
 pub(super) fn parse(text: &str, is_reloaded: bool) -> Result<EncryptionFile, String> {
     // Installers still write the names from before Kubernetes 1.13.
     let file: EncryptionFile = match config_file::parse(text)? {
-        old if old["kind"] == "EncryptionConfig" => config_file::decode_value(old, "EncryptionConfig", &["v1"])?,
+        old if ConfigDocument::of(&old).kind() == "EncryptionConfig" => {
+            config_file::decode_value(old, "EncryptionConfig", &["v1"])?
+        }
         new => config_file::decode_value(new, "EncryptionConfiguration", &["apiserver.config.k8s.io/v1"])?,
     };
     let mut errors = Errors::default();

@@ -1,7 +1,7 @@
 //! Divides the seats of a server among its priority levels. A level lends seats that it does not need, and gets them
 //! back in the first adjustment after it has asked for them.
 
-use serde_json::Value;
+use kelson_objects::flowcontrol::PriorityLevelConfiguration;
 
 use super::statistics::Demand;
 
@@ -28,20 +28,31 @@ pub(super) struct LevelSpec {
 }
 
 impl LevelSpec {
-    pub fn of(object: &Value) -> LevelSpec {
-        let is_exempt = object["spec"]["type"] == "Exempt";
-        let spec = &object["spec"][if is_exempt { "exempt" } else { "limited" }];
-        let queuing = &spec["limitResponse"]["queuing"];
-        let number = |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok());
-        let queues = number(&queuing["queues"]).unwrap_or(0);
+    pub fn of(object: &PriorityLevelConfiguration) -> LevelSpec {
+        let number = |value: i64| u32::try_from(value).ok();
+        let optional = |value: Option<i64>| value.and_then(number);
+        let spec = object.spec();
+        if spec.r#type() == "Exempt" {
+            return LevelSpec {
+                is_exempt: true,
+                shares: optional(spec.exempt().nominal_concurrency_shares()).unwrap_or(0),
+                lendable_percent: optional(spec.exempt().lendable_percent()).unwrap_or(0).min(100),
+                queue_length: 1,
+                ..LevelSpec::default()
+            };
+        }
+
+        let limited = spec.limited();
+        let queuing = limited.limit_response().queuing();
+        let queues = number(queuing.queues()).unwrap_or(0);
         LevelSpec {
-            is_exempt,
-            shares: number(&spec["nominalConcurrencyShares"]).unwrap_or(0),
-            lendable_percent: number(&spec["lendablePercent"]).unwrap_or(0).min(100),
-            borrowing_percent: number(&spec["borrowingLimitPercent"]),
+            is_exempt: false,
+            shares: optional(limited.nominal_concurrency_shares()).unwrap_or(0),
+            lendable_percent: optional(limited.lendable_percent()).unwrap_or(0).min(100),
+            borrowing_percent: optional(limited.borrowing_limit_percent()),
             queues,
-            hand_size: number(&queuing["handSize"]).unwrap_or(1).clamp(1, MAX_HAND as u32).min(queues),
-            queue_length: number(&queuing["queueLengthLimit"]).unwrap_or(1),
+            hand_size: number(queuing.hand_size()).unwrap_or(1).clamp(1, MAX_HAND as u32).min(queues),
+            queue_length: number(queuing.queue_length_limit()).unwrap_or(1).max(1),
         }
     }
 }

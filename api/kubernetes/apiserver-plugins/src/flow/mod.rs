@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kelson_objects::Object;
+use kelson_objects::flowcontrol::{self, PriorityLevelConfiguration};
 use serde_json::Value;
 
 use borrowing::LevelSpec;
@@ -94,15 +96,15 @@ impl FlowControl {
         let now = Instant::now();
         let mut new = Configuration::default();
         let mut uids = BTreeMap::new();
-        for object in levels {
-            let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        for object in PriorityLevelConfiguration::of_slice(levels) {
+            let name = object.metadata().name();
             let spec = LevelSpec::of(object);
             let level = old.levels.get(name).cloned().unwrap_or_else(|| Arc::new(Level::new(now)));
             level.change(now, |state| (state.queues.spec, state.is_deleted) = (spec, false));
             new.levels.insert(name.into(), level);
-            uids.insert(name, schema::uid(object));
+            uids.insert(name, schema::uid(object.metadata()));
         }
-        for schema in schemas.iter().filter_map(FlowSchema::parse) {
+        for schema in flowcontrol::FlowSchema::of_slice(schemas).iter().filter_map(FlowSchema::parse) {
             if let (Some(level), Some(uid)) = (new.levels.get(&schema.level), uids.get(schema.level.as_str())) {
                 new.classes.push(Arc::new(FlowClass { schema, level: level.clone(), level_uid: uid.clone() }));
             }

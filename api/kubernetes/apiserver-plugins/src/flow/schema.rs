@@ -4,9 +4,10 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::{Object, flowcontrol};
 use rustc_hash::FxBuildHasher;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::ResourceAttributes;
 
@@ -30,7 +31,7 @@ pub(super) struct FlowSchema {
     rules: Vec<Rule>,
 }
 
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy)]
 enum Distinguisher {
     ByUser,
     ByNamespace,
@@ -110,9 +111,8 @@ impl NameFilter {
 }
 
 /// The UID of an object, for a header.
-pub(super) fn uid(object: &Value) -> HeaderValue {
-    let uid = object["metadata"]["uid"].as_str().unwrap_or_default();
-    HeaderValue::from_str(uid).unwrap_or(HeaderValue::from_static(""))
+pub(super) fn uid(metadata: &ObjectMeta) -> HeaderValue {
+    HeaderValue::from_str(metadata.uid()).unwrap_or(HeaderValue::from_static(""))
 }
 
 fn covers(list: &[String], value: &str) -> bool {
@@ -121,15 +121,25 @@ fn covers(list: &[String], value: &str) -> bool {
 
 impl FlowSchema {
     /// `None` for an object that validation would refuse.
-    pub fn parse(object: &Value) -> Option<FlowSchema> {
-        let spec = &object["spec"];
+    pub fn parse(object: &flowcontrol::FlowSchema) -> Option<FlowSchema> {
+        let name = object.metadata().name();
+        let spec = object.spec();
+        let level = spec.priority_level_configuration().name();
+        if name.is_empty() || level.is_empty() {
+            return None;
+        }
+
         Some(FlowSchema {
-            name: object["metadata"]["name"].as_str()?.into(),
-            uid: uid(object),
-            level: spec["priorityLevelConfiguration"]["name"].as_str()?.into(),
-            precedence: spec["matchingPrecedence"].as_i64().unwrap_or(1000),
-            method: Distinguisher::deserialize(&spec["distinguisherMethod"]["type"]).ok(),
-            rules: Option::<Vec<Rule>>::deserialize(&spec["rules"]).ok()?.unwrap_or_default(),
+            name: name.into(),
+            uid: uid(object.metadata()),
+            level: level.into(),
+            precedence: if spec.matching_precedence() == 0 { 1000 } else { spec.matching_precedence() },
+            method: match spec.distinguisher_method().r#type() {
+                "ByUser" => Some(Distinguisher::ByUser),
+                "ByNamespace" => Some(Distinguisher::ByNamespace),
+                _ => None,
+            },
+            rules: Option::<Vec<Rule>>::deserialize(spec.rules().json()).ok()?.unwrap_or_default(),
         })
     }
 

@@ -70,7 +70,8 @@ fn the_filter_of_a_schema_passes_each_request_that_the_schema_matches() {
     let mut filtered = 0;
     for (member, rules) in targets.into_iter().chain([("nonResourceRules", paths)]) {
         for subject in &subjects {
-            let schema = FlowSchema::parse(&schema("s", 1, json!({"subjects": [subject], member: rules}))).unwrap();
+            let schema =
+                FlowSchema::parse(&schema("s", 1, json!({"subjects": [subject], member: rules})).into()).unwrap();
             let mut matched = 0;
             for (user, groups) in [("u", &[][..]), ("v", &groups[..]), ("system:serviceaccount:a:b", &[][..])] {
                 for resource in [None, pods(""), pods("status")] {

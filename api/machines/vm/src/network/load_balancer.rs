@@ -9,6 +9,9 @@ use std::sync::Arc;
 
 use kelson_common::cidr::{Ipv4Net, parse_ipv4};
 use kelson_managed::pool::{NODE_SUBNET, PUBLIC_RANGE};
+use kelson_objects::core::{NodeSpec, NodeStatus, ServicePort, ServiceSpec, ServiceStatus};
+use kelson_objects::discovery::{Endpoint, EndpointConditions, EndpointPort};
+use kelson_objects::{List, Object};
 use kelson_wire::kube::{Keyed, ObjectMeta};
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,15 +22,15 @@ const SOURCE_ANNOTATIONS: [&str; 2] =
 /// Service tags name ranges that this region does not have.
 const SERVICE_TAGS: &str = "service.beta.kubernetes.io/azure-allowed-service-tags";
 
-/// A Node, Service, EndpointSlice or PersistentVolume.
+/// A Node, Service, EndpointSlice or PersistentVolume. With one type for all, their informer is compiled once.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ApiObject {
     pub metadata: ObjectMeta,
     pub spec: Value,
     pub status: Value,
-    endpoints: Value,
-    ports: Value,
+    endpoints: List<Endpoint>,
+    ports: List<EndpointPort>,
 }
 
 impl Keyed for ApiObject {
@@ -57,16 +60,11 @@ pub struct RouterPlan {
     pub frontends: Vec<Frontend>,
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
+/// Reads one condition of an endpoint.
+type Condition = fn(&EndpointConditions) -> Option<bool>;
 
-fn address(text: &Value) -> Option<Ipv4Addr> {
-    text.as_str()?.parse().ok()
-}
-
-fn port(number: &Value) -> Option<u16> {
-    number.as_u64()?.try_into().ok()
+fn port(number: i64) -> Option<u16> {
+    number.try_into().ok()
 }
 
 impl RouterPlan {
@@ -78,58 +76,68 @@ impl RouterPlan {
         slices: &[Arc<ApiObject>],
     ) -> RouterPlan {
         let route = |node: &Arc<ApiObject>| {
-            let internal = items(&node.status["addresses"]).find(|one| one["type"] == "InternalIP")?;
-            let range = parse_ipv4(node.spec["podCIDR"].as_str()?).filter(|range| pods.contains(range))?;
-            Some((range.trunc(), address(&internal["address"]).filter(|address| NODE_SUBNET.contains(address))?))
+            let mut addresses = NodeStatus::of(&node.status).addresses().iter();
+            let internal = addresses.find(|one| one.r#type() == "InternalIP")?;
+            let address = internal.address().parse().ok().filter(|address: &Ipv4Addr| NODE_SUBNET.contains(address))?;
+            let range = parse_ipv4(NodeSpec::of(&node.spec).pod_cidr()).filter(|range| pods.contains(range))?;
+            Some((range.trunc(), address))
         };
         let mut plan = RouterPlan { routes: nodes.iter().filter_map(route).collect(), frontends: Vec::new() };
-        for service in services.iter().filter(|service| service.spec["loadBalancerClass"].is_null()) {
+        for service in services {
+            let spec = ServiceSpec::of(&service.spec);
+            if spec.load_balancer_class().is_some() {
+                continue;
+            }
+
             let is_own = |slice: &&Arc<ApiObject>| {
                 let owner = slice.metadata.labels.get("kubernetes.io/service-name");
                 slice.metadata.namespace == service.metadata.namespace
                     && owner.is_some_and(|owner| **owner == *service.metadata.name)
             };
             let own: Vec<&ApiObject> = slices.iter().filter(is_own).map(Arc::as_ref).collect();
-            let frontends: Vec<_> =
-                items(&service.spec["ports"]).filter_map(|port| plan.frontend(service, port, &own)).collect();
+            let frontends: Vec<_> = spec.ports().iter().filter_map(|port| plan.frontend(service, port, &own)).collect();
             plan.frontends.extend(frontends);
         }
         plan.frontends.sort_by_key(|frontend| (frontend.address, frontend.protocol));
         plan
     }
 
-    fn frontend(&self, service: &ApiObject, service_port: &Value, slices: &[&ApiObject]) -> Option<Frontend> {
+    fn frontend(&self, service: &ApiObject, service_port: &ServicePort, slices: &[&ApiObject]) -> Option<Frontend> {
         // The machine gets a route to this address. kube-proxy serves the internal ones.
-        let public = address(&service.status["loadBalancer"]["ingress"][0]["ip"]);
-        let public = public.filter(|address| PUBLIC_RANGE.contains(address))?;
-        let protocol = service_port["protocol"].as_str().unwrap_or("TCP");
+        let ingress = ServiceStatus::of(&service.status).load_balancer().ingress().first()?;
+        let public = ingress.ip().parse().ok().filter(|address: &Ipv4Addr| PUBLIC_RANGE.contains(address))?;
+        let protocol = if service_port.protocol().is_empty() { "TCP" } else { service_port.protocol() };
         let protocol = ["tcp", "udp", "sctp"].into_iter().find(|known| known.eq_ignore_ascii_case(protocol))?;
-        let backends = |condition: &str| -> BTreeSet<SocketAddrV4> {
-            slices.iter().flat_map(|slice| self.backends(slice, &service_port["name"], condition)).collect()
+
+        let backends = |condition: Condition| -> BTreeSet<SocketAddrV4> {
+            slices.iter().flat_map(|slice| self.backends(slice, service_port.name(), condition)).collect()
         };
         // As in kube-proxy, terminating pods that still serve are the last resort.
-        let backends = Some(backends("ready")).filter(|ready| !ready.is_empty()).unwrap_or_else(|| backends("serving"));
-        let seconds = service.spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].as_u64().unwrap_or(10_800);
+        let ready = backends(EndpointConditions::ready);
+        let backends = if ready.is_empty() { backends(EndpointConditions::serving) } else { ready };
+
+        let spec = ServiceSpec::of(&service.spec);
+        let seconds = spec.session_affinity_config().client_ip().timeout_seconds().map_or(10_800, i64::unsigned_abs);
         Some(Frontend {
-            address: SocketAddrV4::new(public, port(&service_port["port"])?),
+            address: SocketAddrV4::new(public, port(service_port.port())?),
             protocol,
             sources: sources(service),
-            affinity: (service.spec["sessionAffinity"] == "ClientIP").then_some(seconds),
+            affinity: (spec.session_affinity() == "ClientIP").then_some(seconds),
             backends,
         })
     }
 
     /// The endpoints on real nodes that have a condition.
-    fn backends(&self, slice: &ApiObject, port_name: &Value, condition: &str) -> Vec<SocketAddrV4> {
-        let name = port_name.as_str().unwrap_or_default();
-        let target = items(&slice.ports).find(|port| port["name"].as_str().unwrap_or_default() == name);
-        let Some(target) = target.and_then(|target| port(&target["port"])) else { return Vec::new() };
-        let endpoints = items(&slice.endpoints).filter(|endpoint| {
-            let conditions = &endpoint["conditions"];
-            conditions[condition].as_bool().or(conditions["ready"].as_bool()).unwrap_or(true)
+    fn backends(&self, slice: &ApiObject, port_name: &str, condition: Condition) -> Vec<SocketAddrV4> {
+        let target = slice.ports.iter().find(|port| port.name().unwrap_or_default() == port_name);
+        let Some(target) = target.and_then(|target| port(target.port()?)) else { return Vec::new() };
+
+        let endpoints = slice.endpoints.iter().filter(|endpoint| {
+            let conditions = endpoint.conditions();
+            condition(conditions).or(conditions.ready()).unwrap_or(true)
         });
         let is_real = |pod: &Ipv4Addr| self.routes.iter().any(|(range, node)| range.contains(pod) || node == pod);
-        let addresses = endpoints.filter_map(|endpoint| address(&endpoint["addresses"][0])).filter(is_real);
+        let addresses = endpoints.filter_map(|endpoint| endpoint.addresses().first()?.parse().ok()).filter(is_real);
         addresses.map(|pod| SocketAddrV4::new(pod, target)).collect()
     }
 
@@ -143,7 +151,7 @@ impl RouterPlan {
 fn sources(service: &ApiObject) -> Option<Vec<Ipv4Net>> {
     let annotations = &service.metadata.annotations;
     let annotated = SOURCE_ANNOTATIONS.iter().filter_map(|key| annotations.get(*key)).flat_map(|list| list.split(','));
-    let listed = items(&service.spec["loadBalancerSourceRanges"]).filter_map(Value::as_str);
+    let listed = ServiceSpec::of(&service.spec).load_balancer_source_ranges().iter();
     let all: Vec<&str> = listed.chain(annotated).map(str::trim).filter(|range| !range.is_empty()).collect();
     (!all.is_empty() || annotations.contains_key(SERVICE_TAGS))
         .then(|| all.into_iter().filter_map(parse_ipv4).collect())
@@ -156,7 +164,11 @@ mod tests {
     use super::*;
 
     fn objects(list: Value) -> Vec<Arc<ApiObject>> {
-        items(&list).map(|object| Arc::new(serde_json::from_str(&object.to_string()).unwrap())).collect()
+        list.as_array()
+            .unwrap()
+            .iter()
+            .map(|object| Arc::new(serde_json::from_str(&object.to_string()).unwrap()))
+            .collect()
     }
 
     fn plan(public: &str, mut spec: Value, endpoints: Value) -> RouterPlan {

@@ -5,8 +5,8 @@ use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kelson_objects::core::Secret;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::User;
@@ -21,7 +21,7 @@ pub async fn user(cluster: &ClusterState, token: &str) -> Option<User> {
     let (id, secret) = split(token)?;
     let name = format!("bootstrap-token-{id}");
     let object = cluster.read(&cluster.core.secrets, "kube-system", &name).await.ok()??;
-    let object: Value = serde_json::from_slice(&object).ok()?;
+    let object: Secret = serde_json::from_slice(&object).ok()?;
     match groups(&object, id, secret, SystemTime::now()) {
         Ok(groups) => Some(User { name: format!("system:bootstrap:{id}"), groups, ..User::default() }),
         Err(why) => {
@@ -44,15 +44,15 @@ fn split(token: &str) -> Option<(&str, &str)> {
 ///
 /// # Errors
 /// What is wrong with the Secret.
-fn groups(object: &Value, id: &str, secret: &str, now: SystemTime) -> Result<Vec<String>, &'static str> {
-    if object.pointer("/metadata/deletionTimestamp").is_some() {
+fn groups(object: &Secret, id: &str, secret: &str, now: SystemTime) -> Result<Vec<String>, &'static str> {
+    if object.metadata().deletion_timestamp().is_some() {
         return Err("is being deleted");
     }
-    if object["type"] != SECRET_TYPE {
+    if object.r#type() != SECRET_TYPE {
         return Err("has another type");
     }
     let data = |key: &str| {
-        let encoded = object["data"][key].as_str().unwrap_or("");
+        let encoded = object.data().get(key).unwrap_or("");
         String::from_utf8(STANDARD.decode(encoded).unwrap_or_default()).unwrap_or_default()
     };
     // Comparing hashes takes the same time wherever the secrets differ.
@@ -97,7 +97,8 @@ fn is_bootstrap_group(group: &str) -> bool {
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
-    use serde_json::json;
+    use kelson_objects::Object;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -117,7 +118,7 @@ mod tests {
             "token-id": encode("abcdef"), "token-secret": encode("s"), "usage-bootstrap-authentication": encode("true"),
             "expiration": encode("2030-01-01T00:00:00Z"), "auth-extra-groups": encode("system:bootstrappers:worker"),
         }});
-        let check = |object: &Value| groups(object, "abcdef", "s", now);
+        let check = |object: &Value| groups(Secret::of(object), "abcdef", "s", now);
         assert_eq!(check(&good).unwrap(), ["system:bootstrappers", "system:bootstrappers:worker"]);
         for (key, value) in [
             ("token-id", "fedcba"),

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::Object;
+use kelson_objects::core::Secret;
 use kelson_wire::kube::{ObjectMeta, timestamp};
 use serde_json::{Value, json};
 
@@ -77,8 +79,8 @@ impl Enrollment {
 
     /// Replaces the record in a Secret, and keeps its other annotations.
     pub(crate) fn write_to(&self, secret: &mut Value, node: &str) {
-        let metadata = &mut secret["metadata"];
-        let mut annotations = metadata["annotations"].as_object().cloned().unwrap_or_default();
+        let metadata = Secret::of_mut(secret).metadata_mut();
+        let mut annotations = metadata.annotations().json().as_object().cloned().unwrap_or_default();
         let id = Some(&self.id).filter(|id| !id.is_empty());
         for (name, value) in [(ID, id), (JOIN_TOKEN, self.join_token.as_ref()), (NODE_UID, self.node_uid.as_ref())] {
             match value {
@@ -86,10 +88,10 @@ impl Enrollment {
                 None => annotations.remove(name),
             };
         }
-        metadata["annotations"] = annotations.into();
+        *metadata.annotations_mut() = Value::Object(annotations).into();
 
         let owner = |uid: &String| json!({"apiVersion": "v1", "kind": "Node", "name": node, "uid": uid});
-        metadata["ownerReferences"] = self.node_uid.iter().map(owner).collect();
+        *metadata.owner_references_mut() = self.node_uid.iter().map(owner).collect();
     }
 
     /// `id` is that of the certificate, and `node_uid` that of the present Node with its name.

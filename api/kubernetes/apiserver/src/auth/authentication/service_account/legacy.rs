@@ -5,6 +5,8 @@ use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kelson_objects::Object;
+use kelson_objects::core::{Secret, ServiceAccount};
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -13,7 +15,6 @@ use super::claims::TokenClaims;
 use super::validate::service_account;
 use crate::User;
 use crate::cluster::ClusterState;
-use crate::object::{metadata_mut, metadata_text};
 
 /// The issuer of these tokens, whatever that of others is.
 pub const ISSUER: &str = "kubernetes/serviceaccount";
@@ -39,25 +40,25 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str)
     }
     let core = &cluster.core;
     let secret = cluster.read(&core.secrets, &legacy.namespace, &legacy.secret).await.ok().flatten();
-    let secret = secret.and_then(|text| serde_json::from_slice::<Value>(&text).ok());
-    let secret = secret.filter(|secret| metadata_text(secret, "deletionTimestamp").is_empty());
+    let secret = secret.and_then(|text| serde_json::from_slice::<Secret>(&text).ok());
+    let secret = secret.filter(|secret| secret.metadata().deletion_timestamp().is_none());
     let secret = secret.ok_or_else(|| Some("Token has been invalidated".into()))?;
-    let held = STANDARD.decode(secret["data"]["token"].as_str().unwrap_or("")).unwrap_or_default();
+    let held = STANDARD.decode(secret.data().get("token").unwrap_or("")).unwrap_or_default();
     // Comparing hashes takes the same time wherever the tokens differ.
     if Sha256::digest(held) != Sha256::digest(token) {
         return Err(Some("Token does not match server's copy".into()));
     }
     let account = cluster.read(&core.service_accounts, &legacy.namespace, &legacy.name).await.ok().flatten();
-    let account = account.and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+    let account = account.and_then(|text| serde_json::from_slice::<ServiceAccount>(&text).ok());
     let account = account.ok_or_else(|| Some(format!("serviceaccounts {:?} not found", legacy.name)))?;
-    if !metadata_text(&account, "deletionTimestamp").is_empty() {
+    if account.metadata().deletion_timestamp().is_some() {
         return Err(Some(format!("ServiceAccount {}/{} has been deleted", legacy.namespace, legacy.name)));
     }
-    let uid = metadata_text(&account, "uid");
+    let uid = account.metadata().uid();
     if uid != legacy.uid {
         return Err(Some(format!("ServiceAccount UID ({uid}) does not match claim ({})", legacy.uid)));
     }
-    let label = |name: &str| secret["metadata"]["labels"][name].as_str().unwrap_or("");
+    let label = |name: &str| secret.metadata().labels().get(name).unwrap_or("");
     let is_invalid = !label(INVALID_SINCE).is_empty();
     record_use(cluster, claims, label(LAST_USED)).await;
     if is_invalid {
@@ -79,15 +80,7 @@ async fn record_use(cluster: &ClusterState, claims: &TokenClaims, last: &str) {
     if last == today {
         return;
     }
-    let set = |object: &mut Value| {
-        if let Ok(metadata) = metadata_mut(object) {
-            let labels = metadata.entry("labels").or_insert_with(|| Value::Object(Default::default()));
-            if !labels.is_object() {
-                *labels = Value::Object(Default::default());
-            }
-            labels[LAST_USED] = today.into();
-        }
-    };
+    let set = |object: &mut Value| Secret::of_mut(object).metadata_mut().labels_mut().insert(LAST_USED, today);
     let resource = &cluster.core.secrets.resource;
     let legacy = &claims.legacy;
     if let Err(error) = cluster.change(resource, &legacy.namespace, &legacy.secret, set).await {

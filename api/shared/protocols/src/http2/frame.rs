@@ -3,6 +3,12 @@
 /// Bytes of a frame's head.
 pub const HEAD: usize = 9;
 
+/// Most bytes of one copy behind a short header. glibc before 2.40 copies more than 2 KiB with `rep movsb`, which AMD's
+/// processors run at a twentieth of the speed if the target is 1 to 15 bytes further into its page than the source.
+pub(super) const COPY_SIZE: usize = 2 << 10;
+/// Room that an output has at least, in bytes: the head of a message and a small body.
+const MIN_OUTPUT: usize = 1 << 10;
+
 /// Kinds of frames (RFC 9113, section 6).
 pub mod kind {
     pub const DATA: u8 = 0;
@@ -66,6 +72,7 @@ pub struct Head {
 
 impl Head {
     /// The head at the beginning of what has come; `None` while it is not all there.
+    #[inline]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let [a, b, c, kind, flags, stream @ ..] = *bytes.first_chunk::<HEAD>()?;
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -73,6 +80,7 @@ impl Head {
     }
 
     /// As it goes on the wire.
+    #[inline]
     pub fn bytes(self) -> [u8; HEAD] {
         let [_, a, b, c] = (self.length as u32).to_be_bytes();
         let [s, t, u, v] = self.stream.to_be_bytes();
@@ -80,6 +88,7 @@ impl Head {
     }
 
     /// Whether all of a flag's bits are set.
+    #[inline]
     pub fn has(self, flag: u8) -> bool {
         self.flags & flag == flag
     }
@@ -89,6 +98,15 @@ impl Head {
 pub fn short<const N: usize>(kind: u8, flags: u8, stream: u32, payload: [u8; N], out: &mut impl Extend<u8>) {
     out.extend(Head { length: N, kind, flags, stream }.bytes());
     out.extend(payload);
+}
+
+/// A frame with any payload.
+#[inline]
+pub(super) fn write(head: Head, payload: &[u8], out: &mut Vec<u8>) {
+    let least = if out.is_empty() { MIN_OUTPUT } else { 0 };
+    out.reserve(least.max(HEAD + payload.len()));
+    out.extend_from_slice(&head.bytes());
+    payload.chunks(COPY_SIZE).for_each(|piece| out.extend_from_slice(piece));
 }
 
 /// A frame of settings.

@@ -1,10 +1,11 @@
-//! HTTP/2 (RFC 9113, RFC 7541): frames, header compression, and the connections of the API server and its clients. The
-//! store's server has connections of its own, which execute calls in the task that reads them.
+//! HTTP/2 (RFC 9113, RFC 7541): frames, header compression, the protocol of a connection without I/O, and its driver
+//! for the API server and the clients.
 
 pub mod connection;
 pub mod frame;
 pub mod hpack;
 mod huffman;
+pub mod session;
 mod table;
 
 pub use frame::{Head, Reason};

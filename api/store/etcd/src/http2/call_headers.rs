@@ -3,7 +3,7 @@
 use http::HeaderValue;
 use tokio::time::Instant;
 
-use super::request_headers::{HeaderFields, PseudoHeaders};
+use super::request_headers::HeaderFields;
 use crate::auth::Caller;
 use crate::grpc::deadline;
 use crate::tls::PeerCertificates;
@@ -20,8 +20,8 @@ pub(super) enum KvMethod {
 
 impl KvMethod {
     /// The method of a request; `None` if tonic has to handle it.
-    pub(super) fn of(target: &PseudoHeaders<'_>) -> Option<Self> {
-        let method = match target.path.strip_prefix(b"/etcdserverpb.KV/")? {
+    pub(super) fn of(http_method: &[u8], path: &[u8]) -> Option<Self> {
+        let method = match path.strip_prefix(b"/etcdserverpb.KV/")? {
             b"Range" => KvMethod::Range,
             b"Put" => KvMethod::Put,
             b"DeleteRange" => KvMethod::DeleteRange,
@@ -29,7 +29,7 @@ impl KvMethod {
             b"Compact" => KvMethod::Compact,
             _ => return None,
         };
-        (target.method == b"POST").then_some(method)
+        (http_method == b"POST").then_some(method)
     }
 
     /// Index in [`crate::metrics::METHODS`].
@@ -62,7 +62,7 @@ impl CallHeaders {
         let mut authorization = None;
         let mut gateway = false;
         let mut leader = None;
-        for (name, value) in fields.headers() {
+        for (name, value) in fields.all() {
             match name {
                 b"content-type" => is_grpc = value.starts_with(b"application/grpc"),
                 b"grpc-timeout" => head.deadline = deadline::after(deadline::parse(value).ok()?),
@@ -83,12 +83,14 @@ impl CallHeaders {
 
 #[cfg(test)]
 mod tests {
+    use kelson_wire::http2::session::FieldSink;
+
     use super::*;
     use crate::metrics;
 
     fn head(headers: &[(&str, &str)]) -> Option<CallHeaders> {
         let mut fields = HeaderFields::default();
-        headers.iter().for_each(|(name, value)| fields.push(name.as_bytes(), value.as_bytes()));
+        headers.iter().for_each(|(name, value)| _ = fields.push(name.as_bytes(), value.as_bytes()));
         CallHeaders::read(&fields, None)
     }
 
@@ -96,13 +98,7 @@ mod tests {
 
     #[test]
     fn paths_lead_to_their_methods() {
-        let of = |method: &str, path: &str| {
-            KvMethod::of(&PseudoHeaders {
-                method: method.as_bytes(),
-                path: path.as_bytes(),
-                ..PseudoHeaders::default()
-            })
-        };
+        let of = |method: &str, path: &str| KvMethod::of(method.as_bytes(), path.as_bytes());
         for name in ["Range", "Put", "DeleteRange", "Txn", "Compact"] {
             let path = format!("/etcdserverpb.KV/{name}");
             let method = of("POST", &path).unwrap();

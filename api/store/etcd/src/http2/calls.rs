@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Request;
 use http::header::CONTENT_TYPE;
 use kelson_engine::Outcome;
 use kelson_raft::Error;
 use kelson_wire::http2::Reason;
+use kelson_wire::http2::session::{HttpFields, NewRequest};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
@@ -20,7 +20,8 @@ use super::call_headers::{CallHeaders, KvMethod};
 use super::connection::Connection;
 use super::limits::{MAX_PARTIAL_REQUEST_BYTES, STREAM_WINDOW};
 use super::message_reader::MessageReader;
-use super::response::{self, EncodedResponse, ZERO_COPY_MIN};
+use super::output::ZERO_COPY_MIN;
+use super::response::{self, EncodedResponse};
 use super::stream::{PartialCall, Stage, Stream};
 use super::task::{HttpFuture, ResponseFuture, Task, TaskOutput, Work};
 use crate::auth::Caller;
@@ -37,42 +38,13 @@ use crate::{metrics, panics, rpc_errors};
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Opens a stream with the headers that were just decoded.
-    pub(super) fn open_stream(&mut self, id: u32, ends: bool) -> ControlFlow<Reason> {
-        let fields = std::mem::take(&mut self.fields);
-        let opened = self.open_stream_with(id, ends, &fields);
-        self.fields = fields;
-        opened
-    }
-
-    fn open_stream_with(
-        &mut self,
-        id: u32,
-        ends: bool,
-        fields: &super::request_headers::HeaderFields,
-    ) -> ControlFlow<Reason> {
-        if fields.too_many() {
-            let status = Some(http::StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
-            self.response_headers.write_headers(
-                id,
-                status,
-                &http::HeaderMap::new(),
-                true,
-                self.peer_settings.max_frame_size,
-                self.output.frames(),
-            );
-            // The stream is valid, but its body is not read.
-            return if ends { ControlFlow::Continue(()) } else { ControlFlow::Break(Reason::NoError) };
-        }
-        let Ok(target) = fields.target() else { return ControlFlow::Break(Reason::Protocol) };
-        if ends && target.length.is_some_and(|length| length > 0) {
-            return ControlFlow::Break(Reason::Protocol);
-        }
-        let window = i64::from(STREAM_WINDOW);
-        let room = i64::from(self.peer_settings.initial_window);
+    pub(super) fn open_stream(&mut self, new: NewRequest) {
+        let NewRequest { id, has_body, .. } = new;
+        let path = self.fields.get(b":path");
         let peer = self.shared.peer.as_ref();
         if matches!(self.shared.serves, Serves::Everything | Serves::Grpc)
-            && let Some(method) = KvMethod::of(&target)
-            && let Some(CallHeaders { caller, needs_leader, deadline }) = CallHeaders::read(fields, peer)
+            && let Some(method) = KvMethod::of(self.fields.get(b":method"), path)
+            && let Some(CallHeaders { caller, needs_leader, deadline }) = CallHeaders::read(&self.fields, peer)
         {
             let call = PartialCall {
                 method,
@@ -84,24 +56,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 message: MessageReader::default(),
             };
             let stage = Stage::Receiving(Box::new(call));
-            self.streams.insert(id, Stream::new(!ends, window, room, target.length, stage));
+            self.streams.insert(id, Stream::new(self.session.accept(new), stage));
             self.schedule_timer(deadline);
-            if ends {
+            if !has_body {
                 self.run_if_allowed(id);
             }
-            return ControlFlow::Continue(());
+            return;
         }
-        let Ok(mut head) = fields.parts(&target) else { return ControlFlow::Break(Reason::Protocol) };
+
+        // Only CONNECT has no path, and it is not served.
+        let request = self.fields.convert().filter(|_| !path.is_empty()).and_then(HttpFields::into_request);
+        let Some(mut request) = request else { return self.reset_stream(id, Reason::Protocol) };
         if let Some(peer) = peer {
-            head.extensions.insert(peer.clone());
+            request.extensions_mut().insert(peer.clone());
         }
         let request_body = BodySender::new(id, STREAM_WINDOW as usize / 2, self.credit.clone());
-        if ends {
+        if !has_body {
             request_body.end(None, Ok(()));
         }
         let is_grpc =
-            head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-        let request = Request::from_parts(head, RequestBody::Http2(Http2Body::new(request_body.clone())));
+            request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let request = request.map(|()| RequestBody::Http2(Http2Body::new(request_body.clone())));
         let shared = self.shared.clone();
         let running = shared.activity.begin_request();
         let routed = async move {
@@ -119,8 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (task, abort) = Task::new(id, Work::Route(routing));
         self.tasks.push(task);
         let stage = Stage::Streaming { request_body: Some(request_body), abort: Some(abort), body: None };
-        self.streams.insert(id, Stream::new(!ends, window, room, target.length, stage));
-        ControlFlow::Continue(())
+        self.streams.insert(id, Stream::new(self.session.accept(new), stage));
     }
 
     /// Starts calls that were blocked by a full backlog.
@@ -129,11 +103,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         while !self.is_backlog_full()
             && let Some(id) = self.blocked_on_limit.pop_front()
         {
-            if let Some(Stream { stage: Stage::Receiving(call), recv_open, .. }) = self.streams.get_mut(&id) {
+            if let Some(Stream { stage: Stage::Receiving(call), protocol, .. }) = self.streams.get_mut(&id) {
                 call.is_blocked = false;
-                match *recv_open {
-                    true => _ = self.start_call(id),
-                    false => self.run_if_allowed(id),
+                match protocol.has_received_all() {
+                    true => self.run_if_allowed(id),
+                    false => _ = self.start_call(id),
                 }
             }
             some = true;
@@ -162,10 +136,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             _ => context.check_leader(call.needs_leader).err(),
         };
         if let Some(status) = refused {
-            self.partial_request_bytes -= call.message.buffered_bytes();
-            if let Some(stream) = self.streams.get_mut(&id) {
-                stream.stage = Stage::Sending;
-            }
             self.respond(id, Err(status), metrics, None);
             return false;
         }
@@ -187,13 +157,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Adds data to the message of a KV call. `counted`: bytes that count for flow control.
-    pub(super) fn on_request_data(&mut self, id: u32, piece: Bytes, counted: usize, ends: bool) {
-        self.recv_unacked += piece.len();
+    /// Adds data to the message of a KV call.
+    pub(super) fn on_request_data(&mut self, id: u32, piece: Bytes, ends: bool) {
+        self.session.release(piece.len(), self.output.frames());
         self.start_call(id);
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Stage::Receiving(call) = &mut stream.stage else { return };
-        stream.recv_unacked += counted;
+        stream.protocol.release(id, piece.len(), self.output.frames());
         let before = call.message.buffered_bytes();
         let most = self.shared.router.context().options.max_message_bytes();
         let pushed = call.message.push(piece, most);
@@ -206,25 +176,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             pushed => pushed.err(),
         };
         if let Some(status) = refused {
-            self.partial_request_bytes -= held;
             let (messages, bytes) = call.message.message_counts();
             let metrics = call.metrics.take();
             let metrics =
                 metrics.unwrap_or_else(|| self.shared.router.context().metrics.call(call.method.method_index()));
             metrics.received(messages, bytes);
-            stream.stage = Stage::Sending;
             return self.respond(id, Err(status), metrics, None);
         }
-        match ends {
-            true => self.run_if_allowed(id),
-            false => self.replenish_window(id),
+        if ends {
+            self.run_if_allowed(id);
         }
     }
 
     /// Executes a call whose message is complete.
     fn execute(&mut self, id: u32) {
         // A client that sends nothing else waits for this response.
-        let is_last = self.input().is_empty();
+        let is_last = self.input.is_empty();
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Stage::Receiving(call) = std::mem::replace(&mut stream.stage, Stage::Sending) else { return };
         let PartialCall { method, caller, deadline, metrics: Some(metrics), message: mut reader, .. } = *call else {

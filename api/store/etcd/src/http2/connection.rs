@@ -8,22 +8,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use kelson_engine::Outcome;
 use kelson_raft::{Driver, Error, Inbox};
-use kelson_wire::http2::frame::{self, flag, kind, setting};
-use kelson_wire::http2::{DEFAULT_FRAME, DEFAULT_WINDOW, Decoder, MAX_WINDOW, PREFACE, Reason};
+use kelson_wire::http2::Reason;
+use kelson_wire::http2::frame::{self, kind};
+use kelson_wire::http2::session::Session;
 use rustc_hash::FxHashMap;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::keepalive::{self, Due, KeepAlive};
-use super::limits::{CONNECTION_WINDOW, MAX_FRAME, STREAM_WINDOW};
+use super::limits;
 use super::output::{Output, yield_to_runtime};
-use super::request_headers::{FieldBlock, HeaderFields, MAX_HEADERS};
+use super::request_headers::HeaderFields;
 use super::response_headers::ResponseHeaders;
 use super::stream::{BacklogProgress, StallDetectors, Stream};
 use super::task::{Task, TaskOutput};
@@ -50,28 +51,22 @@ pub(super) const MAX_UNSENT_BODY: usize = 512 << 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes that are discarded after the connection was ended.
 const MAX_BYTES_WHILE_CLOSING: usize = 16 << 20;
-/// Payload of the PING that follows a GOAWAY frame. Its acknowledgement shows that the client received the GOAWAY.
-pub(super) const SHUTDOWN_PING: [u8; 8] = *b"goodbye!";
 
 /// An HTTP/2 connection. The future completes when the connection ends.
 pub(crate) struct Connection<S> {
     pub(super) shared: Arc<ConnectionContext>,
     socket: S,
-    input: BytesMut,
+    pub(super) session: Session,
+    /// Data that was received and not processed.
+    pub(super) input: BytesMut,
     /// Size of the next read, in bytes.
     read: usize,
     pub(super) output: Output,
     pub(super) response_headers: ResponseHeaders,
-    pub(super) decoder: Decoder,
     pub(super) fields: HeaderFields,
-    /// Field block that continues in the next frame.
-    pub(super) block: Option<FieldBlock>,
     pub(super) streams: FxHashMap<u32, Stream>,
-    /// Highest stream number that the client has opened.
-    pub(super) newest: u32,
-    /// Value of `newest` when the current turn began.
+    /// Highest stream that the client had opened when the current turn began.
     pub(super) newest_before_turn: u32,
-    pub(super) closed_streams: ClosedStreams,
     pub(super) tasks: FuturesUnordered<Task>,
     /// Results of this connection's writes, by stream number.
     pub(super) inbox: Arc<Inbox>,
@@ -79,19 +74,10 @@ pub(crate) struct Connection<S> {
     /// Right to carry out the writes of the current round on this thread.
     pub(super) driver: Option<Driver>,
     pub(super) credit: Arc<ReceiveCredit>,
-    /// Streams that wait for the connection's flow-control window.
-    pub(super) blocked_on_window: VecDeque<u32>,
     /// Streams whose response body waits until output was sent.
     pub(super) blocked_on_output: Vec<u32>,
     /// Calls that wait until the client has read earlier responses.
     pub(super) blocked_on_limit: VecDeque<u32>,
-    /// Flow-control window for data from the client, in bytes.
-    pub(super) recv_window: i64,
-    /// Bytes that were processed and not yet returned to the client with a WINDOW_UPDATE frame.
-    pub(super) recv_unacked: usize,
-    /// Flow-control window for data to the client, in bytes.
-    pub(super) send_window: i64,
-    pub(super) peer_settings: PeerSettings,
     /// Responses that hold send permits.
     pub(super) stall_detectors: StallDetectors,
     /// Bytes of KV responses that wait for the client's flow-control windows.
@@ -105,55 +91,13 @@ pub(crate) struct Connection<S> {
     pub(super) backlog_progress: Option<BacklogProgress>,
     /// Bytes of incomplete request messages.
     pub(super) partial_request_bytes: usize,
-    pub(super) floods: FloodCounters,
     /// Time of the next deadline or stall check.
     pub(super) due: Option<Instant>,
     clock: Pin<Box<Sleep>>,
     keep_alive: Option<KeepAlive>,
     /// Completes when the server shuts down; `None` afterwards.
     stop: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
-    /// Whether the client has acknowledged the shutdown. New streams are refused.
-    pub(super) last: bool,
     ending: Option<Closing>,
-}
-
-/// Settings of the client.
-pub(super) struct PeerSettings {
-    pub(super) initial_window: u32,
-    pub(super) max_frame_size: usize,
-    /// Whether the client has sent its SETTINGS frame.
-    pub(super) is_received: bool,
-}
-
-/// Counters against floods of useless frames.
-#[derive(Default)]
-pub(super) struct FloodCounters {
-    /// Streams that were opened and reset in the current turn.
-    pub(super) pending_resets: usize,
-    /// Streams that the server reset because of protocol errors.
-    pub(super) stream_errors: usize,
-    /// Consecutive empty DATA frames.
-    pub(super) empty_data_frames: usize,
-}
-
-/// Recently closed streams, and whether the server reset them. Frames of those may still arrive.
-#[derive(Default)]
-pub(super) struct ClosedStreams(VecDeque<(u32, bool)>);
-
-impl ClosedStreams {
-    const MOST: usize = 1024;
-
-    pub(super) fn push(&mut self, stream: u32, reset: bool) {
-        if self.0.len() == Self::MOST {
-            self.0.pop_front();
-        }
-        self.0.push_back((stream, reset));
-    }
-
-    /// Whether the server reset the stream; `None` if it was closed long ago.
-    pub(super) fn find(&self, stream: u32) -> Option<bool> {
-        self.0.iter().rev().find(|(closed, _)| *closed == stream).map(|(_, reset)| *reset)
-    }
 }
 
 /// A connection that closes after its output is sent.
@@ -180,53 +124,32 @@ pub(crate) enum ConnectionEnd {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// `begun`: data that was already read, starting with the connection preface.
-    pub(crate) fn new(shared: Arc<ConnectionContext>, socket: S, mut begun: BytesMut) -> Self {
-        begun.advance(PREFACE.len().min(begun.len()));
+    pub(crate) fn new(shared: Arc<ConnectionContext>, socket: S, begun: BytesMut) -> Self {
         let context = shared.router.context();
         let stop = Some(Box::pin(context.shutdown.clone().cancelled_owned()));
         let backlog = BacklogShare::new(context.backlogs.clone());
         let options = &context.options;
         let keep_alive = options.keep_alive.map(|interval| KeepAlive::new(interval, options.keep_alive_timeout));
         let mut output = Output::default();
-        let settings = [
-            (setting::MAX_CONCURRENT_STREAMS, options.max_streams_per_connection),
-            (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW),
-            (setting::MAX_FRAME_SIZE, MAX_FRAME as u32),
-            (setting::MAX_HEADER_LIST_SIZE, MAX_HEADERS as u32),
-        ];
-        frame::settings(&settings, output.frames());
-        let more = CONNECTION_WINDOW - DEFAULT_WINDOW;
-        frame::short(kind::WINDOW_UPDATE, 0, 0, more.to_be_bytes(), output.frames());
+        let session = limits::start_session(options.max_streams_per_connection, output.frames());
         Self {
             shared,
             socket,
+            session,
             input: begun,
             read: MIN_READ_BUFFER,
             output,
             response_headers: ResponseHeaders::default(),
-            decoder: Decoder::default(),
             fields: HeaderFields::default(),
-            block: None,
             streams: FxHashMap::default(),
-            newest: 0,
             newest_before_turn: 0,
-            closed_streams: ClosedStreams::default(),
             tasks: FuturesUnordered::new(),
             inbox: Arc::default(),
             arrived: Vec::new(),
             driver: None,
             credit: Arc::default(),
-            blocked_on_window: VecDeque::new(),
             blocked_on_output: Vec::new(),
             blocked_on_limit: VecDeque::new(),
-            recv_window: i64::from(CONNECTION_WINDOW),
-            recv_unacked: 0,
-            send_window: i64::from(DEFAULT_WINDOW),
-            peer_settings: PeerSettings {
-                initial_window: DEFAULT_WINDOW,
-                max_frame_size: DEFAULT_FRAME,
-                is_received: false,
-            },
             stall_detectors: StallDetectors::default(),
             pending_response_bytes: 0,
             pending_body_bytes: 0,
@@ -234,48 +157,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             backlog,
             backlog_progress: None,
             partial_request_bytes: 0,
-            floods: FloodCounters::default(),
             due: None,
             clock: Box::pin(tokio::time::sleep(Duration::ZERO)),
             keep_alive,
             stop,
-            last: false,
             ending: None,
         }
-    }
-
-    /// Starts a graceful shutdown. Streams that the client opens before it receives the GOAWAY are still served.
-    fn send_goaway(&mut self) {
-        self.write_goaway(MAX_WINDOW, Reason::NoError);
-        frame::short(kind::PING, 0, 0, SHUTDOWN_PING, self.output.frames());
-    }
-
-    pub(super) fn write_goaway(&mut self, last: u32, reason: Reason) {
-        let mut payload = [0; 8];
-        payload[..4].copy_from_slice(&last.to_be_bytes());
-        payload[4..].copy_from_slice(&(reason as u32).to_be_bytes());
-        frame::short(kind::GOAWAY, 0, 0, payload, self.output.frames());
     }
 
     /// Closes the connection after its output is sent.
     fn begin_closing(&mut self, why: ConnectionEnd) {
         if let ConnectionEnd::ProtocolError(reason) = why {
             let streams: Vec<u32> = self.streams.keys().copied().collect();
-            streams.into_iter().for_each(|stream| self.remove_stream(stream, true));
-            self.write_goaway(self.newest, reason);
+            streams.into_iter().for_each(|stream| self.remove_stream(stream));
+            self.session.go_away(reason, self.output.frames());
         }
         let until = Box::pin(tokio::time::sleep(CLOSE_TIMEOUT));
         self.ending = Some(Closing { why: Some(why), until, left: MAX_BYTES_WHILE_CLOSING, shut: false });
-    }
-
-    /// Data that was received and not processed.
-    pub(super) fn input(&self) -> &[u8] {
-        &self.input
-    }
-
-    /// Removes `bytes` bytes of the input, if so many were received.
-    pub(super) fn take_input(&mut self, bytes: usize) -> Option<BytesMut> {
-        (self.input.len() >= bytes).then(|| self.input.split_to(bytes))
     }
 
     /// Handles the results of writes; returns whether there were any.
@@ -306,19 +204,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         }
         true
-    }
-
-    /// Sends WINDOW_UPDATE frames for data that was read.
-    fn update_windows(&mut self) {
-        self.recv_unacked += self.credit.take_bytes();
-        if self.recv_unacked >= CONNECTION_WINDOW as usize / 4 {
-            let taken = std::mem::take(&mut self.recv_unacked);
-            self.recv_window += taken as i64;
-            frame::short(kind::WINDOW_UPDATE, 0, 0, (taken as u32).to_be_bytes(), self.output.frames());
-        }
-        for stream in self.credit.take_streams() {
-            self.replenish_window(stream);
-        }
     }
 
     /// Reads from the socket, unless the client does not read its responses.
@@ -390,7 +275,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             for stream in std::mem::take(&mut self.blocked_on_output) {
                 self.read_body(stream);
             }
-            if self.last && self.streams.is_empty() {
+            if self.session.is_closing() && self.streams.is_empty() {
                 return Poll::Ready(Err(ConnectionEnd::Closed));
             }
         }
@@ -464,11 +349,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Connection<S> {
         }
         if this.stop.as_mut().is_some_and(|stop| stop.as_mut().poll(task).is_ready()) {
             this.stop = None;
-            this.send_goaway();
+            this.session.shut_down(this.output.frames());
         }
         this.credit.register(task.waker());
-        this.newest_before_turn = this.newest;
-        this.floods.pending_resets = 0;
+        this.newest_before_turn = this.session.newest_stream();
         for _ in 0..MAX_ROUNDS {
             let worked = this.poll_round(task);
             let clocks = if worked.is_pending() { this.poll_timers(task) } else { Poll::Pending };
@@ -498,11 +382,3 @@ impl<S> Drop for Connection<S> {
         self.streams.drain().for_each(|(_, stream)| stream.abort_work());
     }
 }
-
-/// Writes a RST_STREAM frame.
-pub(super) fn reset(stream: u32, reason: Reason, out: &mut Vec<u8>) {
-    frame::short(kind::RST_STREAM, 0, stream, (reason as u32).to_be_bytes(), out);
-}
-
-/// Flag of an acknowledged PING or SETTINGS frame.
-pub(super) const ACK: u8 = flag::ACK;

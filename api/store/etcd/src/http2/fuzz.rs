@@ -1,17 +1,22 @@
 //! Properties of gRPC request bodies, for the fuzz target.
 
 use bytes::Bytes;
-use kelson_wire::http2::Decoder;
+use kelson_wire::http2::frame::{self, flag, kind};
+use kelson_wire::http2::session::Event;
+use kelson_wire::http2::{Head, PREFACE};
 use kelson_wire::pb::etcdserverpb::RangeResponse;
 use prost::Message;
+use rustc_hash::FxHashMap;
 use tonic::Status;
 
 use crate::grpc::body::PREFIX_LEN;
 use crate::grpc::deadline;
 use crate::http2::call_headers::{CallHeaders, KvMethod};
+use crate::http2::limits;
 use crate::http2::message_reader::MessageReader;
 use crate::http2::request_headers::HeaderFields;
 use crate::http2::response::{self, EncodedResponse};
+use crate::http2::stream::Stream;
 
 /// Maximum message size, in bytes.
 const MOST: usize = 1 << 10;
@@ -23,13 +28,7 @@ pub(crate) fn check(data: &[u8]) {
     let Some((&piece, body)) = data.split_first() else { return };
     // Any timeout is parsed or refused.
     let _ = deadline::parse(&body[..body.len().min(12)]).map(deadline::after);
-    // A header block is decoded or refused within its size limit.
-    let mut fields = HeaderFields::default();
-    if Decoder::default().decode(body, |name, value| fields.push(name, value)).is_ok()
-        && let Ok(target) = fields.target()
-    {
-        let _ = (KvMethod::of(&target), CallHeaders::read(&fields, None), fields.parts(&target));
-    }
+    read_as_headers(body);
     let whole = gather(body, body.len().max(1));
     let pieces = gather(body, usize::from(piece) + 1);
     assert_eq!(outcome(&pieces), outcome(&whole));
@@ -41,6 +40,28 @@ pub(crate) fn check(data: &[u8]) {
             EncodedResponse::Body(..) => panic!("made at once"),
         };
         assert_eq!(first(&sent), Some(answer.encode_to_vec().into()));
+    }
+}
+
+/// A header block is decoded or refused within its size limit.
+fn read_as_headers(block: &[u8]) {
+    let mut input = PREFACE.to_vec();
+    frame::settings(&[], &mut input);
+    input.extend(Head { length: block.len(), kind: kind::HEADERS, flags: flag::END_HEADERS, stream: 1 }.bytes());
+    input.extend(block);
+
+    let mut output = Vec::new();
+    let mut session = limits::start_session(1, &mut output);
+    let mut streams = FxHashMap::<u32, Stream>::default();
+    let mut fields = HeaderFields::default();
+    let mut rest = &input[..];
+    while let Ok(Some((size, event))) = session.receive(rest, &mut streams, &mut fields, &mut output) {
+        rest = &rest[size..];
+        if let Event::Request(_) = event {
+            let _ = KvMethod::of(fields.get(b":method"), fields.get(b":path"));
+            let _ = CallHeaders::read(&fields, None);
+            let _ = fields.convert().map(|converted| converted.into_request());
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! HTTP/2 connections of clients, served frame by frame (RFC 9113).
+//! HTTP/2 connections of clients. [`kelson_wire::http2::session`] has the protocol; this is its driver for gRPC.
 //!
 //! One task serves all streams of a connection. KV calls, which are by far the most frequent, are decoded, executed and
 //! encoded in that task. All other calls go to tonic's services, the JSON gateway or the plain HTTP endpoints.

@@ -12,7 +12,7 @@ use tokio::io::AsyncWrite;
 use crate::cpu_scheduling;
 
 /// Minimum size of data that is not copied, in bytes.
-const ZERO_COPY_MIN: usize = 16 << 10;
+pub(super) const ZERO_COPY_MIN: usize = 16 << 10;
 /// Buffer size that an idle connection keeps, in bytes. There may be many idle connections.
 const MAX_IDLE_BUFFER: usize = 16 << 10;
 /// Maximum number of slices per system call.

@@ -14,13 +14,11 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::Status;
 use tonic::body::Body;
 
+use super::output::ZERO_COPY_MIN;
 use crate::grpc::body::PREFIX_LEN;
 use crate::grpc::encoded_body::ok_trailers;
 use crate::grpc::send_budget::SendPermit;
 use crate::kv::reserved::Reserved;
-
-/// Minimum size of a value that is not copied, in bytes.
-pub(super) const ZERO_COPY_MIN: usize = 16 << 10;
 
 /// Field number of `kvs` in [`RangeResponse`].
 const KVS: u32 = 2;

@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Response;
 use http::header::{CONTENT_LENGTH, HeaderValue};
+use http::{HeaderMap, Response, StatusCode};
 use http_body::{Body as _, Frame};
 use kelson_wire::http2::Reason;
-use kelson_wire::http2::frame::{Head, flag, kind};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::connection::{Connection, MAX_UNSENT_BODY, reset};
+use super::connection::{Connection, MAX_UNSENT_BODY};
 use super::response::{self, EncodedResponse};
 use super::stream::{ResponseEnd, Stage, Stream};
 use super::task::{Task, Work};
@@ -23,9 +22,9 @@ use crate::grpc::send_budget::SendPermit;
 use crate::metrics;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Removes a stream and aborts its work. `reset`: frames from the client may still arrive.
-    pub(super) fn remove_stream(&mut self, id: u32, reset: bool) {
-        let Some(stream) = self.streams.remove(&id) else { return };
+    /// Removes a stream and aborts its work.
+    pub(super) fn remove_stream(&mut self, id: u32) {
+        let Some(mut stream) = self.streams.remove(&id) else { return };
         match stream.stage {
             Stage::Sending => self.pending_response_bytes -= stream.pending_bytes(),
             _ => self.pending_body_bytes -= stream.pending_bytes(),
@@ -36,45 +35,67 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Stage::Committing { .. } = &stream.stage {
             self.inbox.give_up(u64::from(id));
         }
-        self.closed_streams.push(id, reset);
+        self.session.close(id, &mut stream.protocol);
         stream.abort_work();
+    }
+
+    /// Ends a stream on both sides.
+    pub(super) fn reset_stream(&mut self, id: u32, reason: Reason) {
+        self.session.write_reset(id, reason, self.output.frames());
+        self.remove_stream(id);
     }
 
     /// Closes a stream after its response was sent.
     fn finish_stream(&mut self, id: u32) {
-        let open = self.streams.get(&id).is_some_and(|stream| stream.recv_open);
-        if open {
+        self.session.count_response();
+        match self.streams.get(&id).is_none_or(|stream| stream.protocol.has_received_all()) {
+            true => self.remove_stream(id),
             // The rest of the request is not needed.
-            reset(id, Reason::NoError, self.output.frames());
+            false => self.reset_stream(id, Reason::NoError),
         }
-        self.remove_stream(id, open);
+    }
+
+    /// Writes the headers of a successful gRPC response.
+    fn write_ok(&mut self, id: u32) {
+        let block = self.response_headers.ok(self.session.peer_has_table());
+        self.session.write_headers(id, block, false, self.output.frames());
+    }
+
+    fn write_ok_trailers(&mut self, id: u32) {
+        let block = self.response_headers.ok_trailers(self.session.peer_has_table());
+        self.session.write_headers(id, block, true, self.output.frames());
+    }
+
+    /// Writes other headers. `status`: `None` for trailers.
+    fn write_headers(&mut self, id: u32, status: Option<StatusCode>, headers: &HeaderMap, ends: bool) {
+        let block = self.response_headers.other(status, headers);
+        self.session.write_headers(id, block, ends, self.output.frames());
+    }
+
+    /// Continues the responses whose flow-control windows have opened.
+    pub(super) fn flush_waiting_streams(&mut self) {
+        while let Some((id, _)) = self.session.next_sender(&mut self.streams) {
+            self.flush_stream(id);
+        }
     }
 
     /// Sends as much of a stream's response as the flow-control windows allow.
-    pub(super) fn flush_stream(&mut self, id: u32) {
+    fn flush_stream(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let is_kv_call = matches!(stream.stage, Stage::Sending);
         let bare = matches!(stream.end, Some(ResponseEnd::LastData));
         while let Some(front) = stream.pending_data.front_mut() {
-            let room = stream.send_window.min(self.send_window).max(0) as usize;
-            let length = front.len().min(room).min(self.peer_settings.max_frame_size);
+            let length = front.len().min(self.session.max_data(&stream.protocol));
             if length == 0 && !front.is_empty() {
-                if stream.send_window > 0 && !stream.is_blocked_on_window {
-                    stream.is_blocked_on_window = true;
-                    self.blocked_on_window.push_back(id);
-                }
-                return;
+                return self.session.enqueue(id, &mut stream.protocol);
             }
             let part = front.split_to(length);
             if front.is_empty() {
                 stream.pending_data.pop_front();
             }
             let ended = bare && stream.pending_data.is_empty();
-            let flags = if ended { flag::END_STREAM } else { 0 };
-            self.output.frames().extend(Head { length, kind: kind::DATA, flags, stream: id }.bytes());
+            self.output.frames().extend(self.session.begin_data(id, &mut stream.protocol, length, ended).bytes());
             self.output.piece(part);
-            stream.send_window -= length as i64;
-            self.send_window -= length as i64;
             self.data_frames += 1;
             if is_kv_call {
                 self.pending_response_bytes -= length;
@@ -87,21 +108,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         match stream.end.take() {
             None => return self.read_body(id),
-            Some(ResponseEnd::OkTrailers) => self.response_headers.write_ok_trailers(id, self.output.frames()),
-            Some(ResponseEnd::Trailers(trailers)) => {
-                self.response_headers.write_headers(
-                    id,
-                    None,
-                    &trailers,
-                    true,
-                    self.peer_settings.max_frame_size,
-                    self.output.frames(),
-                );
-            }
+            Some(ResponseEnd::OkTrailers) => self.write_ok_trailers(id),
+            Some(ResponseEnd::Trailers(trailers)) => self.write_headers(id, None, &trailers, true),
             Some(ResponseEnd::LastData) => {
-                self.output
-                    .frames()
-                    .extend(Head { length: 0, kind: kind::DATA, flags: flag::END_STREAM, stream: id }.bytes());
+                self.output.frames().extend(self.session.begin_data(id, &mut stream.protocol, 0, true).bytes());
             }
         }
         self.finish_stream(id);
@@ -128,17 +138,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Responds with a message. It usually fits the windows and is written immediately.
     pub(super) fn respond_message(&mut self, id: u32, message: &impl Message, metrics: metrics::CallMetrics) {
-        let Some(stream) = self.streams.get(&id) else { return };
+        let Some(stream) = self.streams.get_mut(&id) else { return };
         let length = PREFIX_LEN + message.encoded_len();
-        if length > self.peer_settings.max_frame_size || length as i64 > stream.send_window.min(self.send_window) {
+        if length > self.session.max_data(&stream.protocol) {
             return self.respond(id, Ok(response::whole(message)), metrics, None);
         }
-        self.send_window -= length as i64;
-        let out = self.output.frames();
-        self.response_headers.write_ok(id, out);
-        out.extend(Head { length, kind: kind::DATA, flags: 0, stream: id }.bytes());
-        response::put(message, length - PREFIX_LEN, out);
-        self.response_headers.write_ok_trailers(id, out);
+
+        let data_head = self.session.begin_data(id, &mut stream.protocol, length, false);
+        self.write_ok(id);
+        self.output.frames().extend(data_head.bytes());
+        response::put(message, length - PREFIX_LEN, self.output.frames());
+        self.write_ok_trailers(id);
+
         note_small_request();
         metrics.sent(1, (length - PREFIX_LEN) as u64);
         metrics.set_code(Code::Ok);
@@ -158,20 +169,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Err(status) => {
                 metrics.set_code(status.code());
                 let (head, ()) = response::failure(status).into_parts();
-                self.response_headers.write_headers(
-                    id,
-                    Some(head.status),
-                    &head.headers,
-                    true,
-                    self.peer_settings.max_frame_size,
-                    self.output.frames(),
-                );
+                self.write_headers(id, Some(head.status), &head.headers, true);
                 return self.finish_stream(id);
             }
             Ok(EncodedResponse::Body(body, place)) => {
-                self.response_headers.write_ok(id, self.output.frames());
                 let body = Body::new(CountedResponse::new(body, Arc::new(metrics), deadline));
                 stream.stage = Stage::Streaming { request_body: None, abort: None, body: Some(body) };
+                self.write_ok(id);
                 place.iter().for_each(|place| self.detect_stalls(id, place));
                 return self.read_body(id);
             }
@@ -183,7 +187,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         stream.stage = Stage::Sending;
         stream.pending_data.extend(pieces);
         stream.end = Some(ResponseEnd::OkTrailers);
-        self.response_headers.write_ok(id, self.output.frames());
+        self.write_ok(id);
         metrics.sent(1, (bytes - PREFIX_LEN) as u64);
         metrics.set_code(Code::Ok);
         self.flush_stream(id);
@@ -203,15 +207,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if let Some(place) = head.extensions.remove::<Arc<SendPermit>>() {
             self.detect_stalls(id, &place);
         }
-        self.response_headers.write_headers(
-            id,
-            Some(head.status),
-            &head.headers,
-            ended,
-            self.peer_settings.max_frame_size,
-            self.output.frames(),
-        );
-        if ended { self.finish_stream(id) } else { self.read_body(id) }
+        self.write_headers(id, Some(head.status), &head.headers, ended);
+        if ended {
+            return self.finish_stream(id);
+        }
+
+        // A watch ends with a reset, so its beginning has to count.
+        self.session.count_response();
+        self.read_body(id);
     }
 
     /// Handles a frame of a response body.
@@ -220,10 +223,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Stage::Streaming { body, .. } = &mut stream.stage else { return };
         match frame.map(|frame| frame.map(Frame::into_data)) {
             None => stream.end = Some(ResponseEnd::LastData),
-            Some(Err(_)) => {
-                reset(id, Reason::Internal, self.output.frames());
-                return self.remove_stream(id, true);
-            }
+            Some(Err(_)) => return self.reset_stream(id, Reason::Internal),
             Some(Ok(Ok(data))) => {
                 if read.is_end_stream() {
                     stream.end = Some(ResponseEnd::LastData);

@@ -6,7 +6,7 @@ use kelson_wire::http2::Reason;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-use super::connection::{Connection, reset};
+use super::connection::Connection;
 use super::stream::Stream;
 use crate::grpc::send_budget::{SendPermit, SendProgress, SendState, StallDetector};
 
@@ -30,8 +30,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 SendState::Done => false,
                 SendState::Stalled => {
                     tracing::warn!("aborting a response: its client takes nothing of it, and other requests wait");
-                    reset(*id, Reason::EnhanceYourCalm, self.output.frames());
-                    self.remove_stream(*id, true);
+                    self.reset_stream(*id, Reason::EnhanceYourCalm);
                     false
                 }
             });

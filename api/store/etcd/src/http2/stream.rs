@@ -1,4 +1,4 @@
-//! State of one stream: flow control, and the stage of its call.
+//! State of one stream: the stage of its call, and its unsent response.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::AbortHandle;
 use http::HeaderMap;
+use kelson_wire::http2::session::StreamState;
 use tokio::time::Instant;
 use tonic::body::Body;
 
@@ -20,22 +21,11 @@ use crate::metrics;
 
 /// One stream of a connection.
 pub(super) struct Stream {
-    /// Whether the client may send more data.
-    pub(super) recv_open: bool,
-    /// Flow-control window for data from the client, in bytes.
-    pub(super) recv_window: i64,
-    /// Bytes that were processed and not yet returned to the client with a WINDOW_UPDATE frame.
-    pub(super) recv_unacked: usize,
-    /// Missing bytes of the body, if the client sent a `content-length`.
-    pub(super) remaining_length: Option<u64>,
-    /// Flow-control window for data to the client, in bytes.
-    pub(super) send_window: i64,
+    pub(super) protocol: StreamState,
     /// Response data that waits for the window.
     pub(super) pending_data: VecDeque<Bytes>,
     /// End of the response after `pending_data`; `None` while it is unknown.
     pub(super) end: Option<ResponseEnd>,
-    /// Whether the stream is in [`blocked_on_window`](super::connection::Connection).
-    pub(super) is_blocked_on_window: bool,
     pub(super) stage: Stage,
 }
 
@@ -96,25 +86,15 @@ pub(super) struct PartialCall {
     pub(super) message: MessageReader,
 }
 
+impl AsMut<StreamState> for Stream {
+    fn as_mut(&mut self) -> &mut StreamState {
+        &mut self.protocol
+    }
+}
+
 impl Stream {
-    pub(super) fn new(
-        recv_open: bool,
-        recv_window: i64,
-        send_window: i64,
-        remaining_length: Option<u64>,
-        stage: Stage,
-    ) -> Self {
-        Stream {
-            recv_open,
-            recv_window,
-            recv_unacked: 0,
-            remaining_length,
-            send_window,
-            pending_data: VecDeque::new(),
-            end: None,
-            is_blocked_on_window: false,
-            stage,
-        }
+    pub(super) fn new(protocol: StreamState, stage: Stage) -> Self {
+        Stream { protocol, pending_data: VecDeque::new(), end: None, stage }
     }
 
     /// Bytes that wait for the flow-control windows.
@@ -126,7 +106,7 @@ impl Stream {
     pub(super) fn abort_work(self) {
         match self.stage {
             Stage::Streaming { request_body, abort, .. } => {
-                if let Some(request_body) = request_body.filter(|_| self.recv_open) {
+                if let Some(request_body) = request_body.filter(|_| !self.protocol.has_received_all()) {
                     request_body.end(None, Err(()));
                 }
                 abort.iter().for_each(|abort| abort.abort());

@@ -10,8 +10,7 @@ use http_body::{Frame, SizeHint};
 
 use super::error::ConnectionError;
 use super::state::{Shared, State};
-use super::stream::{Phase, Stream, register};
-use crate::http2::frame::{self, kind};
+use super::stream::{Stream, register};
 use crate::kube::BoxError;
 
 type NextFrame = Option<Result<Frame<Bytes>, ConnectionError>>;
@@ -38,7 +37,7 @@ impl Incoming {
                 return Poll::Ready(Err(ConnectionError::Closed));
             };
             let Some(head) = stream.receive.head.take() else { return wait(stream, waker).map(Err) };
-            self.length = stream.receive.missing.map(|missing| missing + stream.receive.data.len() as u64);
+            self.length = stream.protocol.missing.map(|missing| missing + stream.receive.data.len() as u64);
             self.has_ended = is_read(stream);
             Poll::Ready(Ok(*head))
         })
@@ -65,7 +64,7 @@ impl Incoming {
 }
 
 fn is_read(stream: &Stream) -> bool {
-    stream.receive.has_ended && stream.receive.data.is_empty() && stream.receive.trailers.is_none()
+    stream.protocol.has_received_all() && stream.receive.data.is_empty() && stream.receive.trailers.is_none()
 }
 
 /// Ready when the stream has failed.
@@ -77,15 +76,11 @@ fn wait(stream: &mut Stream, waker: &Waker) -> Poll<ConnectionError> {
 fn read(state: &mut State, id: u32, waker: &Waker) -> Poll<NextFrame> {
     let Some(stream) = state.streams.get_mut(&id) else { return Poll::Ready(None) };
     let data = std::mem::take(&mut stream.receive.data);
-    let used = state.settings.stream_window.saturating_sub(stream.receive.window);
-    if stream.phase == Phase::Open && !stream.receive.has_ended && used >= stream.receive.window {
-        stream.receive.window += used;
-        frame::short(kind::WINDOW_UPDATE, 0, id, used.to_be_bytes(), &mut state.output);
-    }
+    stream.protocol.release(id, data.len(), &mut state.output);
     if !data.is_empty() {
-        state.release(data.len());
+        state.session.release(data.len(), &mut state.output);
         Poll::Ready(Some(Ok(Frame::data(data.into()))))
-    } else if stream.receive.has_ended {
+    } else if stream.protocol.has_received_all() {
         Poll::Ready(stream.receive.trailers.take().map(|trailers| Ok(Frame::trailers(*trailers))))
     } else {
         wait(stream, waker).map(|error| Some(Err(error)))
@@ -119,7 +114,7 @@ impl Drop for Incoming {
             let Some(Stream { receive, .. }) = state.streams.get_mut(&self.id) else { return };
             (receive.has_reader, receive.reader) = (false, None);
             let unread = std::mem::take(&mut receive.data).len();
-            state.release(unread);
+            state.session.release(unread, &mut state.output);
             state.settle(self.id);
         });
     }

@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout_at};
 use super::body::Incoming;
 use super::driver::Driver;
 use super::error::ConnectionError;
-use super::settings::{Role, Settings};
 use super::socket::Socket;
 use super::state::Shared;
 use super::stream::Stream;
+use crate::http2::session::{Role, Settings};
 use crate::http2::{MAX_WINDOW, Reason};
 
 /// How often a request is sent that the server does not process, as when it closes the connection at that moment.
@@ -202,19 +202,21 @@ impl Connection {
 /// Returns the number of the new stream. With `may_wait`, a full connection opens it later.
 pub(super) fn open_stream(shared: &Shared, request: &Outgoing, may_wait: bool) -> Result<u32, Refusal> {
     shared.with(|state| {
-        if state.is_closing {
+        if state.session.is_closing {
             return Err(Refusal::Closing);
         }
-        if state.open >= state.peer_max_streams && !may_wait {
+        if state.session.open >= state.session.peer_max_streams && !may_wait {
             return Err(Refusal::Full);
         }
         let id = state.next_stream;
         state.next_stream += 2;
         // Numbers of streams have 31 bits, like windows.
-        state.is_closing = state.next_stream > MAX_WINDOW;
+        state.session.is_closing = state.next_stream > MAX_WINDOW;
         let mut stream = Stream::default();
-        (stream.send.data, stream.send.is_last) = (request.body.clone(), !request.stays_open);
-        (stream.receive.has_reader, stream.receive.ignores_length) = (true, request.is_head);
+        stream.send.data = request.body.clone();
+        stream.send.is_last = !request.stays_open;
+        stream.receive.has_reader = true;
+        stream.protocol.ignores_length = request.is_head;
         state.streams.insert(id, stream);
         state.waiting.insert(id, request.head.clone());
         state.extends_hold = request.held_until.is_some() && state.output.len() == state.held;
@@ -225,8 +227,8 @@ pub(super) fn open_stream(shared: &Shared, request: &Outgoing, may_wait: bool) -
 impl Drop for Connection {
     fn drop(&mut self) {
         self.0.with(|state| {
-            if !std::mem::replace(&mut state.is_closing, true) && state.is_idle() {
-                state.write_goaway(0, Reason::NoError);
+            if !std::mem::replace(&mut state.session.is_closing, true) && state.is_idle() {
+                state.session.go_away(Reason::NoError, &mut state.output);
             }
         });
     }

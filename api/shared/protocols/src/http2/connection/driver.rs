@@ -9,11 +9,11 @@ use tokio::time::{Instant, Sleep};
 
 use super::error::ConnectionError;
 use super::receive::{Accepted, Receiver};
-use super::settings::{Role, Settings};
 use super::socket::Socket;
 use super::state::{Shared, State, defer};
 use crate::http2::Reason;
 use crate::http2::frame::{self, kind};
+use crate::http2::session::{Role, Settings};
 
 /// Rounds of reading and writing before other tasks run.
 const MAX_ROUNDS: usize = 4;
@@ -67,7 +67,7 @@ impl Driver {
             shared: Arc::new(Shared::new(role, settings)),
             role,
             socket,
-            receiver: Receiver::new(role),
+            receiver: Receiver::default(),
             timer: Box::pin(tokio::time::sleep_until(now + settings.ping_interval)),
             ping_interval: settings.ping_interval,
             needs_preface: false,
@@ -96,11 +96,10 @@ impl Driver {
         if self.outcome.is_none() {
             let outcome = ready!(self.poll_open(context, accept));
             let (frames, was_idle) = self.shared.with(|state| {
-                let last = if state.role == Role::Server { state.newest.min(state.last_processed) } else { 0 };
                 let was_idle = state.is_idle();
                 let mut frames = Vec::new();
                 if let Err(ConnectionError::Protocol(reason)) = &outcome {
-                    state.write_goaway(last, *reason);
+                    state.session.go_away(*reason, &mut state.output);
                     frames = state.take_output();
                 }
                 let error = state.goaway.take().or_else(|| outcome.clone().err());
@@ -196,7 +195,7 @@ impl Driver {
         if self.is_pinging {
             return Err(ConnectionError::PingTimeout);
         }
-        if self.needs_preface && !self.receiver.has_settings {
+        if self.needs_preface && !self.shared.with(|state| state.session.has_settings) {
             return Err(ConnectionError::Closed);
         }
 
@@ -206,14 +205,13 @@ impl Driver {
             Role::Client => None,
         };
         let ping_check = self.shared.with(|state| {
-            let Settings { ping_interval, ping_timeout, idle_timeout, .. } = state.settings;
+            let Settings { ping_interval, ping_timeout, idle_timeout, .. } = state.session.settings;
             // A request that was given up since the last check counts, since the peer's silence may be the reason.
-            if !state.is_idle() || state.newest != self.last_use.1 {
-                self.last_use = (now, state.newest);
-            } else if state.role == Role::Client {
+            if !state.is_idle() || state.session.newest != self.last_use.1 {
+                self.last_use = (now, state.session.newest);
+            } else if state.session.role == Role::Client {
                 if idle_timeout.is_some_and(|timeout| now >= self.last_use.0 + timeout) {
-                    state.is_closing = true;
-                    state.write_goaway(0, Reason::NoError);
+                    state.session.go_away(Reason::NoError, &mut state.output);
                 }
                 self.is_unused = true;
                 return now + ping_interval;
@@ -248,18 +246,17 @@ impl Driver {
 
 /// Closes a server's connection that has had no stream for its time limit. Returns the time of the next such check.
 fn close_if_idle(state: &mut State, now: Instant) -> Result<Option<Instant>, ConnectionError> {
-    let Some(timeout) = state.settings.idle_timeout else { return Ok(None) };
+    let Some(timeout) = state.session.settings.idle_timeout else { return Ok(None) };
     let end = if state.is_idle() { state.idle_since + timeout } else { now + timeout };
     if now < end {
         return Ok(Some(end));
     }
-    if state.is_closing {
+    if state.session.is_closing {
         // The client has not taken the last frames.
         return Err(ConnectionError::Closed);
     }
 
-    state.is_closing = true;
-    state.write_goaway(state.newest, Reason::NoError);
+    state.session.go_away(Reason::NoError, &mut state.output);
     Ok(Some(now + CLOSE_TIMEOUT))
 }
 

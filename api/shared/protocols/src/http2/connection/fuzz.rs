@@ -10,9 +10,8 @@ use super::body::Incoming;
 use super::client::{Outgoing, open_stream};
 use super::error::ConnectionError;
 use super::receive::Receiver;
-use super::settings::{Role, Settings};
 use super::state::Shared;
-use super::stream::Phase;
+use crate::http2::session::{Phase, Role, Settings};
 use crate::http2::{DEFAULT_WINDOW, PREFACE, frame};
 
 const SETTINGS: Settings = Settings {
@@ -33,7 +32,7 @@ pub fn connection(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else { return };
     let role = if choice & 1 == 0 { Role::Server } else { Role::Client };
     let shared = Arc::new(Shared::new(role, SETTINGS));
-    let mut receiver = Receiver::new(role);
+    let mut receiver = Receiver::default();
     let mut input = Vec::new();
     let mut bodies = Vec::new();
     if role == Role::Server {
@@ -66,10 +65,11 @@ pub fn connection(data: &[u8]) {
         bodies.retain_mut(|body| !matches!(body.poll_next(Waker::noop()), std::task::Poll::Ready(None)));
         shared.with(|state| {
             state.take_output();
-            let open = state.streams.values().filter(|stream| stream.phase == Phase::Open).count();
-            assert_eq!(open, state.open as usize);
-            assert!(role == Role::Client || state.open <= SETTINGS.max_streams);
-            assert!(state.receive_window <= SETTINGS.connection_window && state.send_window >= 0);
+            let open = state.streams.values().filter(|stream| stream.protocol.phase == Phase::Open).count();
+            assert_eq!(open, state.session.open as usize);
+            assert!(role == Role::Client || state.session.open <= SETTINGS.max_streams);
+            assert!(state.session.receive_window.available <= SETTINGS.connection_window);
+            assert!(state.session.send_window >= 0);
         });
         if received.is_err() {
             break;

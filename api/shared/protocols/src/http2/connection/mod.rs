@@ -13,7 +13,6 @@ pub(crate) mod fields;
 pub mod fuzz;
 mod receive;
 mod server;
-mod settings;
 mod socket;
 mod state;
 mod stream;
@@ -23,6 +22,7 @@ mod tests;
 pub use body::Incoming;
 pub use error::ConnectionError;
 pub use server::{ResponseFuture, ServerConnection};
-pub use settings::Settings;
 pub use socket::Socket;
 pub use state::combine_writes;
+
+pub use super::session::Settings;

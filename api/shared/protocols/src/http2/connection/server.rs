@@ -17,13 +17,12 @@ use super::body::Incoming;
 use super::driver::Driver;
 use super::error::ConnectionError;
 use super::fields::Block;
-use super::receive::{Accepted, SHUTDOWN_PING};
-use super::settings::{Role, Settings};
+use super::receive::Accepted;
 use super::socket::Socket;
 use super::state::Shared;
 use super::stream::register;
-use crate::http2::frame::{self, kind};
-use crate::http2::{MAX_WINDOW, Reason};
+use crate::http2::Reason;
+use crate::http2::session::{Role, Settings};
 use crate::kube::Body;
 use crate::send_limit::{SendLimit, SendTimer};
 
@@ -58,12 +57,7 @@ impl ServerConnection {
 
     /// Asks the client to open no more streams. Requests that are on their way are served, then the connection ends.
     pub fn shut_down(&mut self) {
-        self.driver.shared.with(|state| {
-            if !state.is_closing {
-                state.write_goaway(MAX_WINDOW, Reason::NoError);
-                frame::short(kind::PING, 0, 0, SHUTDOWN_PING, &mut state.output);
-            }
-        });
+        self.driver.shared.with(|state| state.session.shut_down(&mut state.output));
     }
 }
 

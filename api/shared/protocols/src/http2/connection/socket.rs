@@ -9,13 +9,10 @@ use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::error::ConnectionError;
+use crate::http2::frame::COPY_SIZE;
 
 /// Most bytes of one read. rustls would read 4 KiB with each system call.
 const READ_SIZE: usize = 64 << 10;
-
-/// Most bytes of one copy behind a short header. glibc before 2.40 copies more than 2 KiB with `rep movsb`, which AMD's
-/// processors run at a twentieth of the speed if the target is 1 to 15 bytes further into its page than the source.
-pub(super) const COPY_SIZE: usize = 2 << 10;
 /// Pieces that rustls gets at once: four whole records.
 const PIECES: usize = 32;
 

@@ -1,4 +1,4 @@
-//! The state of one stream.
+//! What the tasks of one stream share with the driver.
 
 use std::task::Waker;
 
@@ -6,20 +6,12 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 use super::error::ConnectionError;
+use crate::http2::session::{Phase, StreamState};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// A request that waits until the server accepts another stream.
-    #[default]
-    Waiting,
-    Open,
-    /// No frames are sent or accepted. The stream stays until its reader and writer are dropped.
-    Closed,
-}
-
+/// A stream. It stays after its end until its reader and writer are dropped.
 #[derive(Default)]
 pub(super) struct Stream {
-    pub phase: Phase,
+    pub protocol: StreamState,
     pub failure: Option<ConnectionError>,
     /// Size of a request's large header list, until the response begins.
     pub large_headers: usize,
@@ -27,17 +19,25 @@ pub(super) struct Stream {
     pub receive: Receiving,
 }
 
+impl Stream {
+    pub fn is_open(&self) -> bool {
+        self.protocol.phase == Phase::Open
+    }
+}
+
+impl AsMut<StreamState> for Stream {
+    fn as_mut(&mut self) -> &mut StreamState {
+        &mut self.protocol
+    }
+}
+
 /// The direction to the peer.
 #[derive(Default)]
 pub(super) struct Sending {
-    /// Bytes that the peer accepts. New settings can make it negative.
-    pub window: i64,
     /// Data that waits for a window, or for room in the output.
     pub data: Bytes,
     /// Whether the stream ends after `data`.
     pub is_last: bool,
-    /// Whether the stream is in the connection's queue of senders.
-    pub is_queued: bool,
     /// Whether END_STREAM is in the output.
     pub has_ended: bool,
     /// Whether a task produces a response.
@@ -50,21 +50,11 @@ pub(super) struct Sending {
 /// The direction from the peer.
 #[derive(Default)]
 pub(super) struct Receiving {
-    /// Bytes that the peer may send.
-    pub window: u32,
-    /// Whether the first header block has arrived.
-    pub has_begun: bool,
     /// The head of a response, until it is taken.
     pub head: Option<Box<(StatusCode, HeaderMap)>>,
     /// The content of unread DATA frames.
     pub data: Vec<u8>,
     pub trailers: Option<Box<HeaderMap>>,
-    /// Bytes of the announced length that have not arrived.
-    pub missing: Option<u64>,
-    /// Whether the request was HEAD, whose response announces a body that it does not have.
-    pub ignores_length: bool,
-    /// Whether END_STREAM has arrived.
-    pub has_ended: bool,
     pub has_reader: bool,
     pub reader: Option<Waker>,
 }

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Wake;
 use std::time::Duration;
 
-use super::settings::Role;
 use super::state::Shared;
 use super::{Settings, combine_writes};
 use crate::http2::DEFAULT_WINDOW;
+use crate::http2::session::Role;
 
 const SETTINGS: Settings = Settings {
     stream_window: DEFAULT_WINDOW,

@@ -9,11 +9,11 @@ use proptest::prelude::*;
 use super::SETTINGS;
 use crate::http2::connection::client::{Outgoing, open_stream};
 use crate::http2::connection::fields::Block;
-use crate::http2::connection::receive::{MAX_STRIKES, Receiver};
-use crate::http2::connection::settings::Role;
+use crate::http2::connection::receive::Receiver;
 use crate::http2::connection::state::{Shared, State};
-use crate::http2::connection::{ConnectionError, Incoming, fuzz};
+use crate::http2::connection::{ConnectionError, Incoming, Settings, fuzz};
 use crate::http2::frame::{HEAD, flag, kind};
+use crate::http2::session::{MAX_STRIKES, Role};
 use crate::http2::{Head, PREFACE, Reason};
 
 const GET: [(&str, &str); 3] = [(":method", "GET"), (":scheme", "https"), (":path", "/")];
@@ -44,7 +44,11 @@ struct End {
 
 impl End {
     fn new(role: Role) -> End {
-        let mut end = End { shared: Arc::new(Shared::new(role, SETTINGS)), receiver: Receiver::new(role) };
+        End::with_settings(role, SETTINGS)
+    }
+
+    fn with_settings(role: Role, settings: Settings) -> End {
+        let mut end = End { shared: Arc::new(Shared::new(role, settings)), receiver: Receiver::default() };
         end.receive(if role == Role::Server { PREFACE } else { &[] }).unwrap();
         end.receive(&frame(kind::SETTINGS, 0, 0, &[])).unwrap();
         end.shared.with(State::take_output);
@@ -236,8 +240,7 @@ proptest! {
 
 #[test]
 fn large_header_lists_from_few_bytes_are_bounded_for_each_connection() {
-    let mut server = End::new(Role::Server);
-    server.shared.with(|state| state.settings.max_streams = 1_000);
+    let mut server = End::with_settings(Role::Server, Settings { max_streams: 1_000, ..SETTINGS });
 
     // The first field enters the table with 32 + 1 + 100 bytes, and each further byte repeats it.
     let mut block = Block::new();

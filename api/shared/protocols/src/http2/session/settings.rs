@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Limits and timers of one end of a connection.
+/// Limits and timers of one end of a connection. The session applies the limits, and its driver the timers.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// Received and unread bytes of one stream; at least 65,535.
@@ -23,7 +23,7 @@ pub struct Settings {
 
 /// The end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Client,
     Server,
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use kelson_wire::kube::{ApiError, Transport};
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use crate::access::{Expiring, Namespaces, Right, Rights};
+use crate::any_object::AnyList;
 use crate::api::{Api, code};
 use crate::metrics::Samplers;
 use crate::resource::{Resource, Resources};
@@ -46,7 +46,7 @@ pub struct ClusterAccount {
     pub namespaces: Namespaces,
     pub samplers: Samplers,
     /// Lists of custom resources without what is healthy, by API path.
-    pub unhealthy: Expiring<Arc<Value>, 10>,
+    pub unhealthy: Expiring<Arc<AnyList>, 10>,
 }
 
 /// Identifies a cluster within a portal. The default is the only cluster of a portal without a region.

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
 use http::Method;
+use kelson_objects::Object;
+use kelson_objects::core::Node;
+use kelson_objects::meta::DeleteOptions;
 use kelson_wire::kube::{ApiError, timestamp};
 use serde_json::{Value, json};
 
@@ -78,9 +81,8 @@ pub async fn allowed(request: &Request, resource: &Resource, namespace: &str, na
 
 /// The actions that an object has and the user may take, with their names for users.
 pub fn offered(subject: &Subject) -> Vec<(&'static str, &'static str)> {
-    let spec = &subject.object["spec"];
     let mut actions = Vec::new();
-    if spec["replicas"].is_number() {
+    if subject.object.spec().replicas().is_some() {
         actions.push(("scale", "Scale"));
     }
     if subject.is_workload()
@@ -92,7 +94,8 @@ pub fn offered(subject: &Subject) -> Vec<(&'static str, &'static str)> {
         actions.push(("rollback", "Roll back"));
     }
     if subject.is("", "nodes") {
-        actions.push(if spec["unschedulable"] == true { ("uncordon", "Uncordon") } else { ("cordon", "Cordon") });
+        let is_cordoned = subject.object.cast::<Node>().spec().unschedulable();
+        actions.push(if is_cordoned { ("uncordon", "Uncordon") } else { ("cordon", "Cordon") });
         actions.push(("drain", "Drain"));
     }
     if subject.resource.allows("delete") {
@@ -135,11 +138,12 @@ pub async fn run(subject: &Subject<'_>, action: &str, uid: &str) -> Result<Reply
             evict(subject).await?;
         }
         "delete" => {
-            let mut options = json!({"propagationPolicy": "Background"});
+            let mut options = DeleteOptions::default();
+            options.set_propagation_policy("Background");
             if !uid.is_empty() {
-                options["preconditions"] = json!({ "uid": uid });
+                options.preconditions_mut().set_uid(uid);
             }
-            subject.request.account.api.send(Method::DELETE, &subject.path(), JSON, &options).await?;
+            subject.request.account.api.send(Method::DELETE, &subject.path(), JSON, options.json()).await?;
             return Ok(Reply::Redirect(subject.resource.list_url()));
         }
         _ => return Err(Failure::NotFound("There is no such action.".into())),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use http::{Method, header};
 use http_body_util::BodyExt;
-use kelson_wire::kube::{ApiError, Body, Transport};
+use kelson_objects::meta::{Status, StatusCause};
+use kelson_objects::{List, Object};
+use kelson_wire::kube::{ApiError, Body, LabelSelector, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -25,26 +27,29 @@ pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, COMPONENT).to_string()
 }
 
+/// A selector as the value of the parameter `labelSelector`, escaped.
+pub fn escape_selector(selector: &LabelSelector) -> String {
+    let labels = selector.match_labels.iter().map(|(key, value)| format!("{key}={value}"));
+    let expressions = selector.match_expressions.iter().map(|one| match one.operator.as_str() {
+        "Exists" => one.key.clone(),
+        "DoesNotExist" => format!("!{}", one.key),
+        operator => format!("{} {} ({})", one.key, operator.to_lowercase(), one.values.join(",")),
+    });
+    escape(&labels.chain(expressions).collect::<Vec<_>>().join(","))
+}
+
 /// Why a write failed.
 #[derive(Debug, Default)]
 pub struct Refusal {
     /// HTTP status, 0 if there was no answer.
     pub code: u16,
     pub message: String,
-    pub causes: Vec<FieldCause>,
-}
-
-/// An entry of `details.causes` in a `Status`.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct FieldCause {
-    pub field: String,
-    pub message: String,
+    pub causes: List<StatusCause>,
 }
 
 impl From<ApiError> for Refusal {
     fn from(error: ApiError) -> Refusal {
-        Refusal { code: code(&error), message: error.to_string(), causes: Vec::new() }
+        Refusal { code: code(&error), message: error.to_string(), causes: List::default() }
     }
 }
 
@@ -60,13 +65,16 @@ impl Api {
 
     /// Reads JSON of the media type `accept`.
     pub async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &'static str) -> Result<T, ApiError> {
-        let body = self.stream(Method::GET, path, accept, "", Bytes::new()).await?;
-        Ok(serde_json::from_slice(&collect(body).await?)?)
+        Ok(serde_json::from_slice(&self.read(path, accept).await?)?)
     }
 
     /// Reads a body that is not JSON, such as a log.
     pub async fn bytes(&self, path: &str) -> Result<Bytes, ApiError> {
-        collect(self.stream(Method::GET, path, "*/*", "", Bytes::new()).await?).await
+        self.read(path, "*/*").await
+    }
+
+    async fn read(&self, path: &str, accept: &'static str) -> Result<Bytes, ApiError> {
+        collect(self.stream(Method::GET, path, accept, "", Bytes::new()).await?).await
     }
 
     /// Sends a body and returns the answer.
@@ -116,7 +124,7 @@ impl Api {
         if status.is_success() {
             return Ok(answer);
         }
-        let causes = Vec::deserialize(&answer["details"]["causes"]).unwrap_or_default();
+        let causes = Status::of(&answer).details().causes().clone();
         Err(Refusal { causes, ..failure(status.as_u16(), &bytes).into() })
     }
 
@@ -157,7 +165,7 @@ pub async fn collect(mut body: Body) -> Result<Bytes, ApiError> {
 fn failure(code: u16, body: &[u8]) -> ApiError {
     #[derive(Default, Deserialize)]
     #[serde(default)]
-    struct Status {
+    struct Answer {
         message: String,
         reason: String,
         /// In answers of the Resource Manager API.
@@ -169,8 +177,8 @@ fn failure(code: u16, body: &[u8]) -> ApiError {
         code: String,
         message: String,
     }
-    let mut status: Status = serde_json::from_slice(body)
-        .unwrap_or_else(|_| Status { message: String::from_utf8_lossy(body).into_owned(), ..Status::default() });
+    let mut status: Answer = serde_json::from_slice(body)
+        .unwrap_or_else(|_| Answer { message: String::from_utf8_lossy(body).into_owned(), ..Answer::default() });
     if let Some(error) = status.error.take() {
         (status.reason, status.message) = (error.code, error.message);
     }

@@ -1,6 +1,7 @@
 //! What keeps nodes from being drained: pods whose disruption budget allows no eviction.
 
 use futures_util::future::try_join_all;
+use kelson_objects::policy::PodDisruptionBudgetStatus;
 use kelson_wire::kube::{ApiError, LabelSelector, ObjectMeta};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -26,22 +27,13 @@ struct List<T> {
 pub struct Budget {
     metadata: ObjectMeta,
     spec: BudgetSpec,
-    status: BudgetStatus,
+    status: PodDisruptionBudgetStatus,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct BudgetSpec {
     selector: LabelSelector,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct BudgetStatus {
-    disruptions_allowed: i64,
-    expected_pods: i64,
-    current_healthy: i64,
-    desired_healthy: i64,
 }
 
 impl Budget {
@@ -86,7 +78,7 @@ impl Blocker {
             "Node " a href=(object_url(base, "core/v1/nodes", &node)) { (self.node) }
             ": pod " a href=(object_url(base, "core/v1/pods", &self.pod)) { (self.pod.name) }
             " stays, because the budget " a href=(self.budget.url(base)) { (self.budget.name()) } " allows no eviction: "
-            "it needs " (count(status.desired_healthy.max(0) as usize, "healthy pod")) " and has " (status.current_healthy) "."
+            "it needs " (count(status.desired_healthy().max(0) as usize, "healthy pod")) " and has " (status.current_healthy()) "."
         }
     }
 }
@@ -94,7 +86,7 @@ impl Blocker {
 /// Budgets that allow no eviction now.
 pub async fn strict_budgets(api: &Api) -> Result<Vec<Budget>, ApiError> {
     let mut budgets = api.get::<List<Budget>>("/apis/policy/v1/poddisruptionbudgets").await?.items;
-    budgets.retain(|budget| budget.status.disruptions_allowed <= 0 && budget.status.expected_pods > 0);
+    budgets.retain(|budget| budget.status.disruptions_allowed() <= 0 && budget.status.expected_pods() > 0);
     Ok(budgets)
 }
 

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use base64::Engine as _;
-use kelson_common::yaml;
 use kelson_wire::kube::{Https, Kubeconfig};
-use serde_json::Value;
 
 use crate::access::Identity;
 use crate::account::{ClusterAccount, ClusterAddress};
 use crate::api::{Api, code};
+use crate::kubeconfig::KubeconfigFile;
 use crate::table::Tables;
 
 /// Signs in with the text of a kubeconfig, or with a bare token. The address of the server always is that of `server`:
@@ -43,16 +42,9 @@ pub async fn sign_in(server: &Kubeconfig, text: &str, tables: &Arc<Tables>) -> R
     }
 }
 
-/// Reads a kubeconfig.
-pub fn read(text: &str) -> Result<Value, String> {
-    yaml::to_json(text.as_bytes()).map(|read| read.value).map_err(|error| format!("This is no kubeconfig: {error}"))
-}
-
 /// The namespace of the current context of a kubeconfig.
 fn context_namespace(text: &str) -> Option<String> {
-    let config = read(text).ok()?;
-    let context = config["contexts"].as_array()?.iter().find(|context| context["name"] == config["current-context"])?;
-    context["context"]["namespace"].as_str().map(String::from)
+    Some(KubeconfigFile::parse(text).ok()?.context()?.namespace().into())
 }
 
 /// The user of the current context of a kubeconfig. Files that it names are not read: they are on another machine.
@@ -60,33 +52,29 @@ pub fn credentials(text: &str) -> Result<(String, Kubeconfig), String> {
     if !text.contains(char::is_whitespace) {
         return Ok(("token".into(), Kubeconfig { token: text.into(), ..Kubeconfig::default() }));
     }
-    let config = read(text)?;
-    let named = |list: &str, name: &str| {
-        let entries = config[list].as_array()?;
-        entries.iter().find(|entry| entry["name"].as_str() == Some(name)).cloned()
-    };
-    let context = config["current-context"].as_str().unwrap_or_default();
-    let context = named("contexts", context).ok_or("The kubeconfig has no current context.")?;
-    let name = context["context"]["user"].as_str().unwrap_or_default().to_string();
-    let user = &named("users", &name).ok_or_else(|| format!("The kubeconfig has no user {name:?}."))?["user"];
-    if ["as", "as-uid", "as-groups", "as-user-extra"].iter().any(|field| !user[*field].is_null()) {
+
+    let config = KubeconfigFile::parse(text)?;
+    let name = config.context().ok_or("The kubeconfig has no current context.")?.user();
+    let user = config.user(name).ok_or_else(|| format!("The kubeconfig has no user {name:?}."))?;
+    if user.impersonates() {
         return Err(format!(
             "The user {name:?} of the kubeconfig impersonates another one. Paste that user's own token."
         ));
     }
-    let pem = |field: &str| match user[format!("{field}-data").as_str()].as_str() {
+
+    let pem = |field: &str, data: Option<&str>, file: Option<&str>| match data {
         Some(data) => base64::engine::general_purpose::STANDARD
             .decode(data)
             .map_err(|error| format!("{field}-data of the kubeconfig is not base64: {error}")),
-        None if user[field].is_string() => Err(format!(
+        None if file.is_some() => Err(format!(
             "The kubeconfig names a file as its {field}. Paste the output of: kubectl config view --raw --minify --flatten"
         )),
         None => Ok(Vec::new()),
     };
     let credentials = Kubeconfig {
-        client_certificate: pem("client-certificate")?,
-        client_key: pem("client-key")?,
-        token: user["token"].as_str().unwrap_or_default().into(),
+        client_certificate: pem("client-certificate", user.certificate(), user.certificate_file())?,
+        client_key: pem("client-key", user.key(), user.key_file())?,
+        token: user.token().into(),
         ..Kubeconfig::default()
     };
     if credentials.client_certificate.is_empty() && credentials.token.is_empty() {
@@ -94,7 +82,7 @@ pub fn credentials(text: &str) -> Result<(String, Kubeconfig), String> {
             "The user {name:?} of the kubeconfig has neither a certificate nor a token. Paste the token that its login command prints."
         ));
     }
-    Ok((name, credentials))
+    Ok((name.into(), credentials))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Text of numbers, titles and CSV fields.
 
+use serde_json::Value;
+
 use crate::resource::Resource;
 
 /// Thousands separated by commas.
@@ -68,6 +70,15 @@ pub fn title(resource: &Resource) -> String {
 pub fn spreadsheet_text(text: &str) -> String {
     let guard = if text.starts_with(['=', '+', '-', '@']) { "'" } else { "" };
     format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}
+
+/// A JSON value as text: a string without its quotes, and null as nothing.
+pub fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 mod access;
 mod account;
 mod actions;
+mod any_object;
 mod api;
 mod assets;
 mod blockers;
@@ -20,7 +21,7 @@ mod credentials;
 mod diff;
 mod explain;
 mod format;
-mod json;
+mod kubeconfig;
 mod live;
 mod log_query;
 mod manifest;

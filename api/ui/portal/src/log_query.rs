@@ -36,10 +36,7 @@ struct Response {
 /// # Errors
 /// What is wrong with the query, in the words of the region.
 pub async fn run(api: &Api, cluster: &str, query: &str, span: &str) -> Result<LogTable, Failure> {
-    let mut body = json!({ "query": query });
-    if !span.is_empty() {
-        body["timespan"] = span.into();
-    }
+    let body = if span.is_empty() { json!({"query": query}) } else { json!({"query": query, "timespan": span}) };
     let workspace = if cluster.is_empty() { ALL } else { cluster };
     let path = format!("/v1/workspaces/{}/query", escape(workspace));
     let answer = api.send(Method::POST, &path, JSON, &body).await?;

@@ -4,13 +4,13 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::{List, Map, Object, json_object};
 use kelson_wire::kube::{ApiError, quantity};
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::task::JoinHandle;
 
 use crate::api::Api;
-use crate::json::{items, text};
 use crate::table::TableError;
 use crate::time;
 
@@ -21,6 +21,17 @@ const MAX_SAMPLES: usize = 360;
 const MAX_SAMPLERS: usize = 16;
 /// Sampling ends this long after the last look.
 const IDLE: Duration = Duration::from_secs(15 * 60);
+
+/// NodeMetrics, PodMetrics, those of a container, or a list.
+#[json_object]
+struct Metrics {
+    metadata: ObjectMeta,
+    /// Of a container.
+    name: String,
+    usage: Map<String>,
+    containers: List<Metrics>,
+    items: List<Metrics>,
+}
 
 /// Usage of a node or a container.
 #[derive(Clone, Debug)]
@@ -52,7 +63,7 @@ pub struct History {
 }
 
 impl History {
-    fn record(&mut self, answer: Result<Value, ApiError>) {
+    fn record(&mut self, answer: Result<Metrics, ApiError>) {
         self.error = answer.as_ref().err().map(TableError::from);
         self.consumers = answer.as_ref().map(consumers).unwrap_or_default();
         if self.consumers.is_empty() {
@@ -67,18 +78,17 @@ impl History {
     }
 }
 
-/// Reads NodeMetrics, PodMetrics or a list of them.
-fn consumers(answer: &Value) -> Vec<Consumer> {
-    let objects = if answer["items"].is_array() { items(&answer["items"]) } else { std::slice::from_ref(answer) };
+fn consumers(answer: &Metrics) -> Vec<Consumer> {
+    let objects = if answer.items().is_present() { answer.items().as_slice() } else { std::slice::from_ref(answer) };
     let mut found = Vec::new();
     for object in objects {
         let parts =
-            if object["usage"].is_object() { std::slice::from_ref(object) } else { items(&object["containers"]) };
+            if object.usage().is_present() { std::slice::from_ref(object) } else { object.containers().as_slice() };
         found.extend(parts.iter().map(|part| Consumer {
-            name: text(&object["metadata"], "name").into(),
-            container: text(part, "name").into(),
-            millicores: quantity::millis(text(&part["usage"], "cpu")).unwrap_or(0),
-            bytes: quantity::units(text(&part["usage"], "memory")).unwrap_or(0),
+            name: object.metadata().name().into(),
+            container: part.name().into(),
+            millicores: part.usage().get("cpu").and_then(quantity::millis).unwrap_or(0),
+            bytes: part.usage().get("memory").and_then(quantity::units).unwrap_or(0),
         }));
     }
     found
@@ -146,9 +156,9 @@ mod tests {
         let pods = json!({"items": [{"metadata": {"name": "a"}, "containers": [container, container]}]});
         let mut history = History::default();
         for _ in 0..=MAX_SAMPLES {
-            history.record(Ok(pods.clone()));
+            history.record(Ok(pods.clone().into()));
         }
-        history.record(Ok(json!({"items": []})));
+        history.record(Ok(json!({"items": []}).into()));
         history.record(Err(ApiError::Transport("down".into())));
         assert_eq!(history.samples.len(), MAX_SAMPLES);
         assert!(history.samples.iter().all(|sample| (sample.millicores, sample.bytes) == (500, 2 << 20)));

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::FutureExt;
+use futures_util::future::{BoxFuture, FutureExt};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Body, BoxError, Transport, full};
@@ -112,24 +112,33 @@ impl Portal {
     /// # Errors
     /// None that one connection could cause.
     pub async fn serve(self, listener: TcpListener, shutdown: CancellationToken) -> std::io::Result<()> {
-        let address = listener.local_addr()?;
-        let accepting = Listener::new(listener, CONNECTIONS).serve(|stream, _| self.clone().accept(stream, address));
+        self.listen(listener, shutdown).await
+    }
 
-        let sweeping = async {
-            let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
-            loop {
-                sweep.tick().await;
-                self.shared.sessions.sweep();
-                self.shared.tables.sweep();
+    /// Boxed, so that only this crate compiles it.
+    #[inline(never)]
+    fn listen(self, listener: TcpListener, shutdown: CancellationToken) -> BoxFuture<'static, std::io::Result<()>> {
+        Box::pin(async move {
+            let address = listener.local_addr()?;
+            let accepting =
+                Listener::new(listener, CONNECTIONS).serve(|stream, _| self.clone().accept(stream, address));
+
+            let sweeping = async {
+                let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
+                loop {
+                    sweep.tick().await;
+                    self.shared.sessions.sweep();
+                    self.shared.tables.sweep();
+                }
+            };
+
+            tokio::select! {
+                () = accepting => {}
+                () = sweeping => {}
+                () = shutdown.cancelled() => {}
             }
-        };
-
-        tokio::select! {
-            () = accepting => {}
-            () = sweeping => {}
-            () = shutdown.cancelled() => {}
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     async fn accept(self, stream: TcpStream, address: SocketAddr) {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::json::text;
+use crate::any_object::Condition;
 
 /// How bad a state is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,7 @@ impl StatusLevel {
     }
 
     /// Judges a condition by the usual meaning of its type. One of an unknown type is fine.
-    pub fn of_condition(condition: &serde_json::Value) -> StatusLevel {
+    pub fn of_condition(condition: &Condition) -> StatusLevel {
         const GOOD: &[&str] = &[
             "Ready",
             "Available",
@@ -64,10 +64,10 @@ impl StatusLevel {
         ];
         const BAD: &[&str] =
             &["Degraded", "Failed", "Failure", "Stalled", "Error", "Pressure", "Unavailable", "NotReady", "Invalid"];
-        let is = |words: &[&str]| words.iter().any(|word| text(condition, "type").ends_with(word));
-        match text(condition, "status") {
+        let is = |words: &[&str]| words.iter().any(|word| condition.r#type().ends_with(word));
+        match condition.status() {
             "True" if is(BAD) => StatusLevel::Trouble,
-            _ if is(BAD) || !is(GOOD) || text(condition, "reason") == "PodCompleted" => StatusLevel::Fine,
+            _ if is(BAD) || !is(GOOD) || condition.reason() == "PodCompleted" => StatusLevel::Fine,
             "False" => StatusLevel::Trouble,
             "Unknown" => StatusLevel::Risk,
             _ => StatusLevel::Fine,
@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn conditions_are_judged_by_the_meaning_of_their_type() {
-        let level = |kind, status| StatusLevel::of_condition(&serde_json::json!({"type": kind, "status": status}));
+        let level =
+            |kind, status| StatusLevel::of_condition(&serde_json::json!({"type": kind, "status": status}).into());
         assert_eq!([level("Ready", "False"), level("Degraded", "True")], [StatusLevel::Trouble; 2]);
         assert_eq!(
             [level("Ready", "True"), level("NotReady", "False"), level("Paused", "False")],

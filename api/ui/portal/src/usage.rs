@@ -80,11 +80,7 @@ struct PodStatus {
 
 /// Reads of the metadata only what identifies a pod: there may be 100,000 of them.
 fn identity<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<ObjectMeta, D::Error> {
-    let full = ObjectMeta::deserialize(deserializer)?;
-    let name = full.name;
-    let namespace = full.namespace;
-    let uid = full.uid;
-    let resource_version = full.resource_version;
+    let ObjectMeta { name, namespace, uid, resource_version, .. } = ObjectMeta::deserialize(deserializer)?;
     Ok(ObjectMeta { name, namespace, uid, resource_version, ..ObjectMeta::default() })
 }
 

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use http::Method;
+use kelson_objects::Object;
+use kelson_objects::authentication::SelfSubjectReview;
+use kelson_objects::rbac::{RoleBinding, RoleBindingList};
 use kelson_wire::kube::ApiError;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::expiring::Expiring;
 use crate::api::{Api, JSON};
-use crate::json::{items, text};
 
 /// Namespaces that are shown together. Each costs one watch for each resource of a page.
 const MAX_NAMESPACES: usize = 20;
@@ -32,7 +34,7 @@ impl Identity {
     pub async fn of(api: &Api) -> Result<Identity, ApiError> {
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
         let answer = api.send(Method::POST, "/apis/authentication.k8s.io/v1/selfsubjectreviews", JSON, &review).await?;
-        Ok(Identity::deserialize(&answer["status"]["userInfo"])?)
+        Ok(Identity::deserialize(SelfSubjectReview::of(&answer).status().user_info().json())?)
     }
 
     /// Namespace and name, if the user is a ServiceAccount.
@@ -41,11 +43,14 @@ impl Identity {
     }
 
     /// Whether a RoleBinding is for this user or one of its groups.
-    fn is_bound_by(&self, binding: &Value) -> bool {
-        items(&binding["subjects"]).iter().any(|subject| {
-            let name = text(subject, "name");
-            let namespace = subject["namespace"].as_str().unwrap_or(text(&binding["metadata"], "namespace"));
-            match text(subject, "kind") {
+    fn is_bound_by(&self, binding: &RoleBinding) -> bool {
+        binding.subjects().iter().any(|subject| {
+            let name = subject.name();
+            let namespace = match subject.namespace() {
+                "" => binding.metadata().namespace(),
+                namespace => namespace,
+            };
+            match subject.kind() {
                 "User" => name == self.username,
                 "Group" => !EVERYONE.contains(&name) && self.groups.iter().any(|group| group == name),
                 _ => self.service_account() == Some((namespace, name)),
@@ -89,12 +94,12 @@ impl Namespaces {
 
     async fn find(&self, api: &Api) -> Vec<String> {
         let user = Identity::of(api).await.unwrap_or_default();
-        let mut bindings = Value::Null;
+        let mut bindings = RoleBindingList::default();
         if let Some(reader) = self.binding_reader.get() {
             bindings = reader.get(BINDINGS).await.unwrap_or_default();
         }
-        let own = items(&bindings["items"]).iter().filter(|binding| user.is_bound_by(binding));
-        let mut found: Vec<String> = own.map(|binding| text(&binding["metadata"], "namespace").into()).collect();
+        let own = bindings.items().iter().filter(|binding| user.is_bound_by(binding));
+        let mut found: Vec<String> = own.map(|binding| binding.metadata().namespace().into()).collect();
         if found.is_empty() {
             let named = self.of_context.get().map(String::as_str).filter(|name| !name.is_empty());
             found.push(named.or(user.service_account().map(|(namespace, _)| namespace)).unwrap_or("default").into());
@@ -115,14 +120,17 @@ impl Namespaces {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     #[test]
     fn bindings_for_everyone_make_no_namespace_a_users_own() {
         let groups = vec!["system:authenticated".into(), "team".into()];
         let user = Identity { username: "system:serviceaccount:shop:ann".into(), groups };
-        let is_bound =
-            |subject: Value| user.is_bound_by(&json!({"metadata": {"namespace": "shop"}, "subjects": [subject]}));
+        let is_bound = |subject: Value| {
+            user.is_bound_by(&json!({"metadata": {"namespace": "shop"}, "subjects": [subject]}).into())
+        };
         assert!(is_bound(json!({"kind": "ServiceAccount", "name": "ann"})));
         assert!(is_bound(json!({"kind": "Group", "name": "team"})));
         assert!(!is_bound(json!({"kind": "ServiceAccount", "name": "ann", "namespace": "lab"})));

@@ -1,6 +1,8 @@
 //! A user's permissions, from `SelfSubjectAccessReview`.
 
 use http::Method;
+use kelson_objects::Object;
+use kelson_objects::authorization::SelfSubjectAccessReview;
 use serde::Serialize;
 use serde_json::json;
 
@@ -51,7 +53,8 @@ impl Rights {
         }
         let spec = json!({"resourceAttributes": right});
         let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview", "spec": spec});
-        let is_allowed = api.send(Method::POST, REVIEWS, JSON, &review).await.ok()?["status"]["allowed"] == true;
+        let answer = api.send(Method::POST, REVIEWS, JSON, &review).await.ok()?;
+        let is_allowed = SelfSubjectAccessReview::of(&answer).status().allowed();
         self.0.put(&key, is_allowed);
         Some(is_allowed)
     }

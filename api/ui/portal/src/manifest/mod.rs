@@ -10,4 +10,4 @@ mod yaml;
 pub use problem::Problem;
 pub use refusal::explain;
 pub use secret::{is_secret, secret_bytes, without_secrets};
-pub use yaml::{Manifest, editable, parse, parse_all, print};
+pub use yaml::{Manifest, editable, parse, parse_all, print, remove_fields};

@@ -1,18 +1,40 @@
 //! Turns a refusal of the API server into short messages at the fields that it is about.
 
 use kelson_common::text::closest;
-use serde_json::Value;
+use kelson_objects::{List, Map, Object, json_object};
 
 use super::problem::Problem;
 use super::yaml::Manifest;
+use crate::any_object::AnyObject;
 use crate::api::{Api, Refusal, escape};
-use crate::json::{entries, items, text};
 
 /// Messages for one object.
 const MAX_FINDINGS: usize = 20;
 /// Steps from a schema to the one with its fields. References may form a circle.
 const MAX_REFERENCES: usize = 8;
 const UNKNOWN: &str = "unknown field";
+
+/// An OpenAPI document.
+#[json_object]
+struct Document {
+    components: Components,
+}
+
+#[json_object]
+struct Components {
+    schemas: Map<Schema>,
+}
+
+#[json_object]
+struct Schema {
+    #[json("x-kubernetes-group-version-kind")]
+    kinds: List<AnyObject>,
+    #[json("$ref")]
+    reference: String,
+    all_of: List<Schema>,
+    items: Schema,
+    properties: Map<Schema>,
+}
 
 /// One complaint about a field; the path is empty if it is about the whole object.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,16 +47,16 @@ struct Finding {
 pub async fn explain(api: &Api, refusal: &Refusal, manifest: &Manifest) -> Vec<Problem> {
     let mut findings = findings(refusal);
     findings.truncate(MAX_FINDINGS);
-    let mut document = Value::Null;
+    let mut document = Document::default();
     if findings.iter().any(|finding| finding.message == UNKNOWN) {
-        let path = match text(&manifest.object, "apiVersion").split_once('/') {
+        let path = match manifest.object.api_version().split_once('/') {
             Some((group, version)) => format!("/openapi/v3/apis/{}/{}", escape(group), escape(version)),
             None => "/openapi/v3/api/v1".into(),
         };
         document = api.get(&path).await.unwrap_or_default();
     }
     let problem = |Finding { path, message }: &Finding| {
-        let message = match suggestion(&document, text(&manifest.object, "kind"), path) {
+        let message = match suggestion(&document, manifest.object.kind(), path) {
             _ if path.is_empty() => message.clone(),
             Some(known) if message == UNKNOWN => format!("{path}: {message}. Did you mean {known}?"),
             _ => format!("{path}: {message}"),
@@ -48,7 +70,7 @@ fn findings(refusal: &Refusal) -> Vec<Finding> {
     let finding =
         |path: &str, message: &str| Finding { path: path.trim_start_matches('.').into(), message: message.into() };
     // The refusal of a patch quotes the patched object first.
-    let is_patch = refusal.causes.iter().any(|cause| cause.field == "patch");
+    let is_patch = refusal.causes.iter().any(|cause| cause.field() == "patch");
     let message = refusal.message.rsplit_once("}\": ").filter(|_| is_patch).map_or(&*refusal.message, |(_, rest)| rest);
     let found: Vec<Finding> = if let Some((_, list)) = message.rsplit_once("strict decoding error: ") {
         let quoted = list.split(", ").filter_map(|one| one.split_once(" \""));
@@ -67,30 +89,30 @@ fn findings(refusal: &Refusal) -> Vec<Finding> {
         });
         parts.into_iter().collect()
     } else {
-        let named = refusal.causes.iter().filter(|cause| !cause.field.is_empty() && !is_patch);
-        named.map(|cause| finding(&cause.field, &cause.message)).collect()
+        let named = refusal.causes.iter().filter(|cause| !cause.field().is_empty() && !is_patch);
+        named.map(|cause| finding(cause.field(), cause.message())).collect()
     };
     if found.is_empty() { vec![finding("", message)] } else { found }
 }
 
 /// The field of an OpenAPI document whose name is closest to the last one of `path`.
-fn suggestion<'a>(document: &'a Value, kind: &str, path: &str) -> Option<&'a str> {
-    let schemas = &document["components"]["schemas"];
-    let is_of_kind =
-        |schema: &&Value| items(&schema["x-kubernetes-group-version-kind"]).iter().any(|of| of["kind"] == kind);
-    let fields = |mut schema: &'a Value| {
+fn suggestion<'a>(document: &'a Document, kind: &str, path: &str) -> Option<&'a str> {
+    let schemas = document.components().schemas();
+    let fields = |mut schema: &'a Schema| {
         for _ in 0..MAX_REFERENCES {
-            let named = schemas.get(text(schema, "$ref").rsplit('/').next().unwrap_or_default());
-            schema = named.or(schema["allOf"].get(0)).or(schema.get("items")).unwrap_or(schema);
+            let named = schemas.get(schema.reference().rsplit('/').next().unwrap_or_default());
+            schema = named.or(schema.all_of().first()).or(schema.items().present()).unwrap_or(schema);
         }
-        &schema["properties"]
+        schema.properties()
     };
+
     let bare: String = path.split('[').map(|part| part.split_once(']').map_or(part, |(_, rest)| rest)).collect();
     let mut names: Vec<&str> = bare.split('.').collect();
     let unknown = names.pop()?;
-    let root = entries(schemas).map(|(_, schema)| schema).find(is_of_kind)?;
-    let parent = names.iter().fold(root, |schema, name| &fields(schema)[*name]);
-    closest(unknown, entries(fields(parent)).map(|(name, _)| name.as_str()))
+
+    let (_, root) = schemas.iter().find(|(_, schema)| schema.kinds().iter().any(|of| of.kind() == kind))?;
+    let parent = names.iter().try_fold(root, |schema, name| fields(schema).get(name))?;
+    closest(unknown, fields(parent).keys())
 }
 
 #[cfg(test)]
@@ -98,10 +120,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::api::FieldCause;
 
     fn found(message: &str, field: &str) -> String {
-        let causes = vec![FieldCause { field: field.into(), message: "Required value".into() }];
+        let causes = json!([{"field": field, "message": "Required value"}]).into();
         let all = findings(&Refusal { code: 422, message: message.into(), causes });
         all.iter().map(|one| format!("{}|{}", one.path, one.message)).collect::<Vec<_>>().join("; ")
     }
@@ -125,7 +146,7 @@ mod tests {
             "Pod": {"x-kubernetes-group-version-kind": [{"kind": "Pod"}], "properties": {"containers": list}},
             "Container": {"properties": {"image": {}, "name": {}}},
         }}});
-        assert_eq!(suggestion(&document, "Pod", r#"containers[name="a.b"].imag"#), Some("image"));
-        assert_eq!(suggestion(&document, "Pod", "containers[0].volumes"), None);
+        assert_eq!(suggestion(Document::of(&document), "Pod", r#"containers[name="a.b"].imag"#), Some("image"));
+        assert_eq!(suggestion(Document::of(&document), "Pod", "containers[0].volumes"), None);
     }
 }

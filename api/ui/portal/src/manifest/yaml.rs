@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use kelson_common::yaml::{self, YamlNode};
+use kelson_objects::Object;
 use serde_json::Value;
 
 use super::position::line_of;
 use super::problem::Problem;
-use crate::json::{items, take, text};
+use crate::any_object::{AnyList, AnyObject};
 
 /// Fields of `metadata` that only the API server writes.
 const MACHINE_METADATA: &[&str] =
@@ -23,19 +24,24 @@ pub fn print(object: &Value) -> String {
 }
 
 /// An object without what the API server and controllers write: what is left can be edited.
-pub fn editable(object: &Value) -> Value {
+pub fn editable(object: &AnyObject) -> Value {
     let mut object = object.clone();
-    take(&mut object, "status");
-    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|name, _| !MACHINE_METADATA.contains(&name.as_str()));
+    remove_fields(object.json_mut(), &["status"]);
+    remove_fields(object.metadata_mut().json_mut(), MACHINE_METADATA);
+    object.into()
+}
+
+/// Removes fields of a map. Any other value stays as it is.
+pub fn remove_fields(value: &mut Value, names: &[&str]) {
+    if let Value::Object(fields) = value {
+        fields.retain(|name, _| !names.contains(&name.as_str()));
     }
-    object
 }
 
 /// One object of a text.
 pub struct Manifest {
     /// A map whose `metadata` is a map.
-    pub object: Value,
+    pub object: AnyObject,
     /// The document with its lines. `None` if it is too large for that.
     tree: Option<Arc<YamlNode>>,
     /// Path of the object in the document: empty, or that of an item of a `List`.
@@ -105,20 +111,26 @@ fn read(document: &str, before: usize, found: &mut Vec<Manifest>) -> Result<(), 
         shift(&mut tree, before);
         Arc::new(tree)
     });
+
     let value = converted.value;
-    let objects = if text(&value, "kind").ends_with("List") && value["items"].is_array() {
-        let numbered = items(&value["items"]).iter().enumerate().take(MAX_OBJECTS + 1);
+    let list = AnyList::of(&value);
+    let objects = if list.kind().ends_with("List") && list.items().json().is_array() {
+        let numbered = list.items().iter().enumerate().take(MAX_OBJECTS + 1);
         numbered.map(|(at, item)| (format!("items[{at}]"), item.clone())).collect()
     } else if value.is_null() {
         Vec::new()
     } else {
-        vec![(String::new(), value)]
+        vec![(String::new(), AnyObject::from(value))]
     };
     for (prefix, object) in objects {
         let manifest = Manifest { object, tree: tree.clone(), prefix };
         let object = &manifest.object;
-        let missing = ["apiVersion", "kind"].into_iter().find(|field| text(object, field).is_empty());
-        if let Some(field) = missing.or((!object["metadata"].is_object()).then_some("metadata")) {
+        let required = [
+            ("apiVersion", !object.api_version().is_empty()),
+            ("kind", !object.kind().is_empty()),
+            ("metadata", object.metadata().json().is_object()),
+        ];
+        if let Some((field, _)) = required.into_iter().find(|(_, is_there)| !is_there) {
             return Err(manifest.problem(field, &format!("The object has no {field}.")));
         }
         found.push(manifest);
@@ -148,8 +160,8 @@ mod tests {
     #[test]
     fn scalars_mean_what_they_mean_to_the_api_server() {
         let object = parse(&format!("{HEAD}data: {{a: yes, b: 0644, c: 'on'}}")).unwrap().object;
-        assert_eq!(object["data"], json!({"a": true, "b": 420, "c": "on"}));
-        assert_eq!(parse(&print(&object)).unwrap().object, object);
+        assert_eq!(object.json()["data"], json!({"a": true, "b": 420, "c": "on"}));
+        assert_eq!(parse(&print(object.json())).unwrap().object, object);
     }
 
     #[test]

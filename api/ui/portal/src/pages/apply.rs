@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use http::Method;
+use kelson_objects::Object;
+use kelson_objects::apiextensions::CustomResourceDefinition;
 use maud::{Markup, html};
 use serde_json::Value;
 
 use super::object::rollout::comparison;
 use super::parts::grid;
 use super::{editor, templates};
+use crate::any_object::AnyObject;
 use crate::api::{JSON, Refusal, code};
 use crate::format::{count, counted};
-use crate::json::text;
 use crate::manifest::{self, Manifest, Problem, editable, without_secrets};
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
@@ -37,9 +39,9 @@ struct Change {
     namespace: String,
     name: String,
     url: String,
-    before: Option<Value>,
+    before: Option<AnyObject>,
     /// `None` if the dry run needs an earlier object of the text.
-    after: Option<Value>,
+    after: Option<AnyObject>,
 }
 
 impl Change {
@@ -57,13 +59,16 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
         let text = resource.map(templates::of).unwrap_or_default();
         return Ok(frame(html! { (examples(request)) (form(request, &text, &options, &[])) }));
     }
-    let (sent, yaml) = (&request.form, editor::sent(request, "text"));
+
+    let sent = &request.form;
+    let yaml = editor::sent(request, "text");
     let namespace = Some(sent.get("namespace").trim()).filter(|name| !name.is_empty()).unwrap_or("default");
     let options = Options { namespace, is_forced: sent.get("force") == "1", is_dry_run: sent.get("reviewed") != "1" };
     let manifests = match manifest::parse_all(&yaml) {
         Ok(manifests) => manifests,
         Err(problem) => return Ok(frame(form(request, &yaml, &options, &[problem]))),
     };
+
     let mut changes = Vec::new();
     let mut problems = Vec::new();
     for (at, manifest) in manifests.iter().enumerate() {
@@ -76,6 +81,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
             break;
         }
     }
+
     let again = form(request, &yaml, &options, &problems);
     Ok(match (options.is_dry_run, &changes[..]) {
         (true, _) if problems.is_empty() => {
@@ -100,11 +106,10 @@ async fn change(
 ) -> Result<Change, Vec<Problem>> {
     let api = &request.account.api;
     let mut object = manifest.object.clone();
-    let kind = text(&manifest.object, "kind");
-    let name = text(&manifest.object["metadata"], "name");
-    let namespace = Some(text(&manifest.object["metadata"], "namespace"))
-        .filter(|name| !name.is_empty())
-        .unwrap_or(options.namespace);
+    let kind = manifest.object.kind();
+    let name = manifest.object.metadata().name();
+    let namespace =
+        Some(manifest.object.metadata().namespace()).filter(|name| !name.is_empty()).unwrap_or(options.namespace);
     let mut change = Change {
         kind: kind.into(),
         namespace: namespace.into(),
@@ -113,21 +118,24 @@ async fn change(
         before: None,
         after: None,
     };
-    let is_defined_here = earlier.iter().any(|one| one.object["spec"]["names"]["kind"] == kind);
+
+    let is_defined_here =
+        earlier.iter().any(|one| one.object.cast::<CustomResourceDefinition>().spec().names().kind() == kind);
     let tries = if is_defined_here && !options.is_dry_run { DISCOVERY_TRIES } else { 1 };
     let preferred = match find(request, &manifest.object, tries).await {
         Ok(Some(resource)) => resource,
         Ok(None) if is_defined_here && options.is_dry_run => return Ok(change),
         Ok(None) => {
-            let version = text(&manifest.object, "apiVersion");
+            let version = manifest.object.api_version();
             return Err(vec![manifest.problem("kind", &format!("The cluster has no kind {kind} in {version}."))]);
         }
         Err(refusal) => return Err(vec![Problem::new(None, &refusal.message)]),
     };
-    let version = crate::api::escape(text(&manifest.object, "apiVersion").rsplit('/').next().unwrap_or_default());
+
+    let version = crate::api::escape(manifest.object.api_version().rsplit('/').next().unwrap_or_default());
     let resource = Resource { version, ..preferred.clone() };
     if resource.namespaced {
-        object["metadata"]["namespace"] = namespace.into();
+        object.metadata_mut().set_namespace(namespace);
     } else {
         change.namespace.clear();
     }
@@ -139,12 +147,13 @@ async fn change(
             Err(error) => return Err(vec![Problem::new(None, &error.to_string())]),
         };
     }
+
     let is_missing = |refusal: &Refusal, needed: &Manifest| {
-        refusal.message.contains(&format!("\"{}\" not found", text(&needed.object["metadata"], "name")))
+        refusal.message.contains(&format!("\"{}\" not found", needed.object.metadata().name()))
     };
-    match write(request, &resource, &change, &object, options).await {
+    match write(request, &resource, &change, object.json(), options).await.map(AnyObject::from) {
         Ok(after) => {
-            change.name = text(&after["metadata"], "name").into();
+            change.name = after.metadata().name().into();
             change.url = preferred.object_url(namespace, &change.name);
             change.after = Some(after);
         }
@@ -160,9 +169,9 @@ async fn change(
 }
 
 /// The resource of an object. If it is not known, the API server is asked up to `tries` times.
-async fn find(request: &Request, object: &Value, tries: usize) -> Result<Option<Resource>, Refusal> {
-    let version = text(object, "apiVersion");
-    let kind = text(object, "kind");
+async fn find(request: &Request, object: &AnyObject, tries: usize) -> Result<Option<Resource>, Refusal> {
+    let version = object.api_version();
+    let kind = object.kind();
     let mut found = request.account.resources().await?.of_kind(version, kind).cloned();
     for attempt in 0..tries {
         if found.is_some() {

@@ -4,10 +4,10 @@ use futures_util::stream::{self, StreamExt};
 use http::Method;
 use kelson_wire::kube::ObjectKey;
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::object::dependents;
 use crate::actions;
+use crate::any_object::AnyObject;
 use crate::api::code;
 use crate::format::{counted, named, number, title};
 use crate::reply::{Failure, Page, Reply};
@@ -112,13 +112,13 @@ async fn review(
 ) -> Result<Markup, Failure> {
     // Read now and not from a table, which may lag: the uids decide which objects are deleted.
     let paths = keys.iter().map(|key| ObjectKey::parse(key)).map(|key| resource.object(key.namespace, key.name));
-    let reads: Vec<_> = paths.map(|path| async move { request.account.api.get::<Value>(&path).await }).collect();
+    let reads: Vec<_> = paths.map(|path| async move { request.account.api.get::<AnyObject>(&path).await }).collect();
     let mut objects = Vec::new();
     let mut uids = Vec::new();
     for read in stream::iter(reads).buffered(PARALLEL).collect::<Vec<_>>().await {
         match read {
             Ok(object) => {
-                uids.push(crate::json::text(&object["metadata"], "uid").to_string());
+                uids.push(object.metadata().uid().to_string());
                 objects.push(object);
             }
             // No object has this uid, so one that gets the name later is left alone.

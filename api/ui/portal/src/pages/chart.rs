@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::format::{count, decimal};
-use crate::json::plain;
+use crate::format::{count, decimal, plain};
 use crate::log_query::LogTable;
 use crate::time;
 

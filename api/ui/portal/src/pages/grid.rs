@@ -42,7 +42,12 @@ pub struct Grid<'a> {
     pub can_select: bool,
 }
 
-impl Grid<'_> {
+impl<'a> Grid<'a> {
+    /// The usual columns of one namespace, without order and selection.
+    pub fn plain(resource: &'a Resource, columns: &'a [Column]) -> Grid<'a> {
+        Grid { resource, columns, has_namespace: false, is_wide: false, order: None, can_select: false }
+    }
+
     /// Whether a column is shown. Of the wide ones, a pod's node and an event's source and count always are.
     fn shows(&self, column: &Column) -> bool {
         let is_needed = matches!(

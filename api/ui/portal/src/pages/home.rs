@@ -1,5 +1,6 @@
 //! The start page: the cluster in numbers, what needs attention, and the namespaces.
 
+use kelson_objects::json_object;
 use maud::{Markup, html};
 
 use super::attention::{self, Share, Survey};
@@ -17,6 +18,11 @@ use crate::usage::ResourceLoad;
 const MAX_NAMESPACES: usize = 12;
 /// The sum of requests needs a second watch of all pods. With more pods or nodes it is left to the node map.
 const MAX_SUMMED: usize = 10_000;
+
+#[json_object]
+struct Version {
+    git_version: Option<String>,
+}
 
 /// Answers `/`.
 pub async fn page(request: &Request) -> Result<Reply, Failure> {
@@ -41,12 +47,12 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
             share(used.memory, all.memory, format::memory),
         ));
     }
-    let version: serde_json::Value = request.account.api.get("/version").await.unwrap_or_default();
+    let version: Version = request.account.api.get("/version").await.unwrap_or_default();
     let chooser = namespace_chooser(request, &request.at("/"), request.resources.find("", "pods")).await;
     let create = create_button(request, request.resources.find("apps", "deployments"), "").await;
     let body = html! {
         div.head { h1 { "Overview" } form action=(request.at("/")) { (chooser) } (create) }
-        p.sub { @if let Some(version) = version["gitVersion"].as_str() { "Kubernetes " (version) } }
+        p.sub { @if let Some(version) = version.git_version() { "Kubernetes " (version) } }
         (cards(&figures))
         (attention::html(request, &survey))
         (namespaces(request, &survey))

@@ -7,8 +7,7 @@ use serde_json::Value;
 
 use super::chart;
 use crate::api::Api;
-use crate::format::{count, number, spreadsheet_text};
-use crate::json::plain;
+use crate::format::{count, number, plain, spreadsheet_text};
 use crate::log_query::{LogColumn, LogTable, run};
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};

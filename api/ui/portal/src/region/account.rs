@@ -12,11 +12,12 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::documents::{Cluster, List};
+use super::documents::{Cluster, Collection, Credentials, Scope, TokenResponse};
 use crate::account::{ClusterAccount, ClusterAddress};
 use crate::api::{Api, JSON, collect, escape};
 use crate::config::RegionAccess;
 use crate::credentials::credentials;
+use crate::kubeconfig::KubeconfigFile;
 use crate::query::Query;
 use crate::reply::Failure;
 use crate::table::Tables;
@@ -64,8 +65,8 @@ impl RegionAccount {
         if !known.is_empty() {
             return Ok(known + rest);
         }
-        let all: List<Value> = self.api.get("/subscriptions").await?;
-        let id = all.value.first().and_then(|one| one["id"].as_str());
+        let all: Collection<Scope> = self.api.get("/subscriptions").await?;
+        let id = all.value.first().and_then(Scope::id);
         let id = id.ok_or_else(|| ApiError::Transport("the region has no subscription".into()))?.to_string();
         self.subscription.lock().clone_from(&id);
         Ok(id + rest)
@@ -78,7 +79,7 @@ impl RegionAccount {
 
     /// Reads a collection below the subscription.
     pub async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, ApiError> {
-        Ok(self.get::<List<T>>(path).await?.value)
+        Ok(self.get::<Collection<T>>(path).await?.value)
     }
 
     /// Sends a document to a path below the subscription. What it begins goes on after the answer.
@@ -138,8 +139,8 @@ impl RegionAccount {
     }
 
     async fn kubeconfig(&self, cluster: &str, action: &str) -> Result<String, ApiError> {
-        let answer = self.send(Method::POST, &format!("{cluster}/{action}"), &json!({})).await?;
-        let encoded = answer["kubeconfigs"][0]["value"].as_str().unwrap_or_default();
+        let answer: Credentials = self.send(Method::POST, &format!("{cluster}/{action}"), &json!({})).await?.into();
+        let encoded = answer.kubeconfigs()[0].value();
         let decoded = base64::engine::general_purpose::STANDARD.decode(encoded).unwrap_or_default();
         Ok(String::from_utf8_lossy(&decoded).into_owned())
     }
@@ -152,12 +153,13 @@ impl RegionAccount {
 
 /// Where a cluster's API server is: the region wrote the kubeconfig, so its address can be trusted.
 fn server(kubeconfig: &str) -> Kubeconfig {
-    let config = crate::credentials::read(kubeconfig).unwrap_or_default();
-    let cluster = &config["clusters"][0]["cluster"];
-    let authority = cluster["certificate-authority-data"].as_str().unwrap_or_default();
+    let config = KubeconfigFile::parse(kubeconfig).unwrap_or_default();
+    let cluster = config.clusters()[0].cluster();
     Kubeconfig {
-        server: cluster["server"].as_str().unwrap_or_default().into(),
-        certificate_authority: base64::engine::general_purpose::STANDARD.decode(authority).unwrap_or_default(),
+        server: cluster.server().into(),
+        certificate_authority: base64::engine::general_purpose::STANDARD
+            .decode(cluster.authority())
+            .unwrap_or_default(),
         ..Kubeconfig::default()
     }
 }
@@ -208,16 +210,17 @@ async fn obtain(region: &Arc<dyn Transport>, form: String) -> Result<Grant, Stri
     let request = request.body(Bytes::from(form.clone())).map_err(|error| error.to_string())?;
     let response = region.call(request).await.map_err(|error| format!("The region does not answer: {error}"))?;
     let body = collect(response.into_body()).await.map_err(|error| error.to_string())?;
-    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let Some(token) = answer["access_token"].as_str() else {
-        let why = answer["error_description"].as_str().unwrap_or("The region refuses these credentials.");
+
+    let answer: TokenResponse = serde_json::from_slice(&body).unwrap_or_default();
+    let Some(token) = answer.access_token() else {
+        let why = answer.error_description().unwrap_or("The region refuses these credentials.");
         return Err(why.into());
     };
-    let renewal = match answer["refresh_token"].as_str() {
+    let renewal = match answer.refresh_token() {
         Some(refresh) => encode(&[("grant_type", "refresh_token"), ("refresh_token", refresh)]),
         None => form,
     };
-    let life = Duration::from_secs(answer["expires_in"].as_u64().unwrap_or(0));
+    let life = Duration::from_secs(answer.expires_in());
     Ok(Grant { renewal, token: token.into(), until: Instant::now() + life })
 }
 

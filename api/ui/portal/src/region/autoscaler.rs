@@ -21,20 +21,20 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let scaled: Vec<_> = clusters
         .iter()
         .flat_map(|cluster| cluster.pools().iter().map(move |pool| (cluster, pool)))
-        .filter(|(_, pool)| pool.enable_auto_scaling)
+        .filter(|(_, pool)| pool.enable_auto_scaling())
         .collect();
     let decisions =
         if clusters.is_empty() { Ok(Default::default()) } else { run(&request.account.api, "", DECISIONS, "").await };
     let missing = decisions.as_ref().err().map(|failure| format!("The logs could not be read: {failure}"));
     let decisions = decisions.unwrap_or_default();
     let pools = html! { @for (cluster, pool) in &scaled {
-        tr data-key={ (cluster.id) "/" (pool.name) } {
-            td { a href=(cluster.managed_url()) { (pool.name) } }
-            td { a href=(cluster.url()) { (cluster.name) } }
-            td { (state(pool.state())) @if pool.max_count.is_some_and(|most| pool.count >= most) { " " span.s.wrn { "! at its maximum" } } }
-            td.n { (number(pool.count as usize)) }
+        tr data-key={ (cluster.id()) "/" (pool.name()) } {
+            td { a href=(cluster.managed_url()) { (pool.name()) } }
+            td { a href=(cluster.url()) { (cluster.name()) } }
+            td { (state(pool.state())) @if pool.max_count().is_some_and(|most| pool.count() >= most) { " " span.s.wrn { "! at its maximum" } } }
+            td.n { (number(pool.count() as usize)) }
             td.n { (bounds(pool)) }
-            td { a href=(Query::default().with("do", "autoscale").with("pool", &pool.name).to_url(&cluster.managed_url())) { "Change" } }
+            td { a href=(Query::default().with("do", "autoscale").with("pool", pool.name()).to_url(&cluster.managed_url())) { "Change" } }
         }
     } };
     let text = |row: &[serde_json::Value], at: usize| {

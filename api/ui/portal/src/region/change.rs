@@ -1,13 +1,13 @@
 //! Changes of a cluster: each shows what it costs and what it does before it is made.
 
 use http::Method;
+use kelson_objects::Object;
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::account::managed_path;
 use super::confirmation;
-use super::documents::{Cluster, Pool, Power};
+use super::documents::{Cluster, Pool, Power, Simulation};
 use super::header::head;
 use super::request::RegionRequest;
 use super::view::pool_cost;
@@ -18,7 +18,7 @@ use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::cluster_url;
 
-const NANOS_PER_CENT: i64 = 10_000_000;
+pub const NANOS_PER_CENT: i64 = 10_000_000;
 /// Most nodes of a pool, as the service has it.
 const MAX_NODES: u32 = 1000;
 
@@ -54,14 +54,14 @@ pub async fn page(request: &RegionRequest, cluster: &Cluster, action: &str) -> R
         "delete-pool" => {
             let pool = pool(cluster, query.get("pool"))?;
             Plan {
-                title: format!("Delete pool {}", pool.name),
+                title: format!("Delete pool {}", pool.name()),
                 text: Some(
-                    html! { p { "Its " (counted(pool.count as usize, "node is", "nodes are")) " drained and removed. The pods start on other pools, as far as they fit there." } },
+                    html! { p { "Its " (counted(pool.count() as usize, "node is", "nodes are")) " drained and removed. The pods start on other pools, as far as they fit there." } },
                 ),
                 cost: pool_cost(request, cluster, pool).map(|cost| (cost / NANOS_PER_CENT, 0)),
-                button: format!("Delete {}", pool.name),
+                button: format!("Delete {}", pool.name()),
                 is_danger: true,
-                values: vec![("pool", pool.name.clone())],
+                values: vec![("pool", pool.name().to_string())],
                 ..Plan::default()
             }
         }
@@ -94,7 +94,7 @@ fn review(request: &RegionRequest, cluster: &Cluster, action: &str, plan: &Plan)
             }
         }
     };
-    Reply::Page(Page { title: format!("{} · {}", plan.title, cluster.name), body, live: Vec::new() })
+    Reply::Page(Page { title: format!("{} · {}", plan.title, cluster.name()), body, live: Vec::new() })
 }
 
 /// Before and after, and the difference.
@@ -113,79 +113,63 @@ pub fn cost(now: i64, then: i64) -> Markup {
 }
 
 fn pool<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Pool, Failure> {
-    let found = cluster.pools().iter().find(|pool| pool.name == name);
-    found.ok_or_else(|| Failure::NotFound(format!("{} has no pool {name}.", cluster.name)))
-}
-
-/// The prediction of the region.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Outcome {
-    pods_without_node: usize,
-    monthly_cost: NowThen,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct NowThen {
-    now: String,
-    then: String,
+    let found = cluster.pools().iter().find(|pool| pool.name() == name);
+    found.ok_or_else(|| Failure::NotFound(format!("{} has no pool {name}.", cluster.name())))
 }
 
 async fn scale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let query = &request.query;
     let pool = pool(cluster, query.get("pool"))?;
-    let asked = if query.get("count").is_empty() { pool.count.to_string() } else { query.get("count").into() };
+    let asked = if query.get("count").is_empty() { pool.count().to_string() } else { query.get("count").into() };
     let fields = html! { p.field { label for="count" { "Nodes " } input #count type="number" name="count" min="0" max=(MAX_NODES) value=(asked) required autofocus; } };
-    let title = format!("Scale pool {}", pool.name);
+    let title = format!("Scale pool {}", pool.name());
     let mut plan = Plan { title, fields: Some(fields), ..Plan::default() };
     let Some(count) = asked.parse::<u32>().ok().filter(|count| *count <= MAX_NODES) else {
         plan.problem = format!("Enter a number from 0 to {MAX_NODES}.");
         plan.button = "Scale".into();
         return Ok(plan);
     };
-    let change = json!({"pools": {&pool.name: {"count": count}}});
-    let path = format!("{}/simulate", managed_path(cluster.group(), &cluster.name));
-    let outcome = request.account.send(Method::POST, &path, &change).await?;
-    let outcome: Outcome = serde_json::from_value(outcome).unwrap_or_default();
-    plan.cost = Some((parse(&outcome.monthly_cost.now), parse(&outcome.monthly_cost.then)));
+    let change = json!({"pools": {pool.name(): {"count": count}}});
+    let path = format!("{}/simulate", managed_path(cluster.group(), cluster.name()));
+    let outcome = Simulation::from(request.account.send(Method::POST, &path, &change).await?);
+    plan.cost = Some((parse(outcome.monthly_cost().now()), parse(outcome.monthly_cost().then())));
     plan.text = Some(html! {
-        p { "It has " (format::count(pool.count as usize, "node")) " of " (pool.vm_size) "." }
-        @if outcome.pods_without_node > 0 { p.notice.wrn { "! " (format::count(outcome.pods_without_node, "pod")) " would find no node." } }
-        @if pool.enable_auto_scaling { p.notice.wrn { "! The autoscaler decides about this pool, and may change the number again." } }
+        p { "It has " (format::count(pool.count() as usize, "node")) " of " (pool.vm_size()) "." }
+        @if outcome.pods_without_node() > 0 { p.notice.wrn { "! " (format::count(outcome.pods_without_node() as usize, "pod")) " would find no node." } }
+        @if pool.enable_auto_scaling() { p.notice.wrn { "! The autoscaler decides about this pool, and may change the number again." } }
     });
-    plan.button = format!("Scale {} to {}", pool.name, format::count(count as usize, "node"));
-    plan.values = vec![("pool", pool.name.clone()), ("count", asked)];
+    plan.button = format!("Scale {} to {}", pool.name(), format::count(count as usize, "node"));
+    plan.values = vec![("pool", pool.name().to_string()), ("count", asked)];
     Ok(plan)
 }
 
 fn autoscale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let query = &request.query;
     let pool = pool(cluster, query.get("pool"))?;
-    let value = |name: &str, known: Option<u32>, usual: u32| match query.get(name) {
+    let value = |name: &str, known: Option<u64>, usual: u64| match query.get(name) {
         "" => known.unwrap_or(usual).to_string(),
         asked => asked.to_string(),
     };
-    let least = value("min", pool.min_count, pool.count);
-    let most = value("max", pool.max_count, pool.count.saturating_mul(2).max(1));
+    let least = value("min", pool.min_count(), pool.count());
+    let most = value("max", pool.max_count(), pool.count().saturating_mul(2).max(1));
     let number = |text: &str| text.parse::<u32>().ok().filter(|number| *number <= MAX_NODES);
     let problem = match (number(&least), number(&most)) {
         (Some(least), Some(most)) if least <= most => String::new(),
         (Some(_), Some(_)) => "The minimum is larger than the maximum.".into(),
         _ => format!("Enter numbers from 0 to {MAX_NODES}."),
     };
-    let one = pool_cost(request, cluster, &Pool { count: 1, ..pool.clone() });
+    let one = pool_cost(request, cluster, &pool.with_count(1));
     let of = |count: &str| one.map(|one| one / NANOS_PER_CENT * i64::from(number(count).unwrap_or(0)));
     Ok(Plan {
-        title: format!("Autoscaler of pool {}", pool.name),
+        title: format!("Autoscaler of pool {}", pool.name()),
         text: Some(html! { p { "The pool grows when pods find no node, and shrinks when nodes are hardly used." } }),
         fields: Some(html! {
             p.field { label for="min" { "Minimum nodes" } input #min type="number" name="min" min="0" max=(MAX_NODES) value=(least) required; }
             p.field { label for="max" { "Maximum nodes" } input #max type="number" name="max" min="1" max=(MAX_NODES) value=(most) required; }
             @if let (Some(low), Some(high)) = (of(&least), of(&most)) { p role="status" { "Costs from " b { (cents(low)) } " to " b { (cents(high)) } " a month." } }
         }),
-        button: format!("Keep {} between {least} and {most} nodes", pool.name),
-        values: vec![("pool", pool.name.clone()), ("min", least), ("max", most)],
+        button: format!("Keep {} between {least} and {most} nodes", pool.name()),
+        values: vec![("pool", pool.name().to_string()), ("min", least), ("max", most)],
         problem,
         ..Plan::default()
     })
@@ -201,7 +185,7 @@ pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Mar
     sizes.retain(|size| size.gpus == 0);
     sizes.sort_by_key(|size| size.on_demand);
     sizes.truncate(MAX_OFFERED);
-    let pool = Pool { vm_size: size.clone(), count, ..Pool::default() };
+    let pool = Pool::from(json!({"vmSize": size}));
     let one = prices.and_then(|prices| prices.node(pool.kind(location)));
     let fields = html! {
         p.field { label for="size" { "VM size " } input #size name="size" list="sizes" value=(size) required autocomplete="off" spellcheck="false"; " "
@@ -214,17 +198,17 @@ pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Mar
 
 fn add_pool(request: &RegionRequest, cluster: &Cluster) -> Plan {
     let name = request.query.get("name");
-    let usual = cluster.pools().first().map(|pool| pool.vm_size.as_str()).unwrap_or_default();
-    let (fields, size, count, cost) = size_fields(request, &cluster.location, usual);
+    let usual = cluster.pools().first().map(|pool| pool.vm_size()).unwrap_or_default();
+    let (fields, size, count, cost) = size_fields(request, cluster.location(), usual);
     let is_name = |name: &str| {
         name.len() <= 12
             && name.starts_with(|c: char| c.is_ascii_lowercase())
             && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())
     };
     let problem = match () {
-        () if cluster.pools().iter().any(|pool| pool.name == name) => format!("There is a pool {name} already."),
+        () if cluster.pools().iter().any(|pool| pool.name() == name) => format!("There is a pool {name} already."),
         () if !name.is_empty() && !is_name(name) => "A name has up to 12 lower-case letters and digits.".into(),
-        () if cost.is_none() => format!("There is no price for the VM size {size} in {}.", cluster.location),
+        () if cost.is_none() => format!("There is no price for the VM size {size} in {}.", cluster.location()),
         () => String::new(),
     };
     let fields = html! {
@@ -250,20 +234,20 @@ async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Fai
         "" => versions.last().cloned().unwrap_or_default(),
         version => version.to_string(),
     };
-    let surges = cluster.pools().iter().map(|pool| Pool { count: surge(pool), ..pool.clone() }).collect::<Vec<_>>();
-    let extra: u32 = surges.iter().map(|pool| pool.count).sum();
+    let surges = cluster.pools().iter().map(|pool| pool.with_count(surge(pool))).collect::<Vec<_>>();
+    let extra: u64 = surges.iter().map(|pool| pool.count()).sum();
     let hourly: i64 = surges.iter().filter_map(|pool| pool_cost(request, cluster, pool)).sum::<i64>() / 730;
-    let blocked = match request.account.cluster(cluster.group(), &cluster.name).await {
+    let blocked = match request.account.cluster(cluster.group(), cluster.name()).await {
         Ok(account) => blockers::strict_budgets(&account.api).await.map_err(Failure::Api),
         Err(failure) => Err(failure),
     };
     let unchecked = blocked.as_ref().err().map(|failure| blockers::unchecked(&failure.to_string()));
     let blocked = blocked.unwrap_or_default();
-    let base = cluster_url(cluster.group(), &cluster.name);
+    let base = cluster_url(cluster.group(), cluster.name());
     Ok(Plan {
         title: "Upgrade Kubernetes".into(),
         text: Some(html! {
-            p { "Now " (cluster.properties.current_kubernetes_version) ". The control plane comes first, then all nodes: each is drained and replaced, a few at a time. Disruption budgets hold." }
+            p { "Now " (cluster.properties().current_kubernetes_version()) ". The control plane comes first, then all nodes: each is drained and replaced, a few at a time. Disruption budgets hold." }
             p { "Until it ends, " @if extra == 1 { "1 extra node runs" } @else { (extra) " extra nodes run" } ", for " b { (usd(hourly)) } " an hour." }
             (unchecked.unwrap_or_default())
             @if !blocked.is_empty() {
@@ -282,19 +266,19 @@ async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Fai
 }
 
 /// Nodes that a pool gets in addition while it is upgraded: a number, or a share such as `10%`.
-fn surge(pool: &Pool) -> u32 {
+fn surge(pool: &Pool) -> u64 {
     // The region shows only what was set.
-    let setting = Some(pool.upgrade_settings.max_surge.trim()).filter(|set| !set.is_empty()).unwrap_or("10%");
+    let setting = Some(pool.upgrade_settings().max_surge().trim()).filter(|set| !set.is_empty()).unwrap_or("10%");
     let wanted = match setting.strip_suffix('%') {
-        Some(share) => (pool.count * share.parse::<u32>().unwrap_or(0).min(100)).div_ceil(100),
+        Some(share) => (pool.count() * share.parse::<u64>().unwrap_or(0).min(100)).div_ceil(100),
         None => setting.parse().unwrap_or(0),
     };
-    wanted.clamp(1, MAX_NODES)
+    wanted.clamp(1, MAX_NODES.into())
 }
 
 fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
     let chosen = match request.query.get("tier") {
-        "" if cluster.sku.tier == "Free" => "Standard",
+        "" if cluster.sku().tier() == "Free" => "Standard",
         "" => "Free",
         tier => tier,
     };
@@ -303,14 +287,14 @@ fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
     Plan {
         title: "Change the tier".into(),
         text: Some(
-            html! { p { "Now " (cluster.sku.tier) ". Free has one control plane member, Standard and Premium have three. The cluster keeps running." } },
+            html! { p { "Now " (cluster.sku().tier()) ". Free has one control plane member, Standard and Premium have three. The cluster keeps running." } },
         ),
         fields: Some(html! {
             p.field { label for="tier" { "Tier " } select #tier name="tier" { @for tier in ["Free", "Standard", "Premium"] { option selected[tier == chosen] { (tier) } } } }
         }),
-        cost: price(&cluster.sku.tier).zip(price(chosen)),
+        cost: price(cluster.sku().tier()).zip(price(chosen)),
         button: format!("Change to {chosen}"),
-        problem: if chosen == cluster.sku.tier { format!("The tier is {chosen} already.") } else { String::new() },
+        problem: if chosen == cluster.sku().tier() { format!("The tier is {chosen} already.") } else { String::new() },
         values: vec![("tier", chosen.into())],
         ..Plan::default()
     }
@@ -320,11 +304,11 @@ fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
 fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
     // What it costs while it runs, also if it is stopped now.
     let mut running = cluster.clone();
-    running.properties.power_state = Power::default();
+    *running.properties_mut().power_state_mut() = Power::default();
     let nodes: i64 =
         running.pools().iter().filter_map(|pool| pool_cost(request, &running, pool)).sum::<i64>() / NANOS_PER_CENT;
     let prices = request.shared.config.prices.as_ref();
-    let tier = prices.and_then(|prices| prices.control_plane(&cluster.sku.tier)).unwrap_or(0) / NANOS_PER_CENT;
+    let tier = prices.and_then(|prices| prices.control_plane(cluster.sku().tier())).unwrap_or(0) / NANOS_PER_CENT;
     let all = nodes + tier;
     let (verb, text, cost) = match action {
         "stop" => (
@@ -342,10 +326,10 @@ fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
         _ => ("Pause the change of", "What was done so far stays. An upgrade can be resumed or rolled back.", None),
     };
     Plan {
-        title: format!("{verb} {}", cluster.name),
+        title: format!("{verb} {}", cluster.name()),
         text: Some(html! { p { (text) } }),
         cost,
-        button: format!("{verb} {}", cluster.name),
+        button: format!("{verb} {}", cluster.name()),
         is_danger: matches!(action, "delete" | "stop"),
         ..Plan::default()
     }
@@ -382,12 +366,13 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         }
         "delete-pool" => drop(account.send(Method::DELETE, &pool, &json!({})).await?),
         "upgrade" => {
-            let mut document: Value = request.account.get(&path).await?;
-            document["properties"]["kubernetesVersion"] = form.get("version").into();
-            for pool in document["properties"]["agentPoolProfiles"].as_array_mut().into_iter().flatten() {
-                pool["orchestratorVersion"] = form.get("version").into();
+            let mut cluster = account.managed_cluster(group, name).await?;
+            let properties = cluster.properties_mut();
+            properties.set_kubernetes_version(form.get("version"));
+            for pool in properties.agent_pool_profiles_mut().iter_mut() {
+                pool.set_orchestrator_version(form.get("version"));
             }
-            account.send(Method::PUT, &path, &document).await?;
+            account.send(Method::PUT, &path, cluster.json()).await?;
         }
         "tier" => {
             drop(account.send(Method::PUT, &path, &json!({"sku": {"name": "Base", "tier": form.get("tier")}})).await?)
@@ -395,7 +380,7 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         "rollback" => {
             let cluster = request.account.managed_cluster(group, name).await?;
             for pool in cluster.pools() {
-                account.send(Method::POST, &format!("{path}/agentPools/{}/rollback", pool.name), &json!({})).await?;
+                account.send(Method::POST, &format!("{path}/agentPools/{}/rollback", pool.name()), &json!({})).await?;
             }
         }
         action @ ("stop" | "start" | "abort") => {
@@ -417,8 +402,8 @@ mod tests {
     #[test]
     fn an_upgrade_has_at_least_one_extra_node() {
         let extra = |count, setting: &str| {
-            let mut pool = Pool { count, ..Pool::default() };
-            pool.upgrade_settings.max_surge = setting.into();
+            let mut pool = Pool::default().with_count(count);
+            pool.upgrade_settings_mut().set_max_surge(setting);
             surge(&pool)
         };
         assert_eq!((extra(3, "10%"), extra(25, "10%"), extra(9, "2"), extra(25, "")), (1, 3, 2, 3));

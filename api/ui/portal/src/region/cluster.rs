@@ -22,41 +22,41 @@ pub async fn page(request: &RegionRequest, group: &str, name: &str) -> Result<Re
         return change::page(request, &cluster, action).await;
     }
     let this_month = month(request.now, 0);
-    let key = (cluster.group().to_lowercase(), cluster.name.to_lowercase());
+    let key = (cluster.group().to_lowercase(), cluster.name().to_lowercase());
     let so_far = by_cluster(&invoice(request, &this_month, false).await?).get(&key).copied().unwrap_or(0);
     let forecast = by_cluster(&invoice(request, &this_month, true).await?).get(&key).copied().unwrap_or(0);
     let failed = match cluster.state().0 {
         StatusLevel::Trouble | StatusLevel::Risk => last_error(request, &cluster).await?,
         _ => String::new(),
     };
-    let properties = &cluster.properties;
-    let tags = cluster.tags.iter().flatten();
+    let properties = cluster.properties();
+    let tags = cluster.tags();
     let body = html! {
         (head(&cluster))
         @if !failed.is_empty() { p.notice.err { "✕ The last change failed: " (failed) } }
         dl.facts {
             div { dt { "State" } dd { (state(cluster.state())) } }
-            div { dt { "Kubernetes" } dd { (properties.current_kubernetes_version) } }
-            div { dt { "Tier" } dd { (cluster.sku.tier) } }
-            div { dt { "Location" } dd { (cluster.location) } }
+            div { dt { "Kubernetes" } dd { (properties.current_kubernetes_version()) } }
+            div { dt { "Tier" } dd { (cluster.sku().tier()) } }
+            div { dt { "Location" } dd { (cluster.location()) } }
             div { dt { "Group" } dd { (cluster.group()) } }
             div { dt { "Spent this month" } dd { (cents(so_far)) } }
             div { dt { "Forecast for the month" } dd { (cents(forecast)) } }
-            @if tags.clone().next().is_some() { div.wide { dt { "Tags" } dd { @for (name, value) in tags { span.label { (name) "=" (value) } " " } } } }
+            @if !tags.is_empty() { div.wide { dt { "Tags" } dd { @for (name, value) in tags.iter() { span.label { (name) "=" (value) } " " } } } }
         }
         h2 { "Pools" }
         (pools(request, &cluster))
     };
-    Ok(Reply::Page(Page { title: cluster.name.clone(), body, live: vec![REGION.into()] }))
+    Ok(Reply::Page(Page { title: cluster.name().to_string(), body, live: vec![REGION.into()] }))
 }
 
 fn pools(request: &RegionRequest, cluster: &Cluster) -> Markup {
     let url = cluster.managed_url();
-    let link = |pool: &Pool, action: &str| Query::default().with("do", action).with("pool", &pool.name).to_url(&url);
+    let link = |pool: &Pool, action: &str| Query::default().with("do", action).with("pool", pool.name()).to_url(&url);
     let is_free = cluster.state().0 != StatusLevel::Progress && !cluster.is_stopped();
     let rows = html! { @for pool in cluster.pools() {
-        tr data-key=(pool.name) {
-            td { (pool.name) }
+        tr data-key=(pool.name()) {
+            td { (pool.name()) }
             (pool_cells(request, cluster, pool))
             td { @if is_free {
                 a href=(link(pool, "scale")) { "Scale" } " · " a href=(link(pool, "autoscale")) { "Autoscaler" }
@@ -80,8 +80,8 @@ fn pools(request: &RegionRequest, cluster: &Cluster) -> Markup {
 /// Why the last change of a cluster failed.
 async fn last_error(request: &RegionRequest, cluster: &Cluster) -> Result<String, Failure> {
     let own = operations(request).await?.into_iter().find(|operation| {
-        let of = &operation.properties;
-        of.cluster.eq_ignore_ascii_case(&cluster.name) && of.resource_group.eq_ignore_ascii_case(cluster.group())
+        let of = operation.properties();
+        of.cluster().eq_ignore_ascii_case(cluster.name()) && of.resource_group().eq_ignore_ascii_case(cluster.group())
     });
-    Ok(own.map(|operation| operation.error.message).unwrap_or_default())
+    Ok(own.map(|operation| operation.error().message().into()).unwrap_or_default())
 }

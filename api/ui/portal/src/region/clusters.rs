@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use maud::html;
-use serde::Deserialize;
 
-use super::documents::{Cluster, Invoice, List};
+use super::documents::{Cluster, Invoice, Operation};
 use super::request::RegionRequest;
 use super::view::{cards, grid, invoice, month, pool_cells, state};
 use crate::format::{count, number};
@@ -19,35 +18,34 @@ use crate::urls::managed_url;
 /// Cents of each cluster, by group and name in lower case.
 pub fn by_cluster(invoice: &Invoice) -> BTreeMap<(String, String), i64> {
     let mut sums = BTreeMap::new();
-    for line in &invoice.lines {
-        *sums.entry((line.resource_group.to_lowercase(), line.cluster.to_lowercase())).or_default() += line.cents;
+    for line in invoice.lines() {
+        *sums.entry((line.resource_group().to_lowercase(), line.cluster().to_lowercase())).or_default() += line.cents();
     }
     sums
 }
 
 fn key(cluster: &Cluster) -> (String, String) {
-    (cluster.group().to_lowercase(), cluster.name.to_lowercase())
+    (cluster.group().to_lowercase(), cluster.name().to_lowercase())
 }
 
 /// Answers `/`.
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let mut clusters = request.account.clusters().await?;
-    clusters.sort_by(|a, b| (a.state().0, &a.name).cmp(&(b.state().0, &b.name)));
+    clusters.sort_by(|a, b| (a.state().0, a.name()).cmp(&(b.state().0, b.name())));
     let this_month = month(request.now, 0);
     let so_far = invoice(request, &this_month, false).await?;
     let forecast = invoice(request, &this_month, true).await?;
     let costs = by_cluster(&so_far);
     let forecasts = by_cluster(&forecast);
-    let sum = |invoice: &Invoice| cents(invoice.lines.iter().map(|line| line.cents).sum());
     let busy = clusters.iter().filter(|cluster| cluster.state().0 == StatusLevel::Progress).count();
     let rows = html! { @for cluster in &clusters {
-        tr data-key=(cluster.id) {
-            td { a href=(cluster.url()) { (cluster.name) } }
+        tr data-key=(cluster.id()) {
+            td { a href=(cluster.url()) { (cluster.name()) } }
             td { (state(cluster.state())) }
-            td { (cluster.properties.current_kubernetes_version) }
+            td { (cluster.properties().current_kubernetes_version()) }
             td.n { (number(cluster.nodes())) }
-            td { (cluster.location) }
-            td { (cluster.sku.tier) }
+            td { (cluster.location()) }
+            td { (cluster.sku().tier()) }
             td { (cluster.group()) }
             td.n { (cents(costs.get(&key(cluster)).copied().unwrap_or(0))) }
             td.n { (cents(forecasts.get(&key(cluster)).copied().unwrap_or(0))) }
@@ -69,8 +67,8 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let body = html! {
         div.head { h1 { "Clusters" } a.button.primary href="/create" { (crate::assets::icon("plus")) "New cluster" } }
         (cards(&[
-            ("Spent this month", sum(&so_far), html! { a href="/costs" { "By cluster, pool and tag" } }),
-            ("Forecast for the month", sum(&forecast), html! { "If nothing changes" }),
+            ("Spent this month", cents(so_far.cents()), html! { a href="/costs" { "By cluster, pool and tag" } }),
+            ("Forecast for the month", cents(forecast.cents()), html! { "If nothing changes" }),
             ("Nodes", number(clusters.iter().map(Cluster::nodes).sum()), html! { "In " (count(clusters.len(), "cluster")) " · " a href="/quotas" { "Quotas" } }),
             ("Changes in progress", number(busy), html! { a href="/upgrades" { "Upgrades" } " · " a href="/activity" { "Activity" } }),
         ]))
@@ -86,12 +84,12 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
     let mut pools: Vec<_> =
         clusters.iter().flat_map(|cluster| cluster.pools().iter().map(move |pool| (cluster, pool))).collect();
     pools.sort_by(|(a, one), (b, other)| {
-        (one.state().0, &a.name, &one.name).cmp(&(other.state().0, &b.name, &other.name))
+        (one.state().0, a.name(), one.name()).cmp(&(other.state().0, b.name(), other.name()))
     });
     let rows = html! { @for (cluster, pool) in &pools {
-        tr data-key={ (cluster.id) "/" (pool.name) } {
-            td { a href=(cluster.managed_url()) { (pool.name) } }
-            td { a href=(cluster.url()) { (cluster.name) } }
+        tr data-key={ (cluster.id()) "/" (pool.name()) } {
+            td { a href=(cluster.managed_url()) { (pool.name()) } }
+            td { a href=(cluster.url()) { (cluster.name()) } }
             (pool_cells(request, cluster, pool))
         }
     } };
@@ -113,38 +111,11 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
     Ok(Reply::Page(Page { title: "Pools".into(), body, live: vec![REGION.into()] }))
 }
 
-/// A long-running change of a cluster.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Operation {
-    pub name: String,
-    pub status: String,
-    pub start_time: String,
-    pub end_time: String,
-    pub error: OperationError,
-    pub properties: OperationProperties,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub struct OperationError {
-    pub message: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct OperationProperties {
-    /// `Upgrade`, `Scale`, …
-    pub kind: String,
-    pub resource_group: String,
-    pub cluster: String,
-}
-
 /// Changes of the last day, the newest first.
 pub async fn operations(request: &RegionRequest) -> Result<Vec<Operation>, Failure> {
     let path = "/providers/Microsoft.ContainerService/locations/global/operations";
-    let mut all = request.account.get::<List<Operation>>(path).await?.value;
-    all.sort_by(|a, b| b.start_time.cmp(&a.start_time));
+    let mut all = request.account.list::<Operation>(path).await?;
+    all.sort_by(|a, b| b.start_time().cmp(a.start_time()));
     Ok(all)
 }
 
@@ -158,14 +129,14 @@ pub async fn activity_page(request: &RegionRequest) -> Result<Reply, Failure> {
         _ => StatusLevel::Progress,
     };
     let rows = html! { @for operation in &operations {
-        @let of = &operation.properties;
-        tr data-key=(operation.name) {
-            td { (of.kind) }
-            td { a href=(managed_url(&of.resource_group, &of.cluster)) { (of.cluster) } }
-            td { (level(&operation.status).mark(&operation.status)) }
-            td.n { @if let Some(at) = time::parse(&operation.start_time) { (time::age(at, request.now)) } }
-            td.n { @if let (Some(from), Some(to)) = (time::parse(&operation.start_time), time::parse(&operation.end_time)) { (time::duration(to - from)) } }
-            td.why { (operation.error.message) }
+        @let of = operation.properties();
+        tr data-key=(operation.name()) {
+            td { (of.kind()) }
+            td { a href=(managed_url(of.resource_group(), of.cluster())) { (of.cluster()) } }
+            td { (level(operation.status()).mark(operation.status())) }
+            td.n { @if let Some(at) = time::parse(operation.start_time()) { (time::age(at, request.now)) } }
+            td.n { @if let (Some(from), Some(to)) = (time::parse(operation.start_time()), time::parse(operation.end_time())) { (time::duration(to - from)) } }
+            td.why { (operation.error().message()) }
         }
     } };
     let columns = [("Change", ""), ("Cluster", ""), ("Result", ""), ("Started", "n"), ("Took", "n"), ("Why", "")];

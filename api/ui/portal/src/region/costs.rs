@@ -37,7 +37,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let so_far = invoice(request, &chosen, false).await?;
     // A month that is over has no forecast.
     let forecast = if chosen == present { invoice(request, &chosen, true).await? } else { so_far.clone() };
-    let tags: BTreeSet<&str> = forecast.lines.iter().flat_map(|line| line.tags.keys().map(String::as_str)).collect();
+    let tags: BTreeSet<&str> = forecast.lines().iter().flat_map(|line| line.tags().keys()).collect();
     let tag = match query.get("tag") {
         "" => tags.first().copied().unwrap_or_default(),
         tag => tag,
@@ -48,8 +48,8 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         let name = Some(format!("costs-{chosen}.csv"));
         return Ok(Reply::File { media_type: "text/csv; charset=utf-8", name, bytes: Bytes::from(csv(&sums, by)) });
     }
-    let unpriced = so_far.lines.iter().filter(|line| !line.is_priced).count();
-    let saved: u64 = so_far.lines.iter().map(|line| line.reserved_seconds).sum();
+    let unpriced = so_far.lines().iter().filter(|line| !line.is_priced()).count();
+    let saved: u64 = so_far.lines().iter().map(|line| line.reserved_seconds()).sum();
     let months = by_month(request).await?;
     let parts = ["Spent", "Still to come"];
     let named: Vec<Bar> = sums.iter().map(|(name, sum)| cost_bar(name, sum.so_far, sum.forecast)).collect();
@@ -66,8 +66,8 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
             a.button href=(query.with("format", "csv").to_url("/costs")) download { "CSV" }
         }
         (cards(&[
-            ("Spent", cents(total(&so_far)), html! { "In US dollars, billed by the second" }),
-            ("Forecast for the month", cents(total(&forecast)), html! { "If nothing changes" }),
+            ("Spent", cents(so_far.cents()), html! { "In US dollars, billed by the second" }),
+            ("Forecast for the month", cents(forecast.cents()), html! { "If nothing changes" }),
             ("Covered by reservations", format!("{} h", number(usize::try_from(saved / 3600).unwrap_or(usize::MAX))), html! { "Hours of VMs that were paid in advance" }),
         ]))
         @if unpriced > 0 { p.notice.wrn { "! " (counted(unpriced, "line of the invoice has", "lines of the invoice have")) " no price. The sums leave that out." } }
@@ -88,15 +88,11 @@ async fn by_month(request: &RegionRequest) -> Result<Vec<Bar>, Failure> {
     let mut bars = Vec::new();
     for before in 0..CHART_MONTHS {
         let name = month(request.now, before);
-        let spent = total(&invoice(request, &name, false).await?);
-        let forecast = if before == 0 { total(&invoice(request, &name, true).await?) } else { spent };
+        let spent = invoice(request, &name, false).await?.cents();
+        let forecast = if before == 0 { invoice(request, &name, true).await?.cents() } else { spent };
         bars.push(cost_bar(&name, spent, forecast));
     }
     Ok(bars)
-}
-
-fn total(invoice: &Invoice) -> i64 {
-    invoice.lines.iter().map(|line| line.cents).sum()
 }
 
 /// Ways to add up, with their names.
@@ -107,25 +103,25 @@ const BY: &[(&str, &str)] =
 fn name(line: &InvoiceLine, by: &str, tag: &str) -> String {
     let or = |text: &str, other: &str| if text.is_empty() { other.to_string() } else { text.to_string() };
     match by {
-        "pool" if line.pool.is_empty() => or(&line.cluster, "reservations"),
-        "pool" => format!("{} / {}", line.cluster, line.pool),
-        "tag" => line.tags.get(tag).cloned().unwrap_or_else(|| "without this tag".into()),
-        "meter" => line.meter.clone(),
-        "group" => or(&line.resource_group, "reservations"),
-        _ => or(&line.cluster, "reservations"),
+        "pool" if line.pool().is_empty() => or(line.cluster(), "reservations"),
+        "pool" => format!("{} / {}", line.cluster(), line.pool()),
+        "tag" => line.tags().get(tag).unwrap_or("without this tag").into(),
+        "meter" => line.meter().to_string(),
+        "group" => or(line.resource_group(), "reservations"),
+        _ => or(line.cluster(), "reservations"),
     }
 }
 
 /// Sums by name, the most expensive first.
 fn sums(so_far: &Invoice, forecast: &Invoice, by: &str, tag: &str) -> Vec<(String, Sum)> {
     let mut sums: BTreeMap<String, Sum> = BTreeMap::new();
-    for line in &so_far.lines {
+    for line in so_far.lines() {
         let sum = sums.entry(name(line, by, tag)).or_default();
-        sum.so_far += line.cents;
-        sum.seconds += line.seconds;
+        sum.so_far += line.cents();
+        sum.seconds += line.seconds();
     }
-    for line in &forecast.lines {
-        sums.entry(name(line, by, tag)).or_default().forecast += line.cents;
+    for line in forecast.lines() {
+        sums.entry(name(line, by, tag)).or_default().forecast += line.cents();
     }
     let mut sums: Vec<(String, Sum)> = sums.into_iter().collect();
     sums.sort_by(|(one, a), (other, b)| (b.forecast, b.so_far, one).cmp(&(a.forecast, a.so_far, other)));
@@ -143,8 +139,8 @@ fn table(sums: &[(String, Sum)], by: &str, tag: &str, invoice: &Invoice) -> Mark
         _ => "Cluster",
     };
     let url = |name: &str| {
-        let line = invoice.lines.iter().find(|line| by.is_empty() && line.cluster == name)?;
-        Some(managed_url(&line.resource_group, name))
+        let line = invoice.lines().iter().find(|line| by.is_empty() && line.cluster() == name)?;
+        Some(managed_url(line.resource_group(), name))
     };
     let rows = html! { @for (name, sum) in sums {
         tr data-key=(name) {

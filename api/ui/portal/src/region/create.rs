@@ -5,14 +5,14 @@ use maud::html;
 use serde_json::json;
 
 use super::account::managed_path;
-use super::change::{cost, size_fields};
+use super::change::{NANOS_PER_CENT, cost, size_fields};
 use super::confirmation;
+use super::documents::Scope;
 use super::request::RegionRequest;
 use crate::api::{code, escape};
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::managed_url;
 
-const NANOS_PER_CENT: i64 = 10_000_000;
 /// VM size that the form begins with.
 const USUAL_SIZE: &str = "Standard_D4ds_v5";
 const USUAL_LOCATION: &str = "westus2";
@@ -35,7 +35,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let clusters = request.account.clusters().await?;
     let is_taken = clusters
         .iter()
-        .any(|cluster| cluster.name.eq_ignore_ascii_case(name) && cluster.group().eq_ignore_ascii_case(&group));
+        .any(|cluster| cluster.name().eq_ignore_ascii_case(name) && cluster.group().eq_ignore_ascii_case(&group));
     let problem = match nodes {
         _ if is_taken => format!("The group {group} has a cluster {name} already."),
         None => format!("There is no price for the VM size {size} in {location}."),
@@ -89,7 +89,7 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
     }
     let account = &request.account;
     let folder = format!("/resourceGroups/{}", escape(group));
-    match account.get::<serde_json::Value>(&folder).await {
+    match account.get::<Scope>(&folder).await {
         Err(error) if code(&error) == 404 => {
             account.send(Method::PUT, &folder, &json!({"location": form.get("location")})).await?;
         }

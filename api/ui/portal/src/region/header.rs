@@ -23,7 +23,7 @@ pub fn head(cluster: &Cluster) -> Markup {
     html! {
         p.crumbs { a href="/" { "Clusters" } }
         div.head {
-            h1 { (cluster.name) }
+            h1 { (cluster.name()) }
             @if !cluster.is_stopped() { a.button.primary href=(cluster.url()) { "Open the cluster" } }
             @for (action, label) in offered(cluster) {
                 a.button href=(Query::default().with("do", action).to_url(&url)) { (label) "…" }

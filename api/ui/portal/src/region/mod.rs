@@ -61,7 +61,7 @@ pub fn route(request: &RegionRequest) -> BoxFuture<'_, Result<Reply, Failure>> {
 /// Answers `/logs`: queries on one cluster or all.
 async fn logs_page(request: &RegionRequest) -> Result<Reply, Failure> {
     let clusters = request.account.clusters().await?;
-    let names: Vec<&str> = clusters.iter().map(|cluster| cluster.name.as_str()).collect();
+    let names: Vec<&str> = clusters.iter().map(|cluster| cluster.name()).collect();
     pages::logs::page(&request.call, &request.account.api, Some(&names)).await
 }
 

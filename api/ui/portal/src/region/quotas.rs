@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use maud::html;
-use serde::Deserialize;
 
+use super::documents::Quota;
 use super::request::RegionRequest;
 use super::view::grid;
 use crate::api::escape;
@@ -14,44 +14,29 @@ use crate::live::REGION;
 use crate::pages::nodes::bar;
 use crate::reply::{Failure, Page, Reply};
 
-/// One limit of a location.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct NodeUsage {
-    current_value: usize,
-    limit: usize,
-    name: Name,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Name {
-    localized_value: String,
-}
-
 /// Answers `/quotas`.
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let clusters = request.account.clusters().await?;
     let mut locations: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for cluster in &clusters {
-        locations.entry(&cluster.location).or_default().push(&cluster.name);
+        locations.entry(cluster.location()).or_default().push(cluster.name());
     }
     let paths: Vec<String> = locations
         .keys()
         .map(|location| format!("/providers/Microsoft.Compute/locations/{}/usages", escape(location)))
         .collect();
-    let read = paths.iter().map(|path| request.account.list::<NodeUsage>(path));
+    let read = paths.iter().map(|path| request.account.list::<Quota>(path));
     let usages = join_all(read).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let percent =
-        |usage: &NodeUsage| u8::try_from((usage.current_value * 100 / usage.limit.max(1)).min(100)).unwrap_or(100);
+        |usage: &Quota| u8::try_from((usage.current_value() * 100 / usage.limit().max(1)).min(100)).unwrap_or(100);
     let rows = html! { @for ((location, names), usages) in locations.iter().zip(&usages) { @for usage in usages {
-        tr data-key={ (location) "/" (usage.name.localized_value) } {
+        tr data-key={ (location) "/" (usage.name().localized_value()) } {
             td { (location) }
-            td { (usage.name.localized_value) }
+            td { (usage.name().localized_value()) }
             td { (bar(percent(usage))) @if percent(usage) >= 90 { " " span.s.wrn { "! nearly full" } } }
-            td.n { (number(usage.current_value)) }
-            td.n { (number(usage.limit)) }
-            td.n { (number(usage.limit.saturating_sub(usage.current_value))) }
+            td.n { (number(usage.current_value() as usize)) }
+            td.n { (number(usage.limit() as usize)) }
+            td.n { (number(usage.limit().saturating_sub(usage.current_value()) as usize)) }
             td { (names.join(", ")) }
         }
     } } };

@@ -15,12 +15,14 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let clusters = if text.is_empty() { Vec::new() } else { request.account.clusters().await? };
     let mut hits: Vec<(String, &str, String)> = Vec::new();
     for cluster in &clusters {
-        if contains(&cluster.name, &text) {
-            hits.push((cluster.name.clone(), "cluster", cluster.url()));
-            hits.push((format!("{}: pools and costs", cluster.name), "cluster", cluster.managed_url()));
+        if contains(cluster.name(), &text) {
+            hits.push((cluster.name().to_string(), "cluster", cluster.url()));
+            hits.push((format!("{}: pools and costs", cluster.name()), "cluster", cluster.managed_url()));
         }
-        let pools = cluster.pools().iter().filter(|pool| contains(&pool.name, &text));
-        hits.extend(pools.map(|pool| (format!("{} of {}", pool.name, cluster.name), "pool", cluster.managed_url())));
+        let pools = cluster.pools().iter().filter(|pool| contains(pool.name(), &text));
+        hits.extend(
+            pools.map(|pool| (format!("{} of {}", pool.name(), cluster.name()), "pool", cluster.managed_url())),
+        );
     }
     let frame = super::navigation::frame(request);
     let links = frame.navigation.iter().flat_map(|section| &section.links);

@@ -2,11 +2,9 @@
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde_json::Value;
 
 use super::account::managed_path;
-use super::documents::{Cluster, Pool};
+use super::documents::{Cluster, Machine, Pool, UpgradeProfile};
 use super::request::RegionRequest;
 use super::view::grid;
 use crate::blockers::{self, Blocker};
@@ -16,25 +14,6 @@ use crate::pages::nodes::bar;
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::cluster_url;
-
-/// A VM of a pool, with the version that it runs.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Machine {
-    properties: MachineProperties,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct MachineProperties {
-    kubernetes: MachineVersion,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct MachineVersion {
-    current_orchestrator_version: String,
-}
 
 /// The upgrade of one pool.
 struct Progress<'a> {
@@ -46,11 +25,10 @@ struct Progress<'a> {
 
 /// Versions that a cluster can be upgraded to, in rising order.
 pub async fn next_versions(request: &RegionRequest, cluster: &Cluster) -> Result<Vec<String>, Failure> {
-    let path = format!("{}/upgradeProfiles/default", managed_path(cluster.group(), &cluster.name));
-    let profile: Value = request.account.get(&path).await?;
-    let upgrades = profile["properties"]["controlPlaneProfile"]["upgrades"].as_array().cloned().unwrap_or_default();
-    let mut versions: Vec<String> =
-        upgrades.iter().filter_map(|upgrade| Some(upgrade["kubernetesVersion"].as_str()?.to_string())).collect();
+    let path = format!("{}/upgradeProfiles/default", managed_path(cluster.group(), cluster.name()));
+    let profile: UpgradeProfile = request.account.get(&path).await?;
+    let upgrades = profile.properties().control_plane_profile().upgrades();
+    let mut versions: Vec<String> = upgrades.iter().map(|upgrade| upgrade.kubernetes_version().into()).collect();
     versions.sort_by_key(|version| parts(version));
     Ok(versions)
 }
@@ -66,15 +44,15 @@ fn parts(version: &str) -> Vec<u32> {
 
 /// Whether a cluster is being upgraded, or was when it was paused.
 fn is_upgrading(cluster: &Cluster) -> bool {
-    let pools = cluster.pools().iter().map(|pool| pool.provisioning_state.as_str());
-    std::iter::once(cluster.properties.provisioning_state.as_str()).chain(pools).any(|state| state == "Upgrading")
+    let pools = cluster.pools().iter().map(|pool| pool.provisioning_state());
+    std::iter::once(cluster.properties().provisioning_state()).chain(pools).any(|state| state == "Upgrading")
 }
 
 async fn progress<'a>(request: &RegionRequest, cluster: &Cluster, pool: &'a Pool) -> Result<Progress<'a>, Failure> {
-    let path = format!("{}/agentPools/{}/machines", managed_path(cluster.group(), &cluster.name), pool.name);
+    let path = format!("{}/agentPools/{}/machines", managed_path(cluster.group(), cluster.name()), pool.name());
     let machines: Vec<Machine> = request.account.list(&path).await?;
     let is_done = |machine: &&Machine| {
-        satisfies(&machine.properties.kubernetes.current_orchestrator_version, &pool.orchestrator_version)
+        satisfies(machine.properties().kubernetes().current_orchestrator_version(), pool.orchestrator_version())
     };
     Ok(Progress { pool, done: machines.iter().filter(is_done).count(), total: machines.len() })
 }
@@ -87,7 +65,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     for cluster in &running {
         let pools = join_all(cluster.pools().iter().map(|pool| progress(request, cluster, pool))).await;
         let pools = pools.into_iter().collect::<Result<Vec<_>, _>>()?;
-        let blocked = match request.account.cluster(cluster.group(), &cluster.name).await {
+        let blocked = match request.account.cluster(cluster.group(), cluster.name()).await {
             Ok(account) => blockers::of_cordoned_nodes(&account.api).await.map_err(Failure::Api),
             // The control plane is being replaced.
             Err(failure) => Err(failure),
@@ -102,9 +80,9 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         possible.push((cluster, versions?));
     }
     let rows = html! { @for (cluster, versions) in &possible {
-        tr data-key=(cluster.id) {
-            td { a href=(cluster.managed_url()) { (cluster.name) } }
-            td { (cluster.properties.current_kubernetes_version) }
+        tr data-key=(cluster.id()) {
+            td { a href=(cluster.managed_url()) { (cluster.name()) } }
+            td { (cluster.properties().current_kubernetes_version()) }
             td { (pool_versions(cluster)) }
             td { @if versions.is_empty() { span.muted { "newest" } } @else { (versions.join(", ")) } }
             td { @if !versions.is_empty() { a href=(Query::default().with("do", "upgrade").to_url(&cluster.managed_url())) { "Upgrade" } }
@@ -124,26 +102,27 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
 
 /// Whether an upgrade was paused between two versions.
 fn is_mixed(cluster: &Cluster) -> bool {
-    cluster.pools().iter().any(|pool| pool.provisioning_state == "Canceled")
+    cluster.pools().iter().any(|pool| pool.provisioning_state() == "Canceled")
 }
 
 fn pool_versions(cluster: &Cluster) -> Markup {
-    let is_behind = |pool: &Pool| pool.current_orchestrator_version != cluster.properties.current_kubernetes_version;
+    let is_behind =
+        |pool: &Pool| pool.current_orchestrator_version() != cluster.properties().current_kubernetes_version();
     html! { @for (at, pool) in cluster.pools().iter().enumerate() {
         @if at > 0 { ", " }
-        (pool.name) " " @if is_behind(pool) { span.s.wrn { "! " (pool.current_orchestrator_version) } } @else { (pool.current_orchestrator_version) }
+        (pool.name()) " " @if is_behind(pool) { span.s.wrn { "! " (pool.current_orchestrator_version()) } } @else { (pool.current_orchestrator_version()) }
     } }
 }
 
 fn card(cluster: &Cluster, pools: &[Progress], blocked: &Result<Vec<Blocker>, Failure>) -> Markup {
-    let base = cluster_url(cluster.group(), &cluster.name);
+    let base = cluster_url(cluster.group(), cluster.name());
     let abort = Query::default().with("do", "abort").to_url(&cluster.managed_url());
     html! {
-        section.panel data-key=(cluster.id) {
-            h2 { a href=(cluster.managed_url()) { (cluster.name) } " → " (cluster.properties.kubernetes_version) }
+        section.panel data-key=(cluster.id()) {
+            h2 { a href=(cluster.managed_url()) { (cluster.name()) } " → " (cluster.properties().kubernetes_version()) }
             @for progress in pools { p {
-                (progress.pool.name) " " (bar(u8::try_from(progress.done * 100 / progress.total.max(1)).unwrap_or(100)))
-                " · " (number(progress.done)) " of " (counted(progress.total, "node has", "nodes have")) " " (progress.pool.orchestrator_version)
+                (progress.pool.name()) " " (bar(u8::try_from(progress.done * 100 / progress.total.max(1)).unwrap_or(100)))
+                " · " (number(progress.done)) " of " (counted(progress.total, "node has", "nodes have")) " " (progress.pool.orchestrator_version())
             } }
             @match blocked {
                 Ok(blocked) if blocked.is_empty() => { p.muted { "No disruption budget blocks it." } }

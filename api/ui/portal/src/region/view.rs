@@ -33,8 +33,8 @@ pub async fn invoice(request: &RegionRequest, month: &str, is_forecast: bool) ->
 
 /// What a pool's nodes cost in a month at list prices.
 pub fn pool_cost(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Option<NanoUsd> {
-    let node = request.shared.config.prices.as_ref()?.node(pool.kind(&cluster.location))?;
-    let count = if cluster.is_stopped() { 0 } else { i64::from(pool.count) };
+    let node = request.shared.config.prices.as_ref()?.node(pool.kind(cluster.location()))?;
+    let count = if cluster.is_stopped() { 0 } else { pool.count() as i64 };
     Some(node.saturating_mul(count))
 }
 
@@ -46,18 +46,18 @@ pub fn price(cost: Option<NanoUsd>) -> Markup {
 pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Markup {
     html! {
         td { (state(pool.state())) }
-        td { (pool.current_orchestrator_version) }
-        td.n { (number(pool.count as usize)) }
+        td { (pool.current_orchestrator_version()) }
+        td.n { (number(pool.count() as usize)) }
         td.n { (bounds(pool)) }
-        td { (pool.vm_size) @if pool.is_spot() { " · spot" } }
+        td { (pool.vm_size()) @if pool.is_spot() { " · spot" } }
         td.n { (price(pool_cost(request, cluster, pool))) }
     }
 }
 
 /// `3`, or `3 of 2–10` where the autoscaler decides.
 pub fn bounds(pool: &Pool) -> Markup {
-    let bound = |value: Option<u32>| value.map_or_else(|| "?".to_string(), |value| value.to_string());
+    let bound = |value: Option<u64>| value.map_or_else(|| "?".to_string(), |value| value.to_string());
     html! {
-        @if pool.enable_auto_scaling { (bound(pool.min_count)) "–" (bound(pool.max_count)) } @else { span.muted { "fixed" } }
+        @if pool.enable_auto_scaling() { (bound(pool.min_count())) "–" (bound(pool.max_count())) } @else { span.muted { "fixed" } }
     }
 }

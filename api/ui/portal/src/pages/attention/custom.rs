@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
 use kelson_wire::kube::ApiError;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::entry::{Entry, Survey};
 use crate::access::Right;
+use crate::any_object::{AnyList, AnyObject};
 use crate::api::code;
 use crate::cause::Cause;
 use crate::format::title;
-use crate::json::{items, text};
 use crate::pages::lookup::{MAX_OBJECTS, cut_off};
 use crate::request::Request;
 use crate::resource::Resource;
@@ -38,7 +38,7 @@ pub async fn survey<'a>(request: &'a Request, survey: &mut Survey<'a>) {
         match list {
             Ok(list) => {
                 survey.gaps.extend(cut_off(&list, &title(resource)));
-                survey.entries.extend(items(&list["items"]).iter().map(|item| entry(resource, item)));
+                survey.entries.extend(list.items().iter().map(|item| entry(resource, item)));
             }
             Err(error) if code(&error) == 403 => survey.refused.push(title(resource)),
             Err(error) => survey.gaps.push(TableError::from(&error).gap(&title(resource))),
@@ -47,32 +47,32 @@ pub async fn survey<'a>(request: &'a Request, survey: &mut Survey<'a>) {
 }
 
 /// A list with the name and the worst condition of each object in trouble.
-async fn unhealthy(request: &Request, path: String) -> Result<Arc<Value>, ApiError> {
+async fn unhealthy(request: &Request, path: String) -> Result<Arc<AnyList>, ApiError> {
     if let Some(known) = request.account.unhealthy.get(&path) {
         return Ok(known);
     }
-    let list: Value = request.account.api.get(&format!("{path}?limit={MAX_OBJECTS}")).await?;
-    let found = items(&list["items"]).iter().filter_map(|object| {
-        let worst = items(&object["status"]["conditions"]).iter().min_by_key(|one| StatusLevel::of_condition(one))?;
-        let meta = &object["metadata"];
-        let item = json!({"namespace": meta["namespace"], "name": meta["name"], "condition": worst});
+    let list: AnyList = request.account.api.get(&format!("{path}?limit={MAX_OBJECTS}")).await?;
+    let found = list.items().iter().filter_map(|object| {
+        let worst = object.status().conditions().iter().min_by_key(|one| StatusLevel::of_condition(one))?;
+        let metadata = json!({"namespace": object.metadata().namespace(), "name": object.metadata().name()});
+        let item = json!({"metadata": metadata, "status": {"conditions": [worst]}});
         (StatusLevel::of_condition(worst) != StatusLevel::Fine).then_some(item)
     });
-    let found = Arc::new(json!({"metadata": list["metadata"], "items": found.collect::<Vec<_>>()}));
+    let found = Arc::new(AnyList::from(json!({"metadata": list.metadata(), "items": found.collect::<Vec<_>>()})));
     request.account.unhealthy.put(&path, found.clone());
     Ok(found)
 }
 
-fn entry<'a>(resource: &'a Resource, item: &Value) -> Entry<'a> {
-    let condition = &item["condition"];
-    let state = match (text(condition, "type"), text(condition, "status")) {
+fn entry<'a>(resource: &'a Resource, item: &AnyObject) -> Entry<'a> {
+    let condition = &item.status().conditions()[0];
+    let state = match (condition.r#type(), condition.status()) {
         (kind, "True") => kind.to_string(),
         (kind, "False") => format!("Not {kind}"),
         (kind, _) => format!("{kind} unknown"),
     };
-    let parts = ["reason", "message"].map(|name| text(condition, name));
+    let parts = [condition.reason(), condition.message()];
     let why = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-    let cause = Cause { text: why, since: time::parse(text(condition, "lastTransitionTime")), ..Cause::default() };
+    let cause = Cause { text: why, since: time::parse(condition.last_transition_time()), ..Cause::default() };
     let level = StatusLevel::of_condition(condition);
-    Entry { cause, ..Entry::new(level, &state, resource, text(item, "namespace"), text(item, "name")) }
+    Entry { cause, ..Entry::new(level, &state, resource, item.metadata().namespace(), item.metadata().name()) }
 }

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use futures_util::stream::{self, StreamExt};
+use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_wire::kube::ApiError;
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::describe::used_by;
+use crate::any_object::AnyObject;
 use crate::api::{TABLE, code};
 use crate::format::{counted, named, number, title};
-use crate::json::text;
 use crate::reply::Failure;
 use crate::request::Request;
 use crate::resource::Resource;
@@ -34,24 +34,27 @@ pub struct Dependents {
 }
 
 /// Whether the deletion of `object` removes a row whatever its owners are.
-fn contains(of: &Resource, object: &Value, resource: &Resource, row: &Row) -> bool {
-    let spec = &object["spec"];
+fn contains(of: &Resource, object: &AnyObject, resource: &Resource, row: &Row) -> bool {
     if of.is("apiextensions.k8s.io", "customresourcedefinitions") {
-        return resource.is(text(spec, "group"), text(&spec["names"], "plural"));
+        let spec = object.cast::<CustomResourceDefinition>().spec();
+        return resource.is(spec.group(), spec.names().plural());
     }
-    of.is("", "namespaces") && *row.namespace == *text(&object["metadata"], "name")
+    of.is("", "namespaces") && *row.namespace == *object.metadata().name()
 }
 
 /// Searches all resources. An object with several owners goes only with the last one, unless `of_any_owner`.
 pub async fn find(
     request: &Request,
     of: &Resource,
-    objects: &[Value],
+    objects: &[AnyObject],
     of_any_owner: bool,
 ) -> Result<Dependents, Failure> {
-    let field = if of.is("", "namespaces") { "name" } else { "namespace" };
-    let namespaces: HashSet<&str> = objects.iter().map(|object| text(&object["metadata"], field)).collect();
+    let are_namespaces = of.is("", "namespaces");
+    let metadata = objects.iter().map(AnyObject::metadata);
+    let namespaces: HashSet<&str> =
+        metadata.map(|meta| if are_namespaces { meta.name() } else { meta.namespace() }).collect();
     let namespace = if namespaces.len() == 1 { namespaces.into_iter().next().unwrap_or_default() } else { "" };
+
     // A definition may be newer than the known resources.
     let resources = request.account.discover().await?;
     let searched: Vec<&Resource> = resources
@@ -63,6 +66,7 @@ pub async fn find(
         .collect();
     let lists: Vec<_> = searched.iter().map(|resource| rows(request, resource, namespace)).collect();
     let lists: Vec<_> = stream::iter(lists).buffered(PARALLEL).collect().await;
+
     let mut found = Dependents::default();
     let mut all = Vec::new();
     for (resource, list) in searched.into_iter().zip(lists) {
@@ -81,12 +85,14 @@ pub async fn find(
             Err(error) => found.gaps.push(TableError::from(&error).gap(&title(resource))),
         }
     }
+
     let is_contained =
         |(resource, row): &(&Resource, Row)| objects.iter().any(|object| contains(of, object, resource, row));
-    let roots: HashSet<&str> = objects.iter().map(|object| text(&object["metadata"], "uid")).collect();
+    let roots: HashSet<&str> = objects.iter().map(|object| object.metadata().uid()).collect();
     let contained = all.iter().filter(|entry| is_contained(entry)).map(|(_, row)| &*row.uid);
     let rows: Vec<&Row> = all.iter().map(|(_, row)| row).collect();
     let gone = collect_garbage(roots.iter().copied().chain(contained).collect(), &rows, of_any_owner);
+
     let mut kinds: BTreeMap<String, (Resource, Vec<Row>)> = BTreeMap::new();
     for (resource, row) in all.iter().filter(|(_, row)| gone.contains(&*row.uid) && !roots.contains(&*row.uid)) {
         kinds.entry(resource.id()).or_insert_with(|| ((*resource).clone(), Vec::new())).1.push(row.clone());
@@ -142,7 +148,7 @@ impl Dependents {
 }
 
 /// What the deletion of some objects does to others.
-pub async fn preview(request: &Request, resource: &Resource, objects: &[Value]) -> Result<Markup, Failure> {
+pub async fn preview(request: &Request, resource: &Resource, objects: &[AnyObject]) -> Result<Markup, Failure> {
     let dependents = find(request, resource, objects, false).await?;
     let users = used_by::html(request, resource, objects).await;
     Ok(html! {

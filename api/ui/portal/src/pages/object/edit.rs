@@ -1,11 +1,12 @@
 //! The YAML editor of an object: a server-side dry run and a comparison come before every change.
 
 use http::Method;
+use kelson_objects::Object;
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::frame::frame;
 use super::rollout;
+use crate::any_object::AnyObject;
 use crate::api::MERGE_PATCH;
 use crate::manifest::{self, Manifest, Problem, merge};
 use crate::pages::editor;
@@ -70,22 +71,25 @@ pub async fn submit(subject: &mut Subject<'_>) -> Result<Reply, Failure> {
 /// Sends what differs between `before` and `after`, unless the same fields were changed meanwhile.
 async fn write(
     subject: &mut Subject<'_>,
-    before: &Value,
+    before: &AnyObject,
     after: &Manifest,
     is_dry_run: bool,
-) -> Result<Value, Vec<Problem>> {
-    for pointer in ["/apiVersion", "/kind", "/metadata/name"] {
-        if before.pointer(pointer) != after.object.pointer(pointer) {
-            let path = pointer[1..].replace('/', ".");
-            return Err(vec![after.problem(&path, &format!("{path} cannot be changed."))]);
-        }
+) -> Result<AnyObject, Vec<Problem>> {
+    let identity = [
+        ("apiVersion", before.api_version(), after.object.api_version()),
+        ("kind", before.kind(), after.object.kind()),
+        ("metadata.name", before.metadata().name(), after.object.metadata().name()),
+    ];
+    if let Some((path, ..)) = identity.into_iter().find(|(_, old, new)| old != new) {
+        return Err(vec![after.problem(path, &format!("{path} cannot be changed."))]);
     }
-    let changes =
-        merge::patch(before, &after.object).ok_or_else(|| vec![Problem::new(None, "Nothing was changed.")])?;
+
+    let changes = merge::patch(before.json(), after.object.json())
+        .ok_or_else(|| vec![Problem::new(None, "Nothing was changed.")])?;
     let api = &subject.request.account.api;
     let path = format!("{}?fieldValidation=Strict{}", subject.path(), if is_dry_run { "&dryRun=All" } else { "" });
     for _ in 0..ATTEMPTS {
-        let conflicts = merge::conflicts(before, &subject.object, &changes);
+        let conflicts = merge::conflicts(before.json(), subject.object.json(), &changes);
         if !conflicts.is_empty() {
             let problem = |path: &String| {
                 after.problem(
@@ -96,10 +100,10 @@ async fn write(
             return Err(conflicts.iter().map(problem).collect());
         }
         // If the object changes between the check above and the write, the API server refuses.
-        let mut patch = changes.clone();
-        patch["metadata"]["resourceVersion"] = subject.object["metadata"]["resourceVersion"].clone();
-        match api.write(Method::PATCH, &path, MERGE_PATCH, &patch).await {
-            Ok(result) => return Ok(result),
+        let mut patch = AnyObject::from(changes.clone());
+        patch.metadata_mut().set_resource_version(subject.object.metadata().resource_version());
+        match api.write(Method::PATCH, &path, MERGE_PATCH, patch.json()).await {
+            Ok(result) => return Ok(result.into()),
             Err(refusal) if refusal.code == 409 => {
                 subject.object =
                     api.get(&subject.path()).await.map_err(|error| vec![Problem::new(None, &error.to_string())])?;
@@ -110,7 +114,7 @@ async fn write(
     Err(vec![Problem::new(None, "The object is changing right now. Try again.")])
 }
 
-fn review(subject: &Subject, base: &str, text: &str, result: &Value) -> Reply {
+fn review(subject: &Subject, base: &str, text: &str, result: &AnyObject) -> Reply {
     let before = manifest::editable(&manifest::without_secrets(&subject.object, None));
     let after = manifest::editable(&manifest::without_secrets(result, Some(&subject.object)));
     let body = html! {

@@ -22,7 +22,7 @@ pub fn frame(subject: &Subject, tab: &str, body: Markup, live: Vec<String>) -> R
         (
             "shell",
             "Shell",
-            subject.is("", "pods") && subject.object["status"]["phase"] == "Running" && subject.may("shell"),
+            subject.is("", "pods") && subject.pod().status().phase() == "Running" && subject.may("shell"),
         ),
         ("related", "Related", true),
         ("yaml", "YAML", true),

@@ -115,10 +115,8 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
 
 /// Names of the containers, those that run first in front.
 pub fn containers(subject: &Subject) -> Vec<String> {
-    let spec = &subject.object["spec"];
-    let spec = if subject.is_workload() { &spec["template"]["spec"] } else { spec };
-    let lists = ["initContainers", "containers"].into_iter().filter_map(|list| spec[list].as_array());
-    lists.flatten().filter_map(|container| Some(container["name"].as_str()?.to_string())).collect()
+    let spec = subject.pod_spec();
+    spec.init_containers().iter().chain(spec.containers()).map(|container| container.name().into()).collect()
 }
 
 /// The containers to read, and how many others there are.

@@ -61,7 +61,7 @@ fn yaml_page(subject: &Subject) -> Reply {
     let is_full = query.get("full") == "1";
     let is_revealed = query.get("reveal") == "1";
     let object = if is_revealed { subject.object.clone() } else { manifest::without_secrets(&subject.object, None) };
-    let text = manifest::print(&if is_full { object } else { manifest::editable(&object) });
+    let text = manifest::print(&if is_full { object.into() } else { manifest::editable(&object) });
     let toggle = |name, is_on| query.with(name, if is_on { "" } else { "1" }).to_url(&subject.url());
     let body = html! {
         p.tools {

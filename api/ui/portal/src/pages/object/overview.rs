@@ -6,15 +6,14 @@ use std::sync::Arc;
 use futures_util::future::FutureExt;
 use kelson_wire::kube::ApiError;
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::describe::Description;
 use super::frame::frame;
 use super::pods::{self, Pods};
 use super::rollout;
+use crate::any_object::AnyObject;
 use crate::api::TABLE;
 use crate::cause::{self, Cause};
-use crate::json::{items, text};
 use crate::pages::grid::Grid;
 use crate::pages::parts::{gap, grid, link};
 use crate::reply::{Failure, Reply};
@@ -107,11 +106,11 @@ async fn facts(subject: &Subject<'_>) -> Result<Markup, ApiError> {
                     } }
                 }
             }
-            @for owner in items(&subject.object["metadata"]["ownerReferences"]) {
-                @let resource = subject.request.resources.of_kind(text(owner, "apiVersion"), text(owner, "kind"));
+            @for owner in subject.object.metadata().owner_references() {
+                @let resource = subject.request.resources.of_kind(owner.api_version(), owner.kind());
                 div {
-                    dt { @if owner["controller"] == true { "Controlled by " } @else { "Owned by " } (text(owner, "kind")) }
-                    dd { (link(resource.map(|resource| resource.object_url(subject.namespace, text(owner, "name"))), text(owner, "name"))) }
+                    dt { @if owner.controller() == Some(true) { "Controlled by " } @else { "Owned by " } (owner.kind()) }
+                    dd { (link(resource.map(|resource| resource.object_url(subject.namespace, owner.name())), owner.name())) }
                 }
             }
             @if !labels.is_empty() { div.wide { dt { "Labels" } dd { @for label in labels { span.label { (label) } " " } } } }
@@ -131,11 +130,8 @@ fn fact(subject: &Subject, column: &str, text: &str) -> Markup {
 /// Events of the object and of what belongs to it (`pod/web-1`), newest first.
 async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
     let request = subject.request;
-    let (Some(resource), Some(table)) =
-        (request.resources.find("", "events"), request.table_in("", "events", subject.namespace).await)
-    else {
-        return html! {};
-    };
+    let Some(resource) = request.resources.find("", "events") else { return html! {} };
+    let Some(table) = request.table_in("", "events", subject.namespace).await else { return html! {} };
     let snapshot = table.read();
     let at = |name: &str| snapshot.columns.iter().position(|column| column.name == name);
     let missing = if subject.namespace.is_empty() { snapshot.gap_in_cluster("Events") } else { snapshot.gap("Events") };
@@ -149,14 +145,8 @@ async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
     rows.sort_by_key(|row| std::cmp::Reverse(seen(row)));
     let total = rows.len();
     rows.truncate(MAX_EVENTS);
-    let grid = Grid {
-        resource,
-        columns: &snapshot.columns,
-        has_namespace: false,
-        is_wide: false,
-        order: None,
-        can_select: false,
-    };
+
+    let grid = Grid::plain(resource, &snapshot.columns);
     html! {
         h2 #events { "Events" @if total > rows.len() { span.aside { " The newest " (rows.len()) " of " (total) } } }
         (gap(missing.as_deref()))
@@ -164,18 +154,18 @@ async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
     }
 }
 
-fn conditions(object: &Value) -> Markup {
-    let conditions = items(&object["status"]["conditions"]);
-    let age = |condition: &Value, fields: &[&str]| {
-        let at = fields.iter().find_map(|field| time::parse(text(condition, field)));
+fn conditions(object: &AnyObject) -> Markup {
+    let conditions = object.status().conditions();
+    let age = |times: &[&str]| {
+        let at = times.iter().find_map(|text| time::parse(text));
         html! { td.n { @if let Some(at) = at { (time::age(at, time::now())) } } }
     };
     let rows = html! { @for condition in conditions { tr {
-        td { (text(condition, "type")) }
-        td { (StatusLevel::of_condition(condition).mark(text(condition, "status"))) }
-        (age(condition, &["lastTransitionTime"]))
-        (age(condition, &["lastHeartbeatTime", "lastProbeTime", "lastUpdateTime"]))
-        td { (text(condition, "reason")) } td.why { (text(condition, "message")) }
+        td { (condition.r#type()) }
+        td { (StatusLevel::of_condition(condition).mark(condition.status())) }
+        (age(&[condition.last_transition_time()]))
+        (age(&[condition.last_heartbeat_time(), condition.last_probe_time(), condition.last_update_time()]))
+        td { (condition.reason()) } td.why { (condition.message()) }
     } } };
     let columns = [("Type", ""), ("Status", ""), ("Since", "n"), ("Checked", "n"), ("Reason", ""), ("Message", "")];
     html! { @if !conditions.is_empty() { h2 { "Conditions" } (grid("Conditions", &columns, &rows)) } }

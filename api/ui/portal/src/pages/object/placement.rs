@@ -1,7 +1,8 @@
 //! Why a pod is pending: what each node says to it.
 
+use kelson_objects::Map;
+use kelson_objects::core::{NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 use maud::html;
-use serde_json::Value;
 
 use super::frame::frame;
 use crate::format::{count, number};
@@ -18,7 +19,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let user = &subject.request.account.api.0;
     let reasons = explain.explain(user, subject.namespace, subject.name).await.map_err(Failure::Invalid)?;
     let total: usize = reasons.iter().map(|reason| reason.nodes).sum();
-    let wishes = wishes(&subject.object["spec"]);
+    let wishes = wishes(subject.pod().spec());
     let body = html! {
         @if !wishes.is_empty() { dl.facts { @for (name, text) in &wishes { div { dt { (name) } dd { (text) } } } } }
         p.sub { "What the scheduler's filters say now, on " (count(total, "node")) "." }
@@ -35,26 +36,25 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
 }
 
 /// What the pod asks of a node, to compare with the reasons.
-fn wishes(spec: &Value) -> Vec<(&'static str, String)> {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
-    let pairs = |value: &Value, sign: &str| -> Vec<String> {
-        value.as_object().into_iter().flatten().map(|(key, value)| format!("{key}{sign}{}", text(value))).collect()
+fn wishes(spec: &PodSpec) -> Vec<(&'static str, String)> {
+    let pairs = |map: &Map<String>, sign: &str| -> Vec<String> {
+        map.iter().map(|(key, value)| format!("{key}{sign}{value}")).collect()
     };
-    let requests = list(&spec["containers"]).iter().flat_map(|one| pairs(&one["resources"]["requests"], " ")).collect();
-    let required = &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let expression = |one: &Value| {
-        let values: Vec<String> = list(&one["values"]).iter().map(text).collect();
-        format!("{} {} {}", text(&one["key"]), text(&one["operator"]), values.join(", ")).trim_end().to_string()
+    let requests = spec.containers().iter().flat_map(|one| pairs(one.resources().requests(), " ")).collect();
+
+    let expression = |one: &NodeSelectorRequirement| {
+        let values: Vec<&str> = one.values().iter().collect();
+        format!("{} {} {}", one.key(), one.operator(), values.join(", ")).trim_end().to_string()
     };
-    let term = |term: &Value| {
-        let parts = [&term["matchExpressions"], &term["matchFields"]].map(list);
-        parts.iter().flatten().map(expression).collect::<Vec<_>>().join(" and ")
+    let term = |term: &NodeSelectorTerm| {
+        term.match_expressions().iter().chain(term.match_fields()).map(expression).collect::<Vec<_>>().join(" and ")
     };
-    let terms: Vec<String> = list(&required["nodeSelectorTerms"]).iter().map(term).collect();
+    let required = spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution();
+    let terms = required.node_selector_terms().iter().map(term).collect();
+
     let wishes: [(&str, Vec<String>, &str); 3] = [
         ("Requests", requests, ", "),
-        ("Node selector", pairs(&spec["nodeSelector"], "="), ", "),
+        ("Node selector", pairs(spec.node_selector(), "="), ", "),
         ("Node affinity", terms, " or "),
     ];
     let given = wishes.into_iter().filter(|(_, parts, _)| !parts.is_empty());
@@ -82,7 +82,7 @@ mod tests {
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}},
         });
         let expected = [("Requests", "cpu 2"), ("Node selector", "gpu=true"), ("Node affinity", "zone In a, b")];
-        assert_eq!(wishes(&pod), expected.map(|(name, text)| (name, text.to_string())));
-        assert!(wishes(&json!({})).is_empty());
+        assert_eq!(wishes(&pod.into()), expected.map(|(name, text)| (name, text.to_string())));
+        assert!(wishes(&json!({}).into()).is_empty());
     }
 }

@@ -67,9 +67,7 @@ impl Pods {
     /// The section `Pods`.
     pub fn html(&self, subject: &Subject) -> Markup {
         let Some(resource) = subject.request.resources.find("", "pods") else { return html! {} };
-        let has_namespace = subject.is("", "nodes");
-        let grid =
-            Grid { resource, columns: &self.columns, has_namespace, is_wide: false, order: None, can_select: false };
+        let grid = Grid { has_namespace: subject.is("", "nodes"), ..Grid::plain(resource, &self.columns) };
         let total = self.rows.len();
         html! {
             h2 {

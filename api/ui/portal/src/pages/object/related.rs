@@ -1,12 +1,11 @@
 //! The owners of an object up to the first one, and everything that it owns.
 
 use maud::html;
-use serde_json::Value;
 
 use super::dependents;
 use super::describe::used_by;
 use super::frame::frame;
-use crate::json::{items, text};
+use crate::any_object::AnyObject;
 use crate::pages::parts::{gap, link};
 use crate::reply::{Failure, Reply};
 use crate::subject::Subject;
@@ -17,20 +16,20 @@ const MAX_OWNERS: usize = 16;
 /// The tab `Related`. It is not refreshed by itself: an answer lists every resource.
 pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let request = subject.request;
-    let mut owners = items(&subject.object["metadata"]["ownerReferences"]).to_vec();
+    let mut owners = subject.object.metadata().owner_references().as_slice().to_vec();
     let mut rows = Vec::new();
     let mut missing = None;
     while let Some(owner) = owners.get(rows.len()).filter(|_| rows.len() < MAX_OWNERS).cloned() {
-        let kind = text(&owner, "kind");
-        let name = text(&owner, "name");
-        let resource = request.resources.of_kind(text(&owner, "apiVersion"), kind);
+        let kind = owner.kind();
+        let name = owner.name();
+        let resource = request.resources.of_kind(owner.api_version(), kind);
         rows.push(html! { dt { (kind) } dd { (link(resource.map(|resource| resource.object_url(subject.namespace, name)), name)) } });
         let Some(resource) = resource else { continue };
-        match request.account.api.get::<Value>(&resource.object(subject.namespace, name)).await {
+        match request.account.api.get::<AnyObject>(&resource.object(subject.namespace, name)).await {
             Ok(object) => {
-                let above = items(&object["metadata"]["ownerReferences"]).iter();
-                let new: Vec<Value> =
-                    above.filter(|one| owners.iter().all(|known| known["uid"] != one["uid"])).cloned().collect();
+                let above = object.metadata().owner_references().iter();
+                let new: Vec<_> =
+                    above.filter(|one| owners.iter().all(|known| known.uid() != one.uid())).cloned().collect();
                 owners.extend(new);
             }
             Err(error) => missing = Some(format!("The owners of {kind} {name} are not known: {error}")),

@@ -1,5 +1,6 @@
 //! Review before an action: what will happen, and to what else.
 
+use kelson_objects::Object;
 use maud::{Markup, html};
 
 use super::frame::frame;
@@ -19,7 +20,7 @@ pub async fn page(subject: &Subject<'_>, action: &str) -> Result<Reply, Failure>
     }
     let (title, text, fields) = match action {
         "scale" => {
-            let replicas = subject.object["spec"]["replicas"].as_i64().unwrap_or(1);
+            let replicas = subject.object.spec().replicas().unwrap_or(1);
             let field = html! {
                 p.field { label for="replicas" { "Pods" } input #replicas type="number" name="replicas" min="0" max="100000" value=(replicas) required autofocus; }
             };
@@ -34,7 +35,7 @@ pub async fn page(subject: &Subject<'_>, action: &str) -> Result<Reply, Failure>
         "uncordon" => ("Uncordon", html! { p { "The node takes new pods again." } }, html! {}),
         "drain" => ("Drain", drain(subject).await?, html! {}),
         "delete" => {
-            let uid = subject.object["metadata"]["uid"].as_str().unwrap_or_default();
+            let uid = subject.object.metadata().uid();
             // What has the same name later is another object, and is not deleted.
             (
                 "Delete",
@@ -75,7 +76,7 @@ async fn rollback(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let others: Vec<_> = earlier.iter().filter(|other| other.name != revision.name).collect();
     let text = html! {
         p { "The pods get the template of revision " (revision.number) ". What changes:" }
-        (rollout::comparison(&subject.object["spec"]["template"], &revision.template))
+        (rollout::comparison(subject.object.spec().template().json(), revision.template.json()))
         @if !others.is_empty() {
             p { "Other revisions: " @for (at, other) in others.iter().enumerate() {
                 @if at > 0 { ", " } a href=(url(&other.name)) { (other.number) " (" (other.images()) ")" }

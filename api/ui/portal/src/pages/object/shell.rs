@@ -32,7 +32,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let query = &subject.request.query;
     let containers = super::logs::containers(subject);
     let chosen = match query.get("container") {
-        "" => subject.object["spec"]["containers"][0]["name"].as_str().unwrap_or_default(),
+        "" => subject.pod().spec().containers()[0].name(),
         container => container,
     };
     let command = if query.get("command").trim().is_empty() { SHELL } else { query.get("command").trim() };

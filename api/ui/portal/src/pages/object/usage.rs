@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
+use kelson_objects::core::Node;
 use kelson_wire::kube::quantity;
 use maud::{Markup, html};
 
-use super::describe::allocation::pod_amount;
+use super::describe::allocation::{Side, pod_amount};
 use super::frame::frame;
-use crate::api::escape;
+use crate::api::{escape, escape_selector};
 use crate::format::{self, number};
-use crate::json::{selector_text, text};
 use crate::live::CLOCK;
 use crate::metrics::{History, Sample};
 use crate::pages::chart::{self, Series};
@@ -30,10 +30,7 @@ fn path(subject: &Subject) -> Option<String> {
         () if subject.is("", "nodes") => format!("{API}/nodes/{name}"),
         () if subject.is("", "namespaces") => format!("{API}/namespaces/{name}/pods"),
         () if subject.is("", "pods") => format!("{API}/namespaces/{namespace}/pods/{name}"),
-        () => format!(
-            "{API}/namespaces/{namespace}/pods?labelSelector={}",
-            escape(&selector_text(&subject.pod_selector()?))
-        ),
+        () => format!("{API}/namespaces/{namespace}/pods?labelSelector={}", escape_selector(&subject.pod_selector()?)),
     })
 }
 
@@ -76,14 +73,14 @@ fn panel(subject: &Subject, history: &History, resource: &str) -> Markup {
     let value = |sample: &Sample| (if is_cpu { sample.millicores } else { sample.bytes }) as f64;
     let points: Vec<(i64, f64)> = history.samples.iter().map(|sample| (sample.at, value(sample))).collect();
     let (Some(&(first, _)), Some(&(last, used))) = (points.first(), points.last()) else { return html! {} };
-    let spec = &subject.object["spec"];
-    let spec = if subject.is_workload() { &spec["template"]["spec"] } else { spec };
+
+    let spec = subject.pod_spec();
     let pods = history.consumers.iter().map(|one| &one.name).collect::<HashSet<_>>().len() as f64;
-    let allocatable = text(&subject.object["status"]["allocatable"], resource);
+    let allocatable = subject.object.cast::<Node>().status().allocatable().get(resource).unwrap_or_default();
     let allocatable = if is_cpu { quantity::millis(allocatable) } else { quantity::units(allocatable) };
     let marks = [
-        ("Requested", pod_amount(spec, "requests", resource) as f64 * pods),
-        ("Limit", pod_amount(spec, "limits", resource) as f64 * pods),
+        ("Requested", pod_amount(spec, Side::Requests, resource) as f64 * pods),
+        ("Limit", pod_amount(spec, Side::Limits, resource) as f64 * pods),
         ("Allocatable", allocatable.unwrap_or(0) as f64),
     ];
     let mut series = vec![Series { name: "Used".into(), points }];

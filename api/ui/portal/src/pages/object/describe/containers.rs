@@ -1,139 +1,145 @@
 //! The containers of a pod or template, each with its status.
 
+use kelson_objects::core::{
+    Container, ContainerStatus, EnvVarSource, ObjectFieldSelector, Pod, PodSpec, Probe, SecretKeySelector,
+};
+use kelson_objects::{List, Map, Object};
 use maud::{Markup, html};
 use serde_json::Value;
 
 use super::fields::Fields;
-use crate::json::{entries, items, plain, take, text};
+use crate::format::plain;
+use crate::manifest::remove_fields;
 use crate::pages::parts::link;
 use crate::status::{StatusLevel, status};
 
-/// The lists of a pod: that of its spec, that of its status, and a word for their containers.
-const LISTS: &[[&str; 3]] = &[
-    ["initContainers", "initContainerStatuses", "init"],
-    ["containers", "containerStatuses", ""],
-    ["ephemeralContainers", "ephemeralContainerStatuses", "ephemeral"],
-];
+/// The fields of a pod's spec and status that this section shows.
+pub const SPEC_FIELDS: &[&str] = &["initContainers", "containers", "ephemeralContainers"];
+pub const STATUS_FIELDS: &[&str] = &["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];
+/// The fields of a container that have a layout of their own.
+const LAID_OUT: &[&str] =
+    &["name", "image", "resources", "env", "command", "args", "startupProbe", "livenessProbe", "readinessProbe"];
 
-/// Takes the containers out of `spec` and `status`. `pod` is null for a template.
-pub fn html(fields: &Fields, pod: &Value, spec: &mut Value, status: &mut Value) -> Markup {
+/// `pod` is empty for a template.
+pub fn html(fields: &Fields, pod: &Pod, spec: &PodSpec) -> Markup {
+    let lists = [
+        ("init", spec.init_containers(), pod.status().init_container_statuses()),
+        ("", spec.containers(), pod.status().container_statuses()),
+        ("ephemeral", List::of(spec.ephemeral_containers().json()), pod.status().ephemeral_container_statuses()),
+    ];
+    let absent = ContainerStatus::default();
     let mut panels = Vec::new();
-    for [list, statuses, role] in LISTS {
-        let containers = take(spec, list);
-        let statuses = take(status, statuses);
-        for container in items(&containers).iter().filter(|container| container.is_object()) {
-            let status = items(&statuses).iter().find(|status| status["name"] == container["name"]);
-            panels.push(panel(fields, pod, role, container.clone(), status.cloned().unwrap_or_default()));
+    for (role, containers, statuses) in lists {
+        for container in containers.iter().filter(|container| container.json().is_object()) {
+            let status = statuses.iter().find(|status| status.name() == container.name());
+            panels.push(panel(fields, pod, role, container, status.unwrap_or(&absent)));
         }
     }
     html! { @if !panels.is_empty() { h2 { "Containers" } @for panel in panels { (panel) } } }
 }
 
-fn panel(fields: &Fields, pod: &Value, role: &str, mut spec: Value, mut status: Value) -> Markup {
-    let name = take(&mut spec, "name");
-    let image = take(&mut spec, "image");
-    let resources = take(&mut spec, "resources");
-    let variables = take(&mut spec, "env");
-    let mark = state(&status);
-    let mut lines = Vec::new();
-    for (field, label) in [("command", "Command"), ("args", "Arguments")] {
-        lines.push((label, words(&take(&mut spec, field))));
-    }
-    for (field, label) in
-        [("startupProbe", "Startup probe"), ("livenessProbe", "Liveness probe"), ("readinessProbe", "Readiness probe")]
-    {
-        lines.push((label, probe(&take(&mut spec, field))));
-    }
-    take(&mut status, "name");
+fn panel(fields: &Fields, pod: &Pod, role: &str, spec: &Container, status: &ContainerStatus) -> Markup {
+    let lines = [
+        ("Command", words(spec.command())),
+        ("Arguments", words(spec.args())),
+        ("Startup probe", probe(spec.startup_probe())),
+        ("Liveness probe", probe(spec.liveness_probe())),
+        ("Readiness probe", probe(spec.readiness_probe())),
+    ];
+    let mut other_spec = spec.json().clone();
+    remove_fields(&mut other_spec, LAID_OUT);
+
     // What the kubelet repeats of the spec is shown only where it differs, as during a resize.
-    for (field, wanted) in
-        [("image", &image), ("resources", &resources), ("allocatedResources", &resources["requests"])]
-    {
-        if status[field] == *wanted {
-            take(&mut status, field);
-        }
+    let repeated = [
+        ("name", true),
+        ("image", status.image() == spec.image()),
+        ("resources", status.resources() == spec.resources()),
+        ("allocatedResources", status.allocated_resources() == spec.resources().requests()),
+    ];
+    let mut other_status = status.json().clone();
+    for (field, _) in repeated.into_iter().filter(|(_, is_same)| *is_same) {
+        remove_fields(&mut other_status, &[field]);
     }
+
     html! {
-        section.panel.container data-key=(plain(&name)) {
-            h3 { (plain(&name)) " " @if !role.is_empty() { span.kind { (role) } " " } (mark) }
+        section.panel.container data-key=(spec.name()) {
+            h3 { (spec.name()) " " @if !role.is_empty() { span.kind { (role) } " " } (state(status)) }
             div.columns {
                 div {
                     dl.fields {
-                        dt { "Image" } dd { code { (plain(&image)) } }
+                        dt { "Image" } dd { code { (spec.image()) } }
                         @for (label, line) in lines.iter().filter(|(_, line)| !line.is_empty()) { dt { (label) } dd { code { (line) } } }
-                        @if variables.is_array() { dt { "Environment" } dd { @for variable in items(&variables) {
-                            div { code { (text(variable, "name")) "=" (text(variable, "value")) } (source(fields, pod, &variable["valueFrom"])) }
+                        @if spec.env().json().is_array() { dt { "Environment" } dd { @for variable in spec.env() {
+                            div { code { (variable.name()) "=" (variable.value()) } (source(fields, pod, variable.value_from())) }
                         } } }
                     }
-                    (fields.all(&resources)) (fields.all(&spec))
+                    (fields.all(spec.resources().json())) (fields.all(&other_spec))
                 }
-                @if status.is_object() { div { (fields.all(&status)) } }
+                @if other_status.is_object() { div { (fields.all(&other_status)) } }
             }
         }
     }
 }
 
-fn state(container: &Value) -> Markup {
-    match entries(&container["state"]).next() {
-        Some((name, _)) if name == "running" && container["ready"] == false => StatusLevel::Risk.mark("Not ready"),
-        Some((name, _)) if name == "running" => html! { span.aside { "Running" } },
-        Some((_, details)) => status(text(details, "reason")),
-        None => html! {},
+fn state(container: &ContainerStatus) -> Markup {
+    let state = container.state();
+    match () {
+        () if state.running().is_present() && !container.ready() => StatusLevel::Risk.mark("Not ready"),
+        () if state.running().is_present() => html! { span.aside { "Running" } },
+        () if state.terminated().is_present() => status(state.terminated().reason()),
+        () => status(state.waiting().reason()),
     }
 }
 
 /// A command line. Words with spaces are quoted.
-fn words(list: &Value) -> String {
+fn words(list: &List<String>) -> String {
     let word = |word: &Value| if plain(word).contains(char::is_whitespace) { word.to_string() } else { plain(word) };
-    items(list).iter().map(word).collect::<Vec<_>>().join(" ")
+    // The template in a custom resource may have numbers among the words.
+    List::<Value>::of(list.json()).iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// A probe in one line; empty if there is none.
-fn probe(probe: &Value) -> String {
-    let field = |action: &str, name: &str| plain(&probe[action][name]);
-    let action = match ["exec", "httpGet", "tcpSocket", "grpc"].into_iter().find(|action| probe[*action].is_object()) {
-        Some("exec") => format!("run {}", words(&probe["exec"]["command"])),
-        Some(get @ "httpGet") => {
-            format!(
-                "GET {}://{}:{}{}",
-                field(get, "scheme").to_lowercase(),
-                field(get, "host"),
-                field(get, "port"),
-                field(get, "path")
-            )
-        }
-        Some(tcp @ "tcpSocket") => format!("TCP {}:{}", field(tcp, "host"), field(tcp, "port")),
-        Some(grpc) => format!("gRPC :{} {}", field(grpc, "port"), field(grpc, "service")).trim_end().into(),
-        None => return String::new(),
+fn probe(probe: &Probe) -> String {
+    let action = if let Some(exec) = probe.exec().present() {
+        format!("run {}", words(exec.command()))
+    } else if let Some(get) = probe.http_get().present() {
+        format!("GET {}://{}:{}{}", get.scheme().to_lowercase(), get.host(), plain(get.port()), get.path())
+    } else if let Some(tcp) = probe.tcp_socket().present() {
+        format!("TCP {}:{}", tcp.host(), plain(tcp.port()))
+    } else if let Some(grpc) = probe.grpc().present() {
+        format!("gRPC :{} {}", grpc.port(), grpc.service().unwrap_or_default()).trim_end().into()
+    } else {
+        return String::new();
     };
-    let number = |name: &str| probe[name].as_i64().unwrap_or(0);
     format!(
         "{action}; after {}s, every {}s, timeout {}s, success at {}, failure at {}",
-        number("initialDelaySeconds"),
-        number("periodSeconds"),
-        number("timeoutSeconds"),
-        number("successThreshold"),
-        number("failureThreshold"),
+        probe.initial_delay_seconds(),
+        probe.period_seconds(),
+        probe.timeout_seconds(),
+        probe.success_threshold(),
+        probe.failure_threshold(),
     )
 }
 
 /// Where the value of a variable comes from.
-fn source(fields: &Fields, pod: &Value, from: &Value) -> Markup {
-    let Some((kind, of)) = entries(from).next() else { return html! {} };
-    let name = text(of, "name");
-    let path = text(of, "fieldPath");
+fn source(fields: &Fields, pod: &Pod, from: &EnvVarSource) -> Markup {
+    let Some((kind, of)) = Map::<Value>::of(from.json()).iter().next() else { return html! {} };
+    // The selector of a ConfigMap's key has the same fields.
+    let selector = SecretKeySelector::of(of);
+    let name = selector.name();
+    let path = ObjectFieldSelector::of(of).field_path();
     let (parent, key) =
         path.split_once("['").map_or((path, None), |(parent, key)| (parent, Some(key.trim_end_matches("']"))));
-    let resolved = parent.split('.').chain(key).fold(pod, |value, name| &value[name]);
+    let resolved = parent.split('.').chain(key).fold(pod.json(), |value, name| &value[name]);
     html! {
         @if kind == "fieldRef" { code { (plain(resolved)) } }
-        " " span.muted { @match kind.as_str() {
+        " " span.muted { @match kind {
             "secretKeyRef" | "configMapKeyRef" => {
-                "key " (text(of, "key")) " of " @if kind == "secretKeyRef" { "Secret " } @else { "ConfigMap " }
-                (link(fields.reference(kind, of, name), name)) @if of["optional"] == true { ", optional" }
+                "key " (selector.key()) " of " @if kind == "secretKeyRef" { "Secret " } @else { "ConfigMap " }
+                (link(fields.reference(kind, of, name), name)) @if selector.optional() == Some(true) { ", optional" }
             }
             "fieldRef" => { "from " (path) }
-            _ => { "from " @for (name, value) in entries(of) { (name) "=" (plain(value)) " " } }
+            _ => { "from " @for (name, value) in Map::<Value>::of(of).iter() { (name) "=" (plain(value)) " " } }
         } }
     }
 }

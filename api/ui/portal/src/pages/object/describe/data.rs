@@ -1,45 +1,48 @@
 //! The keys of a ConfigMap or Secret. The value of a Secret's key is sent only on request.
 
+use kelson_objects::core::ConfigMap;
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::fields::long_text;
 use crate::format::count;
-use crate::json::{entries, take};
 use crate::manifest::secret_bytes;
 use crate::query::Query;
 use crate::subject::Subject;
 
-/// Takes the data out of `rest`.
-pub fn html(subject: &Subject, rest: &mut Value) -> Markup {
+/// `None` for other kinds.
+pub fn html(subject: &Subject) -> Option<Markup> {
     let is_secret = subject.is("", "secrets");
     if !is_secret && !subject.is("", "configmaps") {
-        return html! {};
+        return None;
     }
-    let (_, binary) = (take(rest, "data"), take(rest, "binaryData"));
-    let data = &subject.object["data"];
-    html! {
+
+    // A Secret has its values in the same field.
+    let object = subject.object.cast::<ConfigMap>();
+    let data = object.data();
+    let binary = object.binary_data();
+    Some(html! {
         h2 { "Data" }
-        @if entries(data).chain(entries(&binary)).next().is_none() { p.empty { "It has no keys." } } @else {
+        @if data.is_empty() && binary.is_empty() { p.empty { "It has no keys." } } @else {
             div.panel { dl.fields.data {
-                @for (key, value) in entries(data) {
+                @for key in data.keys() {
+                    @let value = data.get(key).unwrap_or_default();
                     dt { code { (key) } }
-                    dd { @if is_secret { (secret(subject, key, value)) } @else { (long_text(value.as_str().unwrap_or_default())) } }
+                    dd { @if is_secret { (secret(subject, key, value)) } @else { (long_text(value)) } }
                 }
-                @for (key, value) in entries(&binary) { dt { code { (key) } } dd { (count(secret_bytes(value).len(), "byte")) } }
+                @for (key, value) in binary.iter() { dt { code { (key) } } dd { (count(secret_bytes(value).len(), "byte")) } }
             } }
         }
-    }
+    })
 }
 
-fn secret(subject: &Subject, key: &str, value: &Value) -> Markup {
+fn secret(subject: &Subject, key: &str, value: &str) -> Markup {
     let bytes = secret_bytes(value);
     let url = Query::default().with("reveal", key).to_url(&subject.url());
     html! {
         @if subject.request.query.get("reveal") == key {
             @match std::str::from_utf8(&bytes) {
                 Ok(text) => { pre tabindex="0" { "\n" (text) } }
-                Err(_) => { "Not text. In base64:" pre tabindex="0" { (value.as_str().unwrap_or_default()) } }
+                Err(_) => { "Not text. In base64:" pre tabindex="0" { (value) } }
             }
             a href=(subject.url()) { "Hide" }
         } @else {

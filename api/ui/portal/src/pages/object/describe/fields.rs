@@ -1,10 +1,10 @@
 //! Any fields as names and values: tables for lists of records, ages for times, links for references.
 
+use kelson_objects::{Map, Object, json_object};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::format::{count, number};
-use crate::json::{entries, plain, text};
+use crate::format::{count, number, plain};
 use crate::pages::parts::{grid, link};
 use crate::request::Request;
 use crate::{manifest, time};
@@ -45,6 +45,16 @@ const MAPS: &[&str] = &[
 ];
 /// Fields that the API server writes also when they are empty.
 const ALWAYS_THERE: &[&str] = &["securityContext", "resources", "metadata", "annotations", "lastState", "loadBalancer"];
+
+/// What the various references to an object have besides its name.
+#[json_object]
+struct Reference {
+    kind: String,
+    api_version: Option<String>,
+    api_group: Option<String>,
+    group: Option<String>,
+    namespace: Option<String>,
+}
 
 /// The resource that a field, or the `name` in it, refers to.
 fn referenced(field: &str) -> Option<&'static str> {
@@ -122,9 +132,10 @@ impl Fields<'_> {
             value.is_null() || ALWAYS_THERE.contains(&name) && value.as_object().is_some_and(|map| map.is_empty())
         };
         // Name and state come first.
-        let (mut shown, others): (Vec<_>, Vec<_>) = entries(map)
+        let (mut shown, others): (Vec<_>, Vec<_>) = Map::<Value>::of(map)
+            .iter()
             .filter(|(name, value)| !is_empty(name, value))
-            .partition(|(name, _)| matches!(name.as_str(), "name" | "state"));
+            .partition(|(name, _)| matches!(*name, "name" | "state"));
         shown.extend(others);
         html! { @if !shown.is_empty() { dl.fields { @for (name, value) in shown {
             dt { (self.label(name)) } dd { (self.member(field, map, name, value, depth)) }
@@ -142,14 +153,14 @@ impl Fields<'_> {
     /// Address of the object that a field refers to. `map` may have its kind and namespace.
     pub fn reference(&self, field: &str, map: &Value, name: &str) -> Option<String> {
         let resources = &self.request.resources;
-        let resource =
-            match (text(map, "kind"), map["apiVersion"].as_str(), map["apiGroup"].as_str().or(map["group"].as_str())) {
-                ("", ..) => resources.named(referenced(field).filter(|_| !self.is_custom)?),
-                (kind, Some(version), _) => resources.of_kind(version, kind),
-                (kind, None, Some(group)) => resources.of_kind(&format!("{group}/"), kind),
-                (kind, None, None) => resources.0.iter().find(|resource| resource.kind == kind),
-            }?;
-        let namespace = map["namespace"].as_str().unwrap_or(self.namespace);
+        let reference = Reference::of(map);
+        let resource = match (reference.kind(), reference.api_version(), reference.api_group().or(reference.group())) {
+            ("", ..) => resources.named(referenced(field).filter(|_| !self.is_custom)?),
+            (kind, Some(version), _) => resources.of_kind(version, kind),
+            (kind, None, Some(group)) => resources.of_kind(&format!("{group}/"), kind),
+            (kind, None, None) => resources.0.iter().find(|resource| resource.kind == kind),
+        }?;
+        let namespace = reference.namespace().unwrap_or(self.namespace);
         (!name.is_empty() && (!resource.namespaced || !namespace.is_empty()))
             .then(|| resource.object_url(namespace, name))
     }
@@ -190,7 +201,7 @@ impl Fields<'_> {
         let items = &all[..all.len().min(MAX_ITEMS)];
         let is_cell =
             |value: &Value| is_scalar(value) || value.as_array().is_some_and(|items| items.iter().all(is_scalar));
-        let mut names: Vec<&str> = items.iter().flat_map(entries).map(|(name, _)| name.as_str()).collect();
+        let mut names: Vec<&str> = items.iter().flat_map(|item| Map::<Value>::of(item).keys()).collect();
         names.sort_by_key(|name| (!matches!(*name, "name" | "key" | "type"), *name));
         names.dedup();
         let is_flat = items.iter().all(|item| item.as_object().is_some_and(|map| map.values().all(is_cell)));

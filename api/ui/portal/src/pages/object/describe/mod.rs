@@ -10,16 +10,15 @@ mod fields;
 mod neighbours;
 pub mod used_by;
 
+use kelson_objects::Object;
+use kelson_objects::core::{Pod, PodTemplateSpec};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::json::{entries, take};
-use crate::manifest::without_secrets;
+use crate::any_object::AnyObject;
+use crate::manifest::{remove_fields, without_secrets};
 use crate::subject::Subject;
 use fields::Fields;
-
-/// Where the kinds have the template of their pods.
-const TEMPLATES: &[&str] = &["/spec/template", "/spec/jobTemplate/spec/template", "/template"];
 
 /// The sections of an object's page.
 pub struct Description {
@@ -34,44 +33,66 @@ impl Description {
         let fields =
             Fields { request: subject.request, namespace: subject.namespace, is_custom: subject.resource.is_custom() };
         let neighbours = neighbours::html(subject, &fields).await;
-        // Each section takes out what it shows.
-        let mut rest = without_secrets(&subject.object, None);
-        let data = data::html(subject, &mut rest);
-        let template =
-            TEMPLATES.iter().find(|at| rest.pointer(at).is_some_and(|one| one["spec"]["containers"].is_array()));
-        let template = template.and_then(|at| rest.pointer_mut(at.trim_end_matches("/template")));
-        let mut template = template.map(|parent| take(parent, "template")).unwrap_or_default();
-        let (mut spec, mut status, mut pod) =
-            (take(&mut rest, "spec"), take(&mut rest, "status"), take(&mut template, "spec"));
-        let containers = match subject.is("", "pods") {
-            true => containers::html(&fields, &subject.object, &mut spec, &mut status),
-            false => containers::html(&fields, &Value::Null, &mut pod, &mut Value::Null),
+        let data = data::html(subject);
+        let mut object = without_secrets(&subject.object, None);
+        let template = take_template(&mut object);
+
+        // What a section shows is left out of the other fields.
+        let mut spec = object.spec().json().clone();
+        let mut status = object.status().json().clone();
+        let mut pod = template.spec().json().clone();
+        let containers = if subject.is("", "pods") {
+            remove_fields(&mut spec, containers::SPEC_FIELDS);
+            remove_fields(&mut status, containers::STATUS_FIELDS);
+            containers::html(&fields, subject.pod(), subject.pod().spec())
+        } else {
+            remove_fields(&mut pod, containers::SPEC_FIELDS);
+            containers::html(&fields, &Pod::default(), template.spec())
         };
-        if status["conditions"].is_array() {
-            take(&mut status, "conditions");
+        if object.status().conditions().json().is_array() {
+            remove_fields(&mut status, &["conditions"]);
         }
-        let mut metadata = take(&mut rest, "metadata");
-        for name in ["name", "labels", "managedFields", "ownerReferences", "resourceVersion"] {
-            take(&mut metadata, name);
+
+        let mut metadata = object.metadata().clone();
+        metadata.annotations_mut().remove("kubectl.kubernetes.io/last-applied-configuration");
+        remove_fields(metadata.json_mut(), &["name", "labels", "managedFields", "ownerReferences", "resourceVersion"]);
+        let kind = serde_json::json!({"apiVersion": object.api_version(), "kind": object.kind()});
+
+        let mut rest = Value::from(object);
+        remove_fields(&mut rest, &["apiVersion", "kind", "metadata", "spec", "status"]);
+        if data.is_some() {
+            remove_fields(&mut rest, &["data", "binaryData"]);
         }
-        if let Some(annotations) = metadata.get_mut("annotations") {
-            take(annotations, "kubectl.kubernetes.io/last-applied-configuration");
-        }
-        let kind = serde_json::json!({"apiVersion": take(&mut rest, "apiVersion"), "kind": take(&mut rest, "kind")});
+
         let panel = |title: &str, parts: &[&Value]| {
             let has_fields =
                 parts.iter().any(|part| !part.is_null() && part.as_object().is_none_or(|map| !map.is_empty()));
             html! { @if has_fields { section.panel { h2 { (title) } @for part in parts { (fields.all(part)) } } } }
         };
-        let has_spec = !spec.is_null() || !pod.is_null() || entries(&rest).next().is_some();
+        let has_spec = !spec.is_null() || !pod.is_null() || rest.as_object().is_some_and(|map| !map.is_empty());
         Description {
-            contents: html! { (containers) (data) (neighbours) },
+            contents: html! { (containers) (data.unwrap_or_default()) (neighbours) },
             fields: html! {
                 div.columns {
-                    @if has_spec { div { (panel("Specification", &[&rest, &spec])) (panel("Pod template", &[&template["metadata"], &pod])) } }
-                    div { (panel("Status", &[&status])) (panel("Metadata", &[&kind, &metadata])) }
+                    @if has_spec { div { (panel("Specification", &[&rest, &spec])) (panel("Pod template", &[template.metadata().json(), &pod])) } }
+                    div { (panel("Status", &[&status])) (panel("Metadata", &[&kind, metadata.json()])) }
                 }
             },
         }
     }
+}
+
+/// Removes the template of pods from where the kind has it. Empty if there is none.
+fn take_template(object: &mut AnyObject) -> PodTemplateSpec {
+    let has_containers = |template: &PodTemplateSpec| template.spec().containers().json().is_array();
+    let parent = if has_containers(object.spec().template()) {
+        object.spec_mut().json_mut()
+    } else if has_containers(object.spec().job_template().spec().template()) {
+        object.spec_mut().job_template_mut().spec_mut().json_mut()
+    } else if has_containers(object.template()) {
+        object.json_mut()
+    } else {
+        return PodTemplateSpec::default();
+    };
+    parent.as_object_mut().and_then(|fields| fields.remove("template")).unwrap_or_default().into()
 }

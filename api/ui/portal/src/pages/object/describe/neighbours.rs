@@ -4,15 +4,22 @@ use std::collections::BTreeSet;
 
 use futures_util::future::FutureExt;
 use kelson_common::tls::CertificateRequest;
+use kelson_objects::certificates::CertificateSigningRequest;
+use kelson_objects::coordination::Lease;
+use kelson_objects::core::{LimitRange, ResourceQuota, Service};
+use kelson_objects::discovery::{Endpoint, EndpointPort, EndpointSlice};
+use kelson_objects::networking::{Ingress, IngressBackend};
+use kelson_objects::resource::ResourceSlice;
+use kelson_objects::{List, Object};
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::fields::Fields;
 use super::{allocation, used_by};
 use crate::api::escape;
 use crate::format::number;
-use crate::json::{entries, items, plain, text};
 use crate::manifest::secret_bytes;
+use crate::pages::grid::Grid;
 use crate::pages::lookup::{self, Found};
 use crate::pages::parts::{gap, grid, link};
 use crate::status::StatusLevel;
@@ -29,8 +36,12 @@ pub async fn html(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     match (subject.resource.group.as_str(), subject.resource.plural.as_str()) {
         ("", "nodes") => node(subject, fields).boxed().await,
         ("", "namespaces") => namespace(subject, fields).boxed().await,
-        ("", "services") if subject.object["spec"]["type"] != "ExternalName" => service(subject, fields).boxed().await,
-        ("", "resourcequotas") => html! { h2 { "Quota" } (quotas(subject, std::slice::from_ref(&subject.object))) },
+        ("", "services") if subject.object.cast::<Service>().spec().r#type() != "ExternalName" => {
+            service(subject, fields).boxed().await
+        }
+        ("", "resourcequotas") => {
+            html! { h2 { "Quota" } (quotas(subject, std::slice::from_ref(subject.object.cast()))) }
+        }
         ("", "persistentvolumeclaims") => {
             let users = used_by::html(subject.request, subject.resource, std::slice::from_ref(&subject.object)).await;
             html! { h2 { "Used by" } (users.unwrap_or_default()) }
@@ -43,7 +54,7 @@ pub async fn html(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
 }
 
 /// A heading with what was found, or why that is not known.
-fn section(title: &str, found: &Found, content: Markup) -> Markup {
+fn section<T>(title: &str, found: &Found<T>, content: Markup) -> Markup {
     html! {
         h2 { (title) }
         (gap(found.gap.as_deref()))
@@ -55,24 +66,16 @@ async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     let request = subject.request;
     let name = escape(subject.name);
     let allocation = allocation::html(subject).await;
-    let lease = request
-        .account
-        .api
-        .get::<Value>(&format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}"))
-        .await;
-    let slices = lookup::list(
-        request,
-        "resource.k8s.io",
-        "resourceslices",
-        "",
-        &format!("fieldSelector=spec.nodeName%3D{name}"),
-    )
-    .await;
+    let lease_path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
+    let lease = request.account.api.get::<Lease>(&lease_path).await;
+    let on_node = format!("fieldSelector=spec.nodeName%3D{name}");
+    let slices = lookup::list::<ResourceSlice>(request, "resource.k8s.io", "resourceslices", "", &on_node).await;
+
     let rows = html! { @for slice in &slices.objects {
-        @let name = text(&slice["metadata"], "name");
+        @let name = slice.metadata().name();
         tr {
-            td { (link(request.link("resource.k8s.io", "resourceslices", "", name), name)) } td { (text(&slice["spec"], "driver")) }
-            td { (text(&slice["spec"]["pool"], "name")) } td.n { (items(&slice["spec"]["devices"]).len()) }
+            td { (link(request.link("resource.k8s.io", "resourceslices", "", name), name)) } td { (slice.spec().driver()) }
+            td { (slice.spec().pool().name()) } td.n { (slice.spec().devices().len()) }
         }
     } };
     html! {
@@ -82,58 +85,76 @@ async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
         }
         h2 { "Lease" }
         @match lease {
-            Ok(lease) => { div.panel { (fields.all(&lease["spec"])) } }
+            Ok(lease) => { div.panel { (fields.all(lease.spec().json())) } }
             Err(error) => { (gap(Some(&format!("The lease could not be read: {error}")))) }
         }
     }
 }
 
 async fn namespace(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
-    let found = lookup::list(subject.request, "", "resourcequotas", subject.name, "").await;
-    let ranges = lookup::list(subject.request, "", "limitranges", subject.name, "").await;
+    let found = lookup::list::<ResourceQuota>(subject.request, "", "resourcequotas", subject.name, "").await;
+    let ranges = lookup::list::<LimitRange>(subject.request, "", "limitranges", subject.name, "").await;
     let limits = html! { @for range in &ranges.objects {
-        @let name = text(&range["metadata"], "name");
-        div.panel { h3 { (link(subject.request.link("", "limitranges", subject.name, name), name)) } (fields.all(&range["spec"])) }
+        @let name = range.metadata().name();
+        div.panel { h3 { (link(subject.request.link("", "limitranges", subject.name, name), name)) } (fields.all(range.spec().json())) }
     } };
     html! { (section("Resource quotas", &found, quotas(subject, &found.objects))) (section("Limit ranges", &ranges, limits)) }
 }
 
-fn quotas(subject: &Subject, quotas: &[Value]) -> Markup {
-    let rows = html! { @for quota in quotas { @for (resource, hard) in entries(&quota["spec"]["hard"]) {
-        @let (namespace, name) = (text(&quota["metadata"], "namespace"), text(&quota["metadata"], "name"));
+fn quotas(subject: &Subject, quotas: &[ResourceQuota]) -> Markup {
+    let rows = html! { @for quota in quotas { @for (resource, hard) in quota.spec().hard().iter() {
+        @let namespace = quota.metadata().namespace();
+        @let name = quota.metadata().name();
         tr {
             td { (link(subject.request.link("", "resourcequotas", namespace, name), name)) } td { (resource) }
-            td.n { (quota["status"]["used"][resource].as_str().unwrap_or("not counted yet")) } td.n { (plain(hard)) }
-            td { @for scope in items(&quota["spec"]["scopes"]) { span.label { (plain(scope)) } " " } }
+            td.n { (quota.status().used().get(resource).unwrap_or("not counted yet")) } td.n { (hard) }
+            td { @for scope in quota.spec().scopes() { span.label { (scope) } " " } }
         }
     } } };
     grid("Quotas", &[("Quota", ""), ("Resource", ""), ("Used", "n"), ("Hard", "n"), ("Scopes", "")], &rows)
 }
 
-/// The endpoints of a Service, each with the `ports` of its slice.
-async fn endpoints(subject: &Subject<'_>, service: &str) -> Found {
+/// An endpoint with the ports of its slice.
+struct ServiceEndpoint {
+    endpoint: Endpoint,
+    ports: List<EndpointPort>,
+}
+
+impl ServiceEndpoint {
+    fn is_ready(&self) -> bool {
+        self.endpoint.conditions().ready() != Some(false)
+    }
+
+    fn address(&self) -> &str {
+        self.endpoint.addresses().first().unwrap_or_default()
+    }
+}
+
+/// The endpoints of a Service, the ready ones last.
+async fn endpoints(subject: &Subject<'_>, service: &str) -> Found<ServiceEndpoint> {
     let query = format!("labelSelector=kubernetes.io%2Fservice-name%3D{}", escape(service));
-    let slices = lookup::list(subject.request, "discovery.k8s.io", "endpointslices", subject.namespace, &query).await;
+    let slices: Found<EndpointSlice> =
+        lookup::list(subject.request, "discovery.k8s.io", "endpointslices", subject.namespace, &query).await;
+
     let mut objects = Vec::new();
     for slice in &slices.objects {
-        for endpoint in items(&slice["endpoints"]) {
-            let is_ready = endpoint["conditions"]["ready"] != false;
-            objects.push(json!({"address": endpoint["addresses"][0], "ready": is_ready, "ports": slice["ports"], "target": endpoint["targetRef"]}));
+        for endpoint in slice.endpoints() {
+            objects.push(ServiceEndpoint { endpoint: endpoint.clone(), ports: slice.ports().clone() });
         }
     }
-    objects.sort_by_key(|endpoint| endpoint["ready"] == true);
+    objects.sort_by_key(ServiceEndpoint::is_ready);
     Found { objects, gap: slices.gap }
 }
 
 async fn service(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     let found = endpoints(subject, subject.name).await;
-    let rows = html! { @for endpoint in found.objects.iter().take(MAX_ENDPOINTS) {
-        @let target = text(&endpoint["target"], "name");
+    let rows = html! { @for one in found.objects.iter().take(MAX_ENDPOINTS) {
+        @let target = one.endpoint.target_ref();
         tr {
-            td { (text(endpoint, "address")) }
-            td { @for port in items(&endpoint["ports"]) { span.label { (plain(&port["port"])) "/" (text(port, "protocol")) } " " } }
-            td { @if endpoint["ready"] == true { "Ready" } @else { (StatusLevel::Risk.mark("Not ready")) } }
-            td { (link(fields.reference("", &endpoint["target"], target), target)) }
+            td { (one.address()) }
+            td { @for port in &one.ports { span.label { @if let Some(number) = port.port() { (number) } "/" (port.protocol().unwrap_or_default()) } " " } }
+            td { @if one.is_ready() { "Ready" } @else { (StatusLevel::Risk.mark("Not ready")) } }
+            td { (link(fields.reference("", target.json(), target.name()), target.name())) }
         }
     } };
     let content = html! {
@@ -144,25 +165,27 @@ async fn service(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
 }
 
 async fn ingress(subject: &Subject<'_>) -> Markup {
-    let spec = &subject.object["spec"];
-    let mut routes: Vec<(&str, &str, &Value)> = Vec::new();
-    for rule in items(&spec["rules"]) {
-        let host = rule["host"].as_str().unwrap_or("*");
-        routes.extend(items(&rule["http"]["paths"]).iter().map(|path| (host, text(path, "path"), &path["backend"])));
+    let spec = subject.object.cast::<Ingress>().spec();
+    let mut routes: Vec<(&str, &str, &IngressBackend)> = Vec::new();
+    for rule in spec.rules() {
+        let host = if rule.host().is_empty() { "*" } else { rule.host() };
+        routes.extend(rule.http().paths().iter().map(|path| (host, path.path(), path.backend())));
     }
-    routes.extend(spec.get("defaultBackend").map(|backend| ("*", "(default)", backend)));
+    routes.extend(spec.default_backend().present().map(|backend| ("*", "(default)", backend)));
+
     let names: BTreeSet<&str> =
-        routes.iter().filter_map(|(_, _, backend)| backend["service"]["name"].as_str()).collect();
+        routes.iter().filter_map(|(_, _, backend)| Some(backend.service().present()?.name())).collect();
     let mut services = Vec::new();
     for name in names.into_iter().take(MAX_BACKENDS) {
         services.push((name, endpoints(subject, name).await));
     }
+
     let addresses = |name: &str| {
         let Some((_, found)) = services.iter().find(|(known, _)| *known == name) else {
             return html! { span.muted { "not looked up" } };
         };
         let ready: Vec<&str> =
-            found.objects.iter().filter(|one| one["ready"] == true).map(|one| text(one, "address")).collect();
+            found.objects.iter().filter(|one| one.is_ready()).map(ServiceEndpoint::address).collect();
         html! {
             @if let Some(gap) = &found.gap { span.muted { (gap) } }
             @else if ready.is_empty() { (StatusLevel::Risk.mark("None is ready")) }
@@ -170,12 +193,13 @@ async fn ingress(subject: &Subject<'_>) -> Markup {
         }
     };
     let rows = html! { @for (host, path, backend) in &routes {
-        @let (name, port) = (text(&backend["service"], "name"), &backend["service"]["port"]);
+        @let name = backend.service().name();
+        @let port = backend.service().port();
         tr {
             td { (host) } td { (path) }
             td {
-                @if name.is_empty() { (text(&backend["resource"], "kind")) " " (text(&backend["resource"], "name")) }
-                @else { (link(subject.request.link("", "services", subject.namespace, name), name)) ":" (plain(&port["number"])) (text(port, "name")) }
+                @if name.is_empty() { (backend.resource().kind()) " " (backend.resource().name()) }
+                @else { (link(subject.request.link("", "services", subject.namespace, name), name)) ":" @if port.number() != 0 { (port.number()) } (port.name()) }
             }
             td { (addresses(name)) }
         }
@@ -185,26 +209,16 @@ async fn ingress(subject: &Subject<'_>) -> Markup {
 
 async fn jobs(subject: &Subject<'_>) -> Markup {
     let request = subject.request;
-    let (Some(resource), Some(table)) =
-        (request.resources.find("batch", "jobs"), request.table_in("batch", "jobs", subject.namespace).await)
-    else {
-        return html! {};
-    };
+    let Some(resource) = request.resources.find("batch", "jobs") else { return html! {} };
+    let Some(table) = request.table_in("batch", "jobs", subject.namespace).await else { return html! {} };
     let jobs = table.read();
-    let uid = text(&subject.object["metadata"], "uid");
+    let uid = subject.object.metadata().uid();
     let rows: Vec<_> = jobs
         .in_namespace(subject.namespace)
         .filter(|row| row.owner.as_ref().is_some_and(|owner| owner.uid == uid))
         .take(lookup::MAX_OBJECTS)
         .collect();
-    let grid = crate::pages::grid::Grid {
-        resource,
-        columns: &jobs.columns,
-        has_namespace: false,
-        is_wide: false,
-        order: None,
-        can_select: false,
-    };
+    let grid = Grid::plain(resource, &jobs.columns);
     let missing = jobs.gap("Jobs");
     html! {
         h2 { "Jobs" }
@@ -214,7 +228,8 @@ async fn jobs(subject: &Subject<'_>) -> Markup {
 }
 
 fn signing_request(subject: &Subject, fields: &Fields) -> Markup {
-    let request = match CertificateRequest::from_pem(&secret_bytes(&subject.object["spec"]["request"])) {
+    let pem = secret_bytes(subject.object.cast::<CertificateSigningRequest>().spec().request());
+    let request = match CertificateRequest::from_pem(&pem) {
         Ok(request) => request,
         Err(error) => return gap(Some(&format!("The request could not be read: {error}"))),
     };

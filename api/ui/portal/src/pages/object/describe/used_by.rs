@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use kelson_objects::Object;
+use kelson_objects::core::{LocalObjectReference, Pod};
+use kelson_objects::meta::ObjectMeta;
 use maud::{Markup, html};
 use serde_json::Value;
 
+use crate::any_object::AnyObject;
 use crate::format::{count, number};
-use crate::json::{items, text};
 use crate::pages::lookup;
 use crate::pages::parts::{gap, link};
 use crate::request::Request;
@@ -28,11 +31,12 @@ fn fields(resource: &Resource) -> Option<&'static [&'static str]> {
 }
 
 fn mentions(value: &Value, fields: &[&str], name: &str) -> bool {
-    let is_it = |value: &Value| value == name || value["name"] == name;
+    let is_it = |value: &Value| value == name || LocalObjectReference::of(value).name() == name;
     match value {
         Value::Array(items) => items.iter().any(|item| mentions(item, fields, name)),
         Value::Object(map) => map.iter().any(|(field, value)| {
-            fields.contains(&field.as_str()) && (is_it(value) || items(value).iter().any(is_it))
+            fields.contains(&field.as_str())
+                && (is_it(value) || value.as_array().is_some_and(|items| items.iter().any(is_it)))
                 || mentions(value, fields, name)
         }),
         _ => false,
@@ -40,22 +44,21 @@ fn mentions(value: &Value, fields: &[&str], name: &str) -> bool {
 }
 
 /// A sentence with the pods that use one of the objects. `None` for a resource that pods do not name.
-pub async fn html(request: &Request, resource: &Resource, objects: &[Value]) -> Option<Markup> {
+pub async fn html(request: &Request, resource: &Resource, objects: &[AnyObject]) -> Option<Markup> {
     let fields = fields(resource)?;
-    let namespaces: BTreeSet<&str> = objects.iter().map(|object| text(&object["metadata"], "namespace")).collect();
+    let namespaces: BTreeSet<&str> = objects.iter().map(|object| object.metadata().namespace()).collect();
     let mut users = Vec::new();
     let mut missing = None;
     for namespace in namespaces {
-        let pods = lookup::list(request, "", "pods", namespace, "").await;
+        let pods = lookup::list::<Pod>(request, "", "pods", namespace, "").await;
         missing = missing.or(pods.gap);
-        let used = || objects.iter().map(|object| &object["metadata"]).filter(|meta| meta["namespace"] == namespace);
+        let used = || objects.iter().map(AnyObject::metadata).filter(|meta| meta.namespace() == namespace);
         for pod in &pods.objects {
             // The claim of an ephemeral volume is owned by its pod.
-            let owns = |meta: &Value| {
-                items(&meta["ownerReferences"]).iter().any(|owner| owner["uid"] == pod["metadata"]["uid"])
-            };
-            if used().any(|meta| mentions(&pod["spec"], fields, text(meta, "name")) || owns(meta)) {
-                let name = text(&pod["metadata"], "name");
+            let owns =
+                |meta: &ObjectMeta| meta.owner_references().iter().any(|owner| owner.uid() == pod.metadata().uid());
+            if used().any(|meta| mentions(pod.spec().json(), fields, meta.name()) || owns(meta)) {
+                let name = pod.metadata().name();
                 users.push(link(request.link("", "pods", namespace, name), name));
             }
         }

@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use kelson_objects::core::{Node, Pod};
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::config::{Config, MAX_NODES};
 
@@ -25,10 +26,10 @@ pub async fn delete_surplus_nodes(client: &Client, config: &Config) -> Result<()
     for first in (config.nodes..MAX_NODES).step_by(BATCH) {
         let before = surplus.len();
         for name in (first..first + BATCH).map(|index| config.node_name(index)) {
-            match client.get::<Value>(&Gvr::NODES, "", &name).await {
+            match client.get::<Node>(&Gvr::NODES, "", &name).await {
                 Err(error) if error.is_not_found() => {}
                 node => {
-                    let is_simulated = node?["spec"]["providerID"].as_str().is_some_and(|id| id.starts_with(PROVIDER));
+                    let is_simulated = node?.spec().provider_id().starts_with(PROVIDER);
                     surplus.extend(is_simulated.then_some(name));
                 }
             }
@@ -50,12 +51,11 @@ pub async fn delete_surplus_nodes(client: &Client, config: &Config) -> Result<()
 async fn delete_pods(client: &Client, nodes: &HashSet<&str>) -> Result<(), ApiError> {
     let mut params = ListParams { limit: PAGE, ..ListParams::default() };
     loop {
-        let page = client.list::<Value>(&Gvr::PODS, "", &params).await?;
-        let orphans =
-            page.items.iter().filter(|pod| pod["spec"]["nodeName"].as_str().is_some_and(|node| nodes.contains(node)));
+        let page = client.list::<Pod>(&Gvr::PODS, "", &params).await?;
+        let orphans = page.items.iter().filter(|pod| nodes.contains(pod.spec().node_name()));
         let deletions = orphans.map(|pod| {
-            let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
-            delete(client, &Gvr::PODS, text("namespace"), text("name"), Some(text("uid")))
+            let metadata = pod.metadata();
+            delete(client, &Gvr::PODS, metadata.namespace(), metadata.name(), Some(metadata.uid()))
         });
         stream::iter(deletions.collect::<Vec<_>>()).buffer_unordered(BATCH).try_collect::<()>().await?;
         if page.metadata.continue_token.is_empty() {

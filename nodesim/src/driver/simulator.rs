@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kelson_wire::kube::{Cache, Client, Gvr, ListParams, Recorder, Reflector};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -92,88 +93,96 @@ impl Simulator {
 
     /// Runs until `shutdown`. Failed calls are retried without limit.
     pub async fn run(self, shutdown: CancellationToken) {
-        let Simulator { shared, listener } = self;
-        let nodes = Cache::new();
-        let pods = Cache::new();
-        let watch_nodes = {
-            let shared = shared.clone();
-            Reflector::all(shared.client.clone(), Gvr::NODES).run(nodes.clone(), move |deltas| {
-                shared.update_agents(|agents, now| {
-                    for delta in deltas {
-                        match (&delta.new, &delta.old) {
-                            (Some(node), _) => {
-                                if let Some(node) = TakeOnce::<Node>::take(node) {
-                                    contain(|| agents.node_updated(now, *node));
-                                }
-                            }
-                            (None, Some(old)) => {
-                                let meta = kelson_wire::kube::Keyed::meta(&**old);
-                                contain(|| agents.node_deleted(&meta.name, &meta.uid));
-                                shared.node_connections.get().inspect(|nodes| nodes.close(&meta.name));
-                            }
-                            (None, None) => {}
-                        }
-                    }
-                });
-            })
-        };
-        let watch_pods = {
-            let shared = shared.clone();
-            let nodes = nodes.clone();
-            let pods = pods.clone();
-            async move {
-                // Admission uses labels and taints of nodes, so nodes are listed first.
-                nodes.wait_synced().await;
-                let scheduled = ListParams { field_selector: "spec.nodeName!=".into(), ..ListParams::default() };
-                let reflector = Reflector { params: scheduled, ..Reflector::all(shared.client.clone(), Gvr::PODS) };
+        self.simulate(shutdown).await
+    }
+
+    /// Boxed, so that only this crate compiles it.
+    #[inline(never)]
+    fn simulate(self, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Simulator { shared, listener } = self;
+            let nodes = Cache::new();
+            let pods = Cache::new();
+            let watch_nodes = {
                 let shared = shared.clone();
-                let changed = move |deltas: Vec<kelson_wire::kube::Delta<PodUpdate>>| {
+                Reflector::all(shared.client.clone(), Gvr::NODES).run(nodes.clone(), move |deltas| {
                     shared.update_agents(|agents, now| {
                         for delta in deltas {
                             match (&delta.new, &delta.old) {
-                                (Some(pod), _) => {
-                                    contain(|| agents.pod_received(now, pod));
+                                (Some(node), _) => {
+                                    if let Some(node) = TakeOnce::<Node>::take(node) {
+                                        contain(|| agents.node_updated(now, *node));
+                                    }
                                 }
                                 (None, Some(old)) => {
                                     let meta = kelson_wire::kube::Keyed::meta(&**old);
-                                    contain(|| agents.pod_deleted(&meta.key(), &meta.uid));
+                                    contain(|| agents.node_deleted(&meta.name, &meta.uid));
+                                    shared.node_connections.get().inspect(|nodes| nodes.close(&meta.name));
                                 }
                                 (None, None) => {}
                             }
                         }
                     });
-                };
-                reflector.run(pods, changed).await;
+                })
+            };
+            let watch_pods = {
+                let shared = shared.clone();
+                let nodes = nodes.clone();
+                let pods = pods.clone();
+                async move {
+                    // Admission uses labels and taints of nodes, so nodes are listed first.
+                    nodes.wait_synced().await;
+                    let scheduled = ListParams { field_selector: "spec.nodeName!=".into(), ..ListParams::default() };
+                    let reflector = Reflector { params: scheduled, ..Reflector::all(shared.client.clone(), Gvr::PODS) };
+                    let shared = shared.clone();
+                    let changed = move |deltas: Vec<kelson_wire::kube::Delta<PodUpdate>>| {
+                        shared.update_agents(|agents, now| {
+                            for delta in deltas {
+                                match (&delta.new, &delta.old) {
+                                    (Some(pod), _) => {
+                                        contain(|| agents.pod_received(now, pod));
+                                    }
+                                    (None, Some(old)) => {
+                                        let meta = kelson_wire::kube::Keyed::meta(&**old);
+                                        contain(|| agents.pod_deleted(&meta.key(), &meta.uid));
+                                    }
+                                    (None, None) => {}
+                                }
+                            }
+                        });
+                    };
+                    reflector.run(pods, changed).await;
+                }
+            };
+            let begin = {
+                let shared = shared.clone();
+                async move {
+                    pods.wait_synced().await;
+                    shared.update_agents(|agents, now| agents.start(now));
+                    std::future::pending::<()>().await;
+                }
+            };
+            // The watches run as separate tasks.
+            let mut tasks = JoinSet::new();
+            tasks.spawn(watch_nodes);
+            tasks.spawn(watch_pods);
+            tasks.spawn(begin);
+            if let Some(listener) = listener {
+                tasks.spawn(listener.serve(shared.clone()));
             }
-        };
-        let begin = {
-            let shared = shared.clone();
-            async move {
-                pods.wait_synced().await;
-                shared.update_agents(|agents, now| agents.start(now));
-                std::future::pending::<()>().await;
+            tokio::select! {
+                () = shutdown.cancelled() => {}
+                () = shared.run_loop() => {}
+                // These tasks only end if they fail.
+                Some(ended) = tasks.join_next() => tracing::error!(?ended, "the node simulator cannot go on"),
             }
-        };
-        // The watches run as separate tasks.
-        let mut tasks = JoinSet::new();
-        tasks.spawn(watch_nodes);
-        tasks.spawn(watch_pods);
-        tasks.spawn(begin);
-        if let Some(listener) = listener {
-            tasks.spawn(listener.serve(shared.clone()));
-        }
-        tokio::select! {
-            () = shutdown.cancelled() => {}
-            () = shared.run_loop() => {}
-            // These tasks only end if they fail.
-            Some(ended) = tasks.join_next() => tracing::error!(?ended, "the node simulator cannot go on"),
-        }
-        tasks.shutdown().await;
-        shared.source_watches.lock().abort_all();
-        let end = Instant::now() + DRAIN_TIMEOUT;
-        while shared.core.lock().callers > 0 && Instant::now() < end {
-            let _ = tokio::time::timeout(Duration::from_millis(20), shared.wake.notified()).await;
-        }
-        shared.node_connections.get().inspect(|nodes| nodes.close_all());
+            tasks.shutdown().await;
+            shared.source_watches.lock().abort_all();
+            let end = Instant::now() + DRAIN_TIMEOUT;
+            while shared.core.lock().callers > 0 && Instant::now() < end {
+                let _ = tokio::time::timeout(Duration::from_millis(20), shared.wake.notified()).await;
+            }
+            shared.node_connections.get().inspect(|nodes| nodes.close_all());
+        })
     }
 }

@@ -12,15 +12,8 @@ use crate::driver::shared::SimulatorState;
 use crate::sources::{Source, SourceKind};
 use crate::view::{Named, TakeOnce};
 
-const CLAIMS: Gvr = Gvr {
-    group: "",
-    version: "v1",
-    resource: "persistentvolumeclaims",
-    kind: "PersistentVolumeClaim",
-    namespaced: true,
-};
-const VOLUMES: Gvr =
-    Gvr { group: "", version: "v1", resource: "persistentvolumes", kind: "PersistentVolume", namespaced: false };
+const CLAIMS: Gvr = Gvr { resource: "persistentvolumeclaims", kind: "PersistentVolumeClaim", ..Gvr::PODS };
+const VOLUMES: Gvr = Gvr { resource: "persistentvolumes", kind: "PersistentVolume", ..Gvr::NODES };
 const DRIVERS: Gvr =
     Gvr { group: "storage.k8s.io", version: "v1", resource: "csidrivers", kind: "CSIDriver", namespaced: false };
 const POLICIES: Gvr = Gvr { group: "networking.k8s.io", resource: "networkpolicies", kind: "NetworkPolicy", ..CLAIMS };

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode, Uri};
 use kelson_common::tls::Subject;
+use kelson_objects::authorization::SubjectAccessReview;
 use kelson_wire::kube::Gvr;
 use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
@@ -82,9 +83,10 @@ async fn review(shared: &SimulatorState, caller: &Caller, attributes: Value) -> 
         "kind": REVIEWS.kind,
         "spec": {"user": caller.name, "groups": caller.groups, "resourceAttributes": attributes},
     });
-    let answer = tokio::time::timeout(TIMEOUT, shared.client.create::<Value>(&REVIEWS, "", &review)).await;
+    let answer =
+        tokio::time::timeout(TIMEOUT, shared.client.create::<SubjectAccessReview>(&REVIEWS, "", &review)).await;
     let answer = answer.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    Ok(answer["status"]["allowed"] == true)
+    Ok(answer.status().allowed())
 }
 
 fn verb(method: &Method) -> &'static str {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kelson_objects::Object;
+use kelson_objects::meta::Status;
 use kelson_wire::spdy::{Stream, StreamReader};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
@@ -280,8 +282,8 @@ impl ExecClient {
         }
         let text = match has_status {
             true => status.to_string(),
-            false if status["status"] == "Success" => String::new(),
-            false => status["message"].as_str().unwrap_or_default().to_string(),
+            false if Status::of(&status).status() == "Success" => String::new(),
+            false => Status::of(&status).message().to_string(),
         };
         let _ = error.writer.write(text.into()).await;
         error.writer.finish().await;

@@ -10,10 +10,10 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use kelson_objects::core::{Container, Pod};
 use kelson_wire::kube::Gvr;
 use kelson_wire::spdy::Stream;
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::messages::{Body, Refusal};
@@ -40,10 +40,9 @@ struct Server {
 
 impl Server {
     /// Adds the ports, which only the pod's object has.
-    fn with_ports(self, pod: &Value) -> Server {
-        let containers = pod.pointer("/spec/containers").and_then(Value::as_array).into_iter().flatten();
-        let ports = containers.filter_map(|container| container["ports"].as_array()).flatten();
-        let ports = ports.filter_map(|port| port["containerPort"].as_u64()).filter_map(|port| u16::try_from(port).ok());
+    fn with_ports(self, pod: &Pod) -> Server {
+        let declared = pod.spec().containers().iter().flat_map(Container::ports);
+        let ports = declared.filter_map(|port| u16::try_from(port.container_port()).ok());
         Server { ports: ports.collect(), ..self }
     }
 
@@ -100,7 +99,7 @@ pub(super) fn port_forward(
     tokio::spawn(async move {
         let Some((session, mut incoming)) = upgrade.session().await else { return };
         // If the object cannot be read, all ports are open.
-        let pod = client.get::<Value>(&Gvr::PODS, &namespace, &server.pod).await.unwrap_or_default();
+        let pod = client.get::<Pod>(&Gvr::PODS, &namespace, &server.pod).await.unwrap_or_default();
         let server = server.with_ports(&pod);
         let mut pending: HashMap<String, Stream> = HashMap::new();
         // Each connection has a stream for errors and one for data with the same request ID.

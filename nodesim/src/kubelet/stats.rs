@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::ObjectKey;
 use serde_json::{Value, json};
 
@@ -14,6 +15,23 @@ const SYSTEM_CPU: i64 = 50;
 const SYSTEM_MEMORY: i64 = 256 << 20;
 /// Maximum number of pods in `/pods` and `/stats/summary` without a node parameter.
 pub(super) const MAX_LISTED: usize = 10_000;
+
+/// The usage of a container or a node.
+#[json_object]
+struct Stats {
+    name: String,
+    node_name: String,
+    start_time: String,
+}
+
+/// The statistics of one node, or the response with those of all.
+#[json_object]
+struct Summary {
+    node: Value,
+    pods: Value,
+    nodes: Value,
+    simulated: bool,
+}
 
 pub(super) fn pods(shared: &SimulatorState, node: Option<&str>) -> String {
     let core = shared.core.lock();
@@ -40,11 +58,12 @@ pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
     let core = shared.core.lock();
     let time = format_time(shared.clock.now());
     let figures = |(cpu, memory): (i64, i64)| {
-        json!({
+        Stats::from(json!({
             "cpu": {"time": time, "usageNanoCores": cpu * 1_000_000},
             "memory": {"time": time, "usageBytes": memory, "workingSetBytes": memory, "rssBytes": memory},
-        })
+        }))
     };
+
     let mut pods: HashMap<Arc<str>, Vec<Value>> = HashMap::new();
     let mut used: HashMap<Arc<str>, (i64, i64)> = HashMap::new();
     for (pod, own) in core.agents.pods().filter(|(_, own)| node.is_none_or(|node| *own.name == *node)) {
@@ -57,8 +76,8 @@ pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
             let total = used.entry(own.name.clone()).or_default();
             *total = (total.0 + usage.0, total.1 + usage.1);
             let mut container = figures(usage);
-            container["name"] = json!(&*plan.name);
-            container["startTime"] = json!(format_time(since));
+            container.set_name(&*plan.name);
+            container.set_start_time(format_time(since));
             containers.push(container);
         }
         if !containers.is_empty() {
@@ -66,6 +85,7 @@ pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
             pods.entry(own.name.clone()).or_default().push(json!({"podRef": reference, "containers": containers}));
         }
     }
+
     let nodes: Vec<_> = core
         .agents
         .nodes()
@@ -74,8 +94,8 @@ pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
         .map(|node| {
             let (cpu, memory) = used.get(&node.name).copied().unwrap_or_default();
             let mut own = figures((cpu + SYSTEM_CPU, memory + SYSTEM_MEMORY));
-            own["nodeName"] = json!(&*node.name);
-            own["startTime"] = json!(format_time(node.booted));
+            own.set_node_name(&*node.name);
+            own.set_start_time(format_time(node.booted));
             json!({
                 "nodeName": &*node.name,
                 "startTime": format_time(node.booted),
@@ -85,10 +105,13 @@ pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
             })
         })
         .collect();
-    let mut summary = match nodes.first().filter(|_| node.is_some()) {
-        Some(selected) => json!({"node": selected["node"], "pods": selected["pods"]}),
-        None => json!({}),
-    };
-    (summary["nodes"], summary["simulated"]) = (nodes.into(), true.into());
-    summary.to_string()
+
+    let mut summary = Summary::default();
+    if let Some(selected) = nodes.first().filter(|_| node.is_some()).map(Summary::of) {
+        summary.node_mut().clone_from(selected.node());
+        summary.pods_mut().clone_from(selected.pods());
+    }
+    *summary.nodes_mut() = nodes.into();
+    summary.set_simulated(true);
+    summary.json().to_string()
 }

@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kelson_objects::authentication::TokenRequest;
 use kelson_wire::kube::Gvr;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::driver::shared::SimulatorState;
 use crate::pod::environment::{ProgramEnvironment, TokenWanted};
@@ -73,8 +74,8 @@ async fn request(shared: &SimulatorState, container: &ProgramEnvironment, wanted
     });
     let plan = container.plan();
     let account = if plan.service_account.is_empty() { "default" } else { &*plan.service_account };
-    match shared.client.create_sub::<Value>(&Gvr::SERVICE_ACCOUNTS, namespace, account, "token", &body).await {
-        Ok(answer) => answer["status"]["token"].as_str().map(|token| token.as_bytes().to_vec()),
+    match shared.client.create_sub::<TokenRequest>(&Gvr::SERVICE_ACCOUNTS, namespace, account, "token", &body).await {
+        Ok(answer) => Some(answer.status().token().as_bytes().to_vec()).filter(|token| !token.is_empty()),
         Err(error) => {
             tracing::debug!("no token for pod {namespace}/{name}: {error}");
             None

@@ -10,6 +10,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use kelson_common::cidr;
+use kelson_objects::Object;
+use kelson_objects::core::{self as api, NodeStatus};
 use kelson_wire::kube::meta::StringMap;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Map, Value, json};
@@ -326,7 +328,7 @@ impl Node {
             "status": self.status(settings, images, now),
         });
         if !self.class.taints.is_empty() {
-            node["spec"]["taints"] = json!(self.class.taints);
+            *api::Node::of_mut(&mut node).spec_mut().taints_mut() = json!(self.class.taints).into();
         }
         node
     }
@@ -362,7 +364,7 @@ impl Node {
             "declaredFeatures": ["InPlacePodVerticalScalingInitContainers"],
         });
         if self.volumes.is_reported {
-            status["volumesInUse"] = json!(self.volumes.in_use());
+            *NodeStatus::of_mut(&mut status).volumes_in_use_mut() = json!(self.volumes.in_use()).into();
         }
         status
     }
@@ -371,7 +373,7 @@ impl Node {
     pub fn heartbeat(&self, images: &Images, now: Millis) -> Value {
         let mut status = json!({"conditions": self.conditions(now), "images": self.image_list(images, now)});
         if self.volumes.is_reported {
-            status["volumesInUse"] = json!(self.volumes.in_use());
+            *NodeStatus::of_mut(&mut status).volumes_in_use_mut() = json!(self.volumes.in_use()).into();
         }
         json!({ "status": status })
     }

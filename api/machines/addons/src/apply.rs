@@ -4,19 +4,41 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt;
+use kelson_objects::meta::{ObjectMeta, Status};
+use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::{GroupVersion, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Longest response in bytes, and the longest time of a request.
 const MAX_RESPONSE: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Characters that are escaped in a segment of a path.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':').remove(b'_');
+
+#[json_object]
+pub struct AnyObject {
+    api_version: Option<String>,
+    kind: Option<String>,
+    metadata: ObjectMeta,
+}
+
+/// The discovery document of a group version.
+#[json_object]
+struct ResourceList {
+    resources: List<Resource>,
+}
+
+#[json_object]
+struct Resource {
+    name: String,
+    kind: Option<String>,
+    namespaced: bool,
+}
 
 /// Where an object is served.
 pub struct Location {
@@ -28,7 +50,7 @@ pub struct Location {
 pub struct Applier {
     transport: Arc<dyn Transport>,
     /// The discovery document of each group version that was needed, by its path.
-    resources: HashMap<String, Value>,
+    resources: HashMap<String, ResourceList>,
 }
 
 impl Applier {
@@ -40,30 +62,32 @@ impl Applier {
     ///
     /// # Errors
     /// It has no name, or its kind is not served.
-    pub async fn locate(&mut self, object: &Value) -> Result<Location> {
+    pub async fn locate(&mut self, object: &AnyObject) -> Result<Location> {
         let escaped = |text: &str| utf8_percent_encode(text, SEGMENT).to_string();
-        let GroupVersion { group, version } = GroupVersion::parse(object["apiVersion"].as_str().unwrap_or_default());
+        let GroupVersion { group, version } = GroupVersion::parse(object.api_version().unwrap_or_default());
         let base = match group {
             "" => format!("/api/{}", escaped(version)),
             _ => format!("/apis/{}/{}", escaped(group), escaped(version)),
         };
         if !self.resources.contains_key(&base) {
             let document = self.get(&base).await?.unwrap_or_default();
-            self.resources.insert(base.clone(), document);
+            self.resources.insert(base.clone(), document.into());
         }
-        let served = self.resources.get(&base).and_then(|document| document["resources"].as_array());
-        let found = served.into_iter().flatten().find_map(|resource| {
-            let plural =
-                resource["name"].as_str().filter(|name| resource["kind"] == object["kind"] && !name.contains('/'));
-            Some((plural?, resource["namespaced"] == true))
-        });
-        let Some((plural, is_namespaced)) = found else {
-            bail!("no matches for kind {} in version {}", object["kind"], object["apiVersion"]);
+
+        let mut served = self.resources[&base].resources().iter();
+        let Some(resource) = served.find(|one| one.kind() == object.kind() && !one.name().contains('/')) else {
+            bail!("no matches for kind {} in version {}", json!(object.kind()), json!(object.api_version()));
         };
-        let given = |field: &str| object["metadata"][field].as_str().filter(|text| !text.is_empty()).map(escaped);
-        let name = given("name").context("metadata.name must be set")?;
-        let namespace =
-            if is_namespaced { given("namespace").unwrap_or_else(|| "default".into()) } else { String::new() };
+        let plural = resource.name();
+        let is_namespaced = resource.namespaced();
+
+        let name = escaped(object.metadata().name());
+        ensure!(!name.is_empty(), "metadata.name must be set");
+        let namespace = match object.metadata().namespace() {
+            _ if !is_namespaced => String::new(),
+            "" => "default".into(),
+            namespace => escaped(namespace),
+        };
         let scope = if is_namespaced { format!("/namespaces/{namespace}") } else { String::new() };
         Ok(Location {
             key: format!("{group}/{plural}/{namespace}/{name}"),
@@ -96,7 +120,8 @@ impl Applier {
         match status {
             _ if status.is_success() => Ok(Some(answer)),
             StatusCode::NOT_FOUND if method != Method::PATCH => Ok(None),
-            _ => bail!("{}", answer["message"].as_str().unwrap_or(status.as_str())),
+            _ if Status::of(&answer).message().is_empty() => bail!("{}", status.as_str()),
+            _ => bail!("{}", Status::of(&answer).message()),
         }
     }
 

@@ -10,6 +10,8 @@ use kelson_node::changes::Changes;
 use kelson_node::discovery::ClusterInfo;
 use kelson_node::objects::NodeView;
 use kelson_node::{AGENT_ROLE, NodeFeatures, dns};
+use kelson_objects::Object;
+use kelson_objects::apps::Deployment;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde_json::{Value, json};
@@ -38,11 +40,12 @@ pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
     for (name, _, text) in parts.into_iter().filter(|(_, is_enabled, _)| *is_enabled) {
         for document in text.split("\n---\n") {
             let mut object = yaml::to_json(document.as_bytes())?.value;
-            if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut)
-                && spec.remove("replicas").is_some()
-            {
+            if Deployment::of(&object).spec().replicas().is_some() {
+                let spec = Deployment::of_mut(&mut object).spec_mut();
+                spec.set_replicas(None::<i64>);
                 // CoreDNS reads the CA only at its start, so its pods are replaced with the CA.
-                spec["template"]["metadata"]["annotations"] = json!({"kelson.dev/ca": hash(&info.ca_bundle)});
+                let annotations = json!({"kelson.dev/ca": hash(&info.ca_bundle)});
+                *spec.template_mut().metadata_mut().annotations_mut() = annotations.into();
             }
             manifests.push(Manifest { file: name.into(), object });
         }
@@ -61,8 +64,8 @@ pub async fn replicate_dns(client: &Client, nodes: &Informer<NodeView>) {
 }
 
 async fn add_replica(client: &Client) -> Result<()> {
-    let deployment: Value = client.get(&Gvr::DEPLOYMENTS, "kube-system", "coredns").await?;
-    if deployment["spec"]["replicas"] == 1 {
+    let deployment: Deployment = client.get(&Gvr::DEPLOYMENTS, "kube-system", "coredns").await?;
+    if deployment.spec().replicas() == Some(1) {
         let patch = json!({"spec": {"replicas": 2}});
         client.patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", "coredns", "scale", PatchKind::Merge, &patch).await?;
     }

@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kelson_client::manifest::Manifest;
+use kelson_objects::Object;
+use kelson_objects::core::{ConfigMap, ConfigMapList};
 use kelson_wire::kube::Transport;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::apply::Applier;
+use crate::apply::{AnyObject, Applier};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// Label of the ConfigMaps.
@@ -40,8 +42,8 @@ struct Entry {
 /// By the key of the object.
 type Entries = BTreeMap<String, Entry>;
 
-fn entries(config_map: &Value) -> Entries {
-    serde_json::from_str(config_map["data"]["objects"].as_str().unwrap_or_default()).unwrap_or_default()
+fn entries(config_map: &ConfigMap) -> Entries {
+    serde_json::from_str(config_map.data().get("objects").unwrap_or_default()).unwrap_or_default()
 }
 
 /// The first 128 bits of a SHA-256, in hexadecimal digits.
@@ -68,19 +70,22 @@ impl Inventory {
     pub async fn sync(&self, manifests: &[Manifest]) -> Result<()> {
         let mut applier = Applier::new(self.transport.clone());
         let stored = applier.get(&format!("{CONFIG_MAPS}/{}", self.name)).await?;
-        let before = stored.as_ref().map(entries).unwrap_or_default();
+        let before = stored.as_ref().map(ConfigMap::of).map(entries).unwrap_or_default();
+
         let mut wanted = Entries::new();
         let mut failures = Vec::new();
         let mut ordered: Vec<&Manifest> = manifests.iter().collect();
-        ordered
-            .sort_by_key(|one| !matches!(one.object["kind"].as_str(), Some("Namespace" | "CustomResourceDefinition")));
+        ordered.sort_by_key(|one| {
+            !matches!(AnyObject::of(&one.object).kind(), Some("Namespace" | "CustomResourceDefinition"))
+        });
         for Manifest { file, object } in ordered {
             if let Err(error) = apply(&mut applier, object, &before, &mut wanted).await {
-                let [kind, name] =
-                    [&object["kind"], &object["metadata"]["name"]].map(|text| text.as_str().unwrap_or(""));
+                let kind = AnyObject::of(object).kind().unwrap_or_default();
+                let name = AnyObject::of(object).metadata().name();
                 failures.push(format!("{}: {kind} {name}: {error:#}", file.display()));
             }
         }
+
         let mut listed = before.clone();
         if failures.is_empty() {
             listed.values_mut().for_each(|entry| entry.hash = None);
@@ -109,7 +114,7 @@ impl Inventory {
 }
 
 async fn apply(applier: &mut Applier, object: &Value, before: &Entries, wanted: &mut Entries) -> Result<()> {
-    let location = applier.locate(object).await?;
+    let location = applier.locate(AnyObject::of(object)).await?;
     ensure!(!wanted.contains_key(&location.key), "an earlier manifest has the same object");
     let entry = Entry { path: location.path, hash: Some(hash(&object.to_string())) };
     if before.get(&location.key) != Some(&entry) || applier.get(&entry.path).await?.is_none() {
@@ -122,13 +127,12 @@ async fn apply(applier: &mut Applier, object: &Value, before: &Entries, wanted: 
 /// Deletes the objects that wait for it, unless a set still has them.
 async fn prune(applier: &Applier, listed: &Entries) -> Result<()> {
     let sets = applier.get(&format!("{CONFIG_MAPS}?labelSelector={LABEL}")).await?.unwrap_or_default();
-    let all = sets["items"].as_array().into_iter().flatten().flat_map(entries);
+    let all = ConfigMapList::of(&sets).items().iter().flat_map(entries);
     let kept: BTreeSet<String> = all.filter(|(_, entry)| entry.hash.is_some()).map(|(key, _)| key).collect();
+
+    let is_prunable = |object: Value| AnyObject::of(&object).metadata().annotations().get(PRUNE) != Some("false");
     for (key, entry) in listed {
-        if entry.hash.is_none()
-            && !kept.contains(key)
-            && applier.get(&entry.path).await?.is_some_and(|object| object["metadata"]["annotations"][PRUNE] != "false")
-        {
+        if entry.hash.is_none() && !kept.contains(key) && applier.get(&entry.path).await?.is_some_and(is_prunable) {
             applier.delete(&entry.path).await.with_context(|| format!("cannot delete {}", entry.path))?;
             tracing::info!("{} is deleted, because its manifest is gone", entry.path);
         }

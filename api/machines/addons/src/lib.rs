@@ -11,6 +11,7 @@ mod local_volumes;
 pub mod manifests;
 mod warnings;
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -25,6 +26,20 @@ use tokio_util::sync::CancellationToken;
 /// # Errors
 /// A built-in manifest is malformed. What the API server refuses is tried again.
 pub async fn run(admin: Arc<dyn Transport>, info: ClusterInfo, stop: CancellationToken) -> Result<()> {
+    boxed(admin, info, stop).await
+}
+
+/// Only this crate compiles the parts.
+#[inline(never)]
+fn boxed(
+    admin: Arc<dyn Transport>,
+    info: ClusterInfo,
+    stop: CancellationToken,
+) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
+    Box::pin(run_parts(admin, info, stop))
+}
+
+async fn run_parts(admin: Arc<dyn Transport>, info: ClusterInfo, stop: CancellationToken) -> Result<()> {
     let objects = built_in::objects(&info)?;
     let client = Client::new(admin.clone(), "kelson-addons");
     let nodes = Informer::<NodeView>::new(Gvr::NODES);

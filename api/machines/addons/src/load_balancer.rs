@@ -11,6 +11,7 @@ use std::time::Duration;
 use kelson_node::changes::Changes;
 use kelson_node::discovery::ClusterInfo;
 use kelson_node::objects::{EXTERNAL_ADDRESS, NAT_ADDRESS, NodeView, VXLAN_PORT};
+use kelson_objects::core::ServiceStatus;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Client, Gvr, ObjectMeta, PatchKind, Recorder};
@@ -33,7 +34,7 @@ kelson_node::keyed_views!(Service, EndpointSlice);
 struct Service {
     metadata: ObjectMeta,
     spec: ServiceSpec,
-    status: Value,
+    status: ServiceStatus,
 }
 
 #[derive(Default, Deserialize)]
@@ -85,8 +86,7 @@ impl Service {
     }
 
     fn addresses(&self) -> Vec<IpAddr> {
-        let ingress = self.status["loadBalancer"]["ingress"].as_array().into_iter().flatten();
-        ingress.filter_map(|one| one["ip"].as_str()?.parse().ok()).collect()
+        self.status.load_balancer().ingress().iter().filter_map(|one| one.ip().parse().ok()).collect()
     }
 }
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use kelson_node::changes::Changes;
 use kelson_node::objects::{DELETED_VOLUMES, NodeView, VOLUME_DIR, VOLUME_NODE, VOLUMES, VolumeView};
+use kelson_objects::core::PersistentVolumeClaimSpec;
+use kelson_objects::{Map, Object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, ObjectMeta, PatchKind, Recorder};
 use serde::Deserialize;
@@ -33,7 +35,7 @@ kelson_node::keyed_views!(Claim, Class);
 #[serde(default)]
 struct Claim {
     metadata: ObjectMeta,
-    spec: Value,
+    spec: PersistentVolumeClaimSpec,
 }
 
 #[derive(Default, Deserialize)]
@@ -42,14 +44,13 @@ struct Class {
     metadata: ObjectMeta,
     reclaim_policy: String,
     volume_binding_mode: String,
-    parameters: Value,
+    parameters: Map<String>,
     mount_options: Value,
 }
 
 impl Claim {
     fn waits_for_volume(&self) -> bool {
-        let is_unbound = self.spec["volumeName"].as_str().is_none_or(str::is_empty);
-        is_unbound
+        self.spec.volume_name().is_empty()
             && !self.metadata.is_terminating()
             && self.metadata.annotations.get(PROVISIONER).is_some_and(|n| n == NAME)
     }
@@ -60,21 +61,21 @@ impl Claim {
 
     fn class(&self) -> &str {
         let annotated = self.metadata.annotations.get("volume.beta.kubernetes.io/storage-class").map(String::as_str);
-        annotated.or(self.spec["storageClassName"].as_str()).unwrap_or_default()
+        annotated.or(self.spec.storage_class_name()).unwrap_or_default()
     }
 }
 
 /// What a claim or its class asks for that a folder cannot give.
 fn unsupported(claim: &Claim, class: &Class) -> Option<&'static str> {
     let spec = &claim.spec;
-    let mut modes = spec["accessModes"].as_array().into_iter().flatten();
+    let mut modes = spec.access_modes().iter();
     let refusals = [
         (modes.any(|mode| mode != "ReadWriteOnce" && mode != "ReadWriteOncePod"), "access from several nodes"),
-        (spec["volumeMode"] == "Block", "volumeMode Block"),
-        (!spec["selector"].is_null(), "a selector"),
-        (!spec["dataSource"].is_null() || !spec["dataSourceRef"].is_null(), "a data source"),
-        (spec["volumeAttributesClassName"].as_str().is_some_and(|name| !name.is_empty()), "a VolumeAttributesClass"),
-        (class.parameters.as_object().is_some_and(|all| !all.is_empty()), "parameters in their class"),
+        (spec.volume_mode() == Some("Block"), "volumeMode Block"),
+        (spec.selector().is_present(), "a selector"),
+        (spec.data_source().is_present() || spec.data_source_ref().is_present(), "a data source"),
+        (spec.volume_attributes_class_name().is_some_and(|name| !name.is_empty()), "a VolumeAttributesClass"),
+        (!class.parameters.is_empty(), "parameters in their class"),
         (class.volume_binding_mode != "WaitForFirstConsumer", "volumeBindingMode Immediate"),
     ];
     refusals.into_iter().find(|(applies, _)| *applies).map(|(_, what)| what)
@@ -95,8 +96,8 @@ fn volume(claim: &Claim, class: &Class, node: &NodeView) -> Option<Value> {
             "finalizers": [FINALIZER],
         },
         "spec": {
-            "capacity": {"storage": claim.spec["resources"]["requests"]["storage"]},
-            "accessModes": claim.spec["accessModes"],
+            "capacity": {"storage": claim.spec.resources().requests().get("storage")},
+            "accessModes": claim.spec.access_modes(),
             "persistentVolumeReclaimPolicy": class.reclaim_policy,
             "storageClassName": class.metadata.name,
             "mountOptions": class.mount_options,

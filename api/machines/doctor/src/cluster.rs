@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use http::Request;
 use kelson_node::discovery::{CA_PATH, TIME_HEADER};
+use kelson_objects::core::{NodeList, Service};
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig, RestConfig, Transport, timestamp};
 use serde_json::Value;
 
 use crate::dns;
 use crate::finding::{Finding, Severity};
 use crate::nodes::{self, NodeSummary};
-use crate::servers::{self, items, text};
+use crate::servers::{self, ClusterStatus, Server};
 
 /// Time for each request. A server without a quorum takes 6 s to list the servers.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,6 +25,11 @@ const PAGE_SIZE: &str = "500";
 const MAX_PAGES: usize = 200;
 const DNS_SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices";
 const DNS_SERVICE: &str = "/api/v1/namespaces/kube-system/services/kube-dns";
+
+#[json_object]
+struct Version {
+    git_version: String,
+}
 
 /// A connection to one API server.
 struct ApiServer {
@@ -61,46 +68,57 @@ pub async fn check(config: &Kubeconfig, is_on_node: bool) -> Vec<Finding> {
 
 /// [`check`] for a cluster that may be behind a proxy.
 pub async fn check_context(context: &RestConfig, is_on_node: bool) -> Vec<Finding> {
-    let config = &context.config;
-    let connected = async {
-        let api = ApiServer::new(context)?;
-        Ok::<_, String>((api.get("/version", &[]).await?, api))
-    };
-    let (version, api) = match connected.await {
-        Ok(connected) => connected,
-        Err(why) => {
-            let remedy = match why.contains("certificate") {
-                true => "if the clocks are right, stop the server and run `kelson server repair-certificates`",
-                false => "start the server and most of the others, and see its log: `journalctl -u kelson-server`",
-            };
-            return vec![Finding::failed("API server", format!("{}: {why}", config.server), remedy)];
-        }
-    };
-    let version = text(&version["gitVersion"]);
-    let mut findings = vec![Finding::ok("API server", format!("{}, Kubernetes {version}", config.server))];
-    match api.get("/kelson/v1/servers", &[]).await {
-        Ok(Value::Null) => {}
-        Ok(status) => {
-            findings.extend(servers::of_status(&status, SystemTime::now()));
-            let ready = items(&status["servers"]).iter().filter(|server| server["ready"] == true);
-            findings.extend(join_all(ready.map(|server| of_server(context, server))).await.concat());
-        }
-        Err(why) => findings.push(unreadable("servers", why)),
-    }
-    // The other objects cannot be read then.
-    if findings.iter().any(|finding| finding.check == "quorum" && finding.severity == Severity::Failed) {
-        return findings;
-    }
-    match read_nodes(&api).await {
-        Ok(found) => {
-            findings.extend(nodes::of_nodes(&found, version));
-            if !found.is_empty() {
-                findings.extend(of_dns(&api, is_on_node).await.unwrap_or_else(|why| vec![unreadable("DNS", why)]));
+    check_all(context, is_on_node).await
+}
+
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn check_all(context: &RestConfig, is_on_node: bool) -> BoxFuture<'_, Vec<Finding>> {
+    Box::pin(async move {
+        let config = &context.config;
+        let connected = async {
+            let api = ApiServer::new(context)?;
+            Ok::<_, String>((api.get("/version", &[]).await?, api))
+        };
+        let (version, api) = match connected.await {
+            Ok(connected) => connected,
+            Err(why) => {
+                let remedy = match why.contains("certificate") {
+                    true => "if the clocks are right, stop the server and run `kelson server repair-certificates`",
+                    false => "start the server and most of the others, and see its log: `journalctl -u kelson-server`",
+                };
+                return vec![Finding::failed("API server", format!("{}: {why}", config.server), remedy)];
             }
+        };
+
+        let version = Version::of(&version).git_version();
+        let mut findings = vec![Finding::ok("API server", format!("{}, Kubernetes {version}", config.server))];
+        match api.get("/kelson/v1/servers", &[]).await {
+            Ok(Value::Null) => {}
+            Ok(status) => {
+                let status = ClusterStatus::from(status);
+                findings.extend(servers::of_status(&status, SystemTime::now()));
+                let ready = status.servers().iter().filter(|server| server.ready());
+                findings.extend(join_all(ready.map(|server| of_server(context, server))).await.concat());
+            }
+            Err(why) => findings.push(unreadable("servers", why)),
         }
-        Err(why) => findings.push(unreadable("nodes", why)),
-    }
-    findings
+
+        // The other objects cannot be read then.
+        if findings.iter().any(|finding| finding.check == "quorum" && finding.severity == Severity::Failed) {
+            return findings;
+        }
+        match read_nodes(&api).await {
+            Ok(found) => {
+                findings.extend(nodes::of_nodes(&found, version));
+                if !found.is_empty() {
+                    findings.extend(of_dns(&api, is_on_node).await.unwrap_or_else(|why| vec![unreadable("DNS", why)]));
+                }
+            }
+            Err(why) => findings.push(unreadable("nodes", why)),
+        }
+        findings
+    })
 }
 
 fn unreadable(check: &str, why: String) -> Finding {
@@ -108,14 +126,14 @@ fn unreadable(check: &str, why: String) -> Finding {
 }
 
 /// Clock and backups, which each server has of its own.
-async fn of_server(context: &RestConfig, server: &Value) -> Vec<Finding> {
-    let name = text(&server["name"]);
-    let url = text(&server["url"]);
+async fn of_server(context: &RestConfig, server: &Server) -> Vec<Finding> {
+    let name = server.name();
+    let url = server.url();
     let read = async {
         let mut own = context.clone();
         own.config.server = url.into();
         let api = ApiServer::new(&own)?;
-        let backups = api.get("/kelson/v1/backups", &[]).await?;
+        let backups = api.get("/kelson/v1/backups", &[]).await?.into();
         let clock = api.skew().await.map(|skew| servers::of_clock(name, skew));
         Ok::<_, String>(clock.into_iter().chain([servers::of_backups(name, &backups, SystemTime::now())]).collect())
     };
@@ -129,9 +147,9 @@ async fn read_nodes(api: &ApiServer) -> Result<Vec<NodeSummary>, String> {
     let mut nodes = Vec::new();
     let mut token = String::new();
     for _ in 0..MAX_PAGES {
-        let page = api.get("/api/v1/nodes", &[("limit", PAGE_SIZE), ("continue", &token)]).await?;
-        nodes.extend(items(&page["items"]).iter().map(NodeSummary::of));
-        token = text(&page["metadata"]["continue"]).into();
+        let page = NodeList::from(api.get("/api/v1/nodes", &[("limit", PAGE_SIZE), ("continue", &token)]).await?);
+        nodes.extend(page.items().iter().map(NodeSummary::of));
+        token = page.metadata().r#continue().into();
         if token.is_empty() {
             break;
         }
@@ -140,11 +158,14 @@ async fn read_nodes(api: &ApiServer) -> Result<Vec<NodeSummary>, String> {
 }
 
 async fn of_dns(api: &ApiServer, is_on_node: bool) -> Result<Vec<Finding>, String> {
-    let pods = nodes::of_dns(&api.get(DNS_SLICES, &[("labelSelector", "kubernetes.io/service-name=kube-dns")]).await?);
+    let slices = api.get(DNS_SLICES, &[("labelSelector", "kubernetes.io/service-name=kube-dns")]).await?;
+    let pods = nodes::of_dns(&slices.into());
     if !is_on_node || pods.severity != Severity::Ok {
         return Ok(vec![pods]);
     }
-    Ok(match text(&api.get(DNS_SERVICE, &[]).await?["spec"]["clusterIP"]).parse() {
+
+    let service = Service::from(api.get(DNS_SERVICE, &[]).await?);
+    Ok(match service.spec().cluster_ip().parse() {
         Ok(address) => vec![pods, dns::query(SocketAddr::new(address, 53)).await],
         Err(_) => vec![pods],
     })

@@ -1,9 +1,9 @@
 //! Findings about nodes and DNS, from their objects.
 
-use serde_json::Value;
+use kelson_objects::core::{Node, NodeCondition};
+use kelson_objects::discovery::{EndpointSlice, EndpointSliceList};
 
 use crate::finding::{Finding, listed};
-use crate::servers::{items, text};
 
 /// A kubelet may be so many minor versions older than the API server, and never newer.
 const MAX_VERSION_SKEW: u32 = 3;
@@ -18,15 +18,15 @@ pub struct NodeSummary {
 }
 
 impl NodeSummary {
-    pub fn of(node: &Value) -> NodeSummary {
-        let holding = items(&node["status"]["conditions"]).iter().filter(|condition| condition["status"] == "True");
-        let kinds: Vec<&str> = holding.map(|condition| text(&condition["type"])).collect();
+    pub fn of(node: &Node) -> NodeSummary {
+        let holding = node.status().conditions().iter().filter(|condition| condition.status() == "True");
+        let kinds: Vec<&str> = holding.map(NodeCondition::r#type).collect();
         let is_trouble = |kind: &&str| kind.ends_with("Pressure") || *kind == "NetworkUnavailable";
         NodeSummary {
-            name: text(&node["metadata"]["name"]).into(),
+            name: node.metadata().name().into(),
             is_ready: kinds.contains(&"Ready"),
             troubles: kinds.into_iter().filter(is_trouble).map(String::from).collect(),
-            kubelet_minor: minor(text(&node["status"]["nodeInfo"]["kubeletVersion"])),
+            kubelet_minor: minor(node.status().node_info().kubelet_version()),
         }
     }
 }
@@ -73,14 +73,14 @@ pub fn of_nodes(nodes: &[NodeSummary], api_version: &str) -> Vec<Finding> {
 }
 
 /// Whether the Service `kube-dns` has a pod that is ready. `slices` is the list of its EndpointSlices.
-pub fn of_dns(slices: &Value) -> Finding {
-    let slices = items(&slices["items"]);
+pub fn of_dns(slices: &EndpointSliceList) -> Finding {
+    let slices = slices.items();
     if slices.is_empty() {
         let remedy = "pods cannot resolve names: start the servers without `--disable dns`, or run a DNS server";
         return Finding::ok("DNS", "there is no Service kube-dns").warn_if(true, remedy);
     }
-    let endpoints = slices.iter().flat_map(|slice| items(&slice["endpoints"]));
-    let ready = endpoints.filter(|endpoint| endpoint["conditions"]["ready"] != false).count();
+    let endpoints = slices.iter().flat_map(EndpointSlice::endpoints);
+    let ready = endpoints.filter(|endpoint| endpoint.conditions().ready() != Some(false)).count();
     let remedy = "`kubectl -n kube-system describe pods -l k8s-app=kube-dns` has the reason, such as a missing image";
     Finding::ok("DNS", format!("ready pods: {ready}")).fail_if(ready == 0, remedy)
 }
@@ -95,7 +95,7 @@ mod tests {
     fn node(name: &str, version: &str, condition: &str) -> NodeSummary {
         let conditions = json!([{"type": condition, "status": "True"}, {"type": "PIDPressure", "status": "False"}]);
         let status = json!({"conditions": conditions, "nodeInfo": {"kubeletVersion": version}});
-        NodeSummary::of(&json!({"metadata": {"name": name}, "status": status}))
+        NodeSummary::of(&json!({"metadata": {"name": name}, "status": status}).into())
     }
 
     #[test]
@@ -109,8 +109,9 @@ mod tests {
 
     #[test]
     fn dns_needs_a_ready_pod() {
-        let severity =
-            |ready: bool| of_dns(&json!({"items": [{"endpoints": [{"conditions": {"ready": ready}}]}]})).severity;
+        let severity = |ready: bool| {
+            of_dns(&json!({"items": [{"endpoints": [{"conditions": {"ready": ready}}]}]}).into()).severity
+        };
         assert_eq!([severity(true), severity(false)], [Severity::Ok, Severity::Failed]);
     }
 }

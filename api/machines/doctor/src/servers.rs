@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{List, json_object};
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use crate::finding::{Finding, listed, rounded};
 
@@ -18,29 +18,54 @@ const BACKUP_GRACE: Duration = Duration::from_secs(3600);
 const NOTABLE_SKEW: u64 = 3;
 const MAX_SKEW: u64 = 30;
 
-/// A text of a JSON document; empty if it is missing.
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// The response of `/kelson/v1/servers`.
+#[json_object]
+pub struct ClusterStatus {
+    servers: List<Server>,
+    alarms: List<String>,
+    ca_expires: String,
+    rotation: Rotation,
 }
 
-/// The items of a JSON array; none if it is missing.
-pub fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
+#[json_object]
+pub struct Server {
+    name: String,
+    url: String,
+    role: String,
+    ready: bool,
+    version: String,
+    certificates_expire: String,
+}
+
+#[json_object]
+pub struct Rotation {
+    waits_for: List<String>,
+}
+
+/// The response of `/kelson/v1/backups`.
+#[json_object]
+pub struct BackupStatus {
+    location: String,
+    latest: String,
+    due: String,
+    failure: String,
 }
 
 /// Members, quorum, alarms, certificates and versions.
-pub fn of_status(status: &Value, now: SystemTime) -> Vec<Finding> {
-    let servers = items(&status["servers"]);
-    let mut findings = vec![members(servers), quorum(servers), alarms(items(&status["alarms"]))];
+pub fn of_status(status: &ClusterStatus, now: SystemTime) -> Vec<Finding> {
+    let servers = status.servers().as_slice();
+    let mut findings = vec![members(servers), quorum(servers), alarms(status.alarms())];
     findings.extend(certificates(servers, now));
     findings.push(authority(status, now));
-    let versions: BTreeSet<&str> = servers.iter().map(|server| text(&server["version"])).collect();
+
+    let versions: BTreeSet<&str> = servers.iter().map(Server::version).collect();
     let versions: Vec<&str> = versions.into_iter().filter(|version| !version.is_empty()).collect();
     if !versions.is_empty() {
         let remedy = "finish the upgrade: replace the program of the older servers, one by one";
         findings.push(Finding::ok("server versions", listed(&versions)).warn_if(versions.len() > 1, remedy));
     }
-    let waits_for: Vec<&str> = items(&status["rotation"]["waitsFor"]).iter().map(text).collect();
+
+    let waits_for: Vec<&str> = status.rotation().waits_for().iter().collect();
     if !waits_for.is_empty() {
         let detail = format!("waits for {}", listed(&waits_for));
         findings.push(Finding::ok("rotation", detail).warn_if(true, "if this lasts, start or remove them"));
@@ -48,12 +73,12 @@ pub fn of_status(status: &Value, now: SystemTime) -> Vec<Finding> {
     findings
 }
 
-fn names(servers: &[Value], is_wanted: impl Fn(&Value) -> bool) -> Vec<&str> {
-    servers.iter().filter(|server| is_wanted(server)).map(|server| text(&server["name"])).collect()
+fn names(servers: &[Server], is_wanted: impl Fn(&Server) -> bool) -> Vec<&str> {
+    servers.iter().filter(|server| is_wanted(server)).map(Server::name).collect()
 }
 
-fn members(servers: &[Value]) -> Finding {
-    let down = names(servers, |server| server["ready"] != true);
+fn members(servers: &[Server]) -> Finding {
+    let down = names(servers, |server| !server.ready());
     let remedy = "see `journalctl -u kelson-server` there; replace a lost one after `kelson server remove NAME`";
     match down.is_empty() {
         true => Finding::ok("servers", format!("ready: {}", listed(&names(servers, |_| true)))),
@@ -61,10 +86,10 @@ fn members(servers: &[Value]) -> Finding {
     }
 }
 
-fn quorum(servers: &[Value]) -> Finding {
-    let voters = names(servers, |server| server["role"] != "learner").len();
-    let ready = names(servers, |server| server["role"] != "learner" && server["ready"] == true).len();
-    let has_leader = servers.iter().any(|server| server["role"] == "leader");
+fn quorum(servers: &[Server]) -> Finding {
+    let voters = names(servers, |server| server.role() != "learner").len();
+    let ready = names(servers, |server| server.role() != "learner" && server.ready()).len();
+    let has_leader = servers.iter().any(|server| server.role() == "leader");
     let Some(spare) = ready.checked_sub(voters / 2 + 1).filter(|_| has_leader) else {
         let remedy = "start the other servers; if they are lost for good, stop this one and run `kelson server reset`";
         return Finding::failed("quorum", format!("lost: {ready} of {voters} servers are ready"), remedy);
@@ -75,8 +100,8 @@ fn quorum(servers: &[Value]) -> Finding {
         .warn_if(voters.is_multiple_of(2), "an even number survives no more losses than one less: add or remove one")
 }
 
-fn alarms(alarms: &[Value]) -> Finding {
-    let alarms: Vec<&str> = alarms.iter().map(text).collect();
+fn alarms(alarms: &List<String>) -> Finding {
+    let alarms: Vec<&str> = alarms.iter().collect();
     let has = |kind: &str| alarms.iter().any(|alarm| alarm.starts_with(kind));
     Finding::ok("store alarms", if alarms.is_empty() { "none".into() } else { listed(&alarms) })
         .fail_if(has("CORRUPT"), "the servers' data differs: restore the cluster with `kelson server restore`")
@@ -84,9 +109,9 @@ fn alarms(alarms: &[Value]) -> Finding {
 }
 
 /// `None` without a quorum, when the times are unknown.
-fn certificates(servers: &[Value], now: SystemTime) -> Option<Finding> {
-    let end = |server: &Value| timestamp::parse(text(&server["certificatesExpire"]));
-    let (end, name) = servers.iter().filter_map(|server| Some((end(server)?, text(&server["name"])))).min()?;
+fn certificates(servers: &[Server], now: SystemTime) -> Option<Finding> {
+    let end = |server: &Server| timestamp::parse(server.certificates_expire());
+    let (end, name) = servers.iter().filter_map(|server| Some((end(server)?, server.name()))).min()?;
     let left = end.duration_since(now).unwrap_or_default();
     let remedy = "a running server renews them: start it, or see its log and the free space of its disk";
     let detail = match left.is_zero() {
@@ -96,8 +121,8 @@ fn certificates(servers: &[Value], now: SystemTime) -> Option<Finding> {
     Some(Finding::ok("certificates", detail).fail_if(left < RENEWAL_OVERDUE, remedy))
 }
 
-fn authority(status: &Value, now: SystemTime) -> Finding {
-    let left = timestamp::parse(text(&status["caExpires"])).and_then(|end| end.duration_since(now).ok());
+fn authority(status: &ClusterStatus, now: SystemTime) -> Finding {
+    let left = timestamp::parse(status.ca_expires()).and_then(|end| end.duration_since(now).ok());
     let remedy = "run `kelson server rotate ca`";
     match left {
         Some(left) => Finding::ok("CA", format!("expires in {}", rounded(left))).warn_if(left < CA_NOTICE, remedy),
@@ -109,22 +134,24 @@ fn authority(status: &Value, now: SystemTime) -> Finding {
 }
 
 /// The backups of one server.
-pub fn of_backups(server: &str, status: &Value, now: SystemTime) -> Finding {
+pub fn of_backups(server: &str, status: &BackupStatus, now: SystemTime) -> Finding {
     let check = format!("backup of {server}");
-    let location = text(&status["location"]);
-    let time = |field: &str| timestamp::parse(text(&status[field]));
-    let age = time("latest").map(|latest| rounded(now.duration_since(latest).unwrap_or_default()));
+    let location = status.location();
+    let latest = timestamp::parse(status.latest());
+    let due = timestamp::parse(status.due());
+    let age = latest.map(|latest| rounded(now.duration_since(latest).unwrap_or_default()));
     let mut detail = age.map_or_else(|| format!("none at {location}"), |age| format!("{age} old, at {location}"));
-    let failure = text(&status["failure"]);
+    let failure = status.failure();
     if !failure.is_empty() {
         detail = format!("{detail}; the last attempt failed: {failure}");
     }
-    let is_overdue = time("due").is_some_and(|due| now.duration_since(due).is_ok_and(|late| late > BACKUP_GRACE));
+
+    let is_overdue = due.is_some_and(|due| now.duration_since(due).is_ok_and(|late| late > BACKUP_GRACE));
     Finding::ok(&check, detail)
         .fail_if(!failure.is_empty(), "repair --backup-location, and try it with `kelson server backup`")
         .fail_if(is_overdue, "the schedule is not kept: see the server's log, and run `kelson server backup`")
-        .warn_if(time("due").is_none(), "there is no schedule: set --backup-schedule")
-        .warn_if(time("latest").is_none(), "run `kelson server backup`")
+        .warn_if(due.is_none(), "there is no schedule: set --backup-schedule")
+        .warn_if(latest.is_none(), "run `kelson server backup`")
 }
 
 /// The clock of one server, which is `skew` seconds ahead of this machine's.
@@ -137,7 +164,7 @@ pub fn of_clock(server: &str, skew: i64) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::Severity::{self, Failed, Warning};
@@ -153,7 +180,7 @@ mod tests {
         let servers = [server("a", "leader"), server("b", "voter"), server("c", "voter")];
         let mut status = json!({"servers": servers, "caExpires": "2035-01-01T00:00:00Z"});
         change(&mut status);
-        let mut findings = of_status(&status, timestamp::parse(NOW).unwrap());
+        let mut findings = of_status(&status.into(), timestamp::parse(NOW).unwrap());
         findings.retain(|finding| !finding.remedy.is_empty());
         findings.into_iter().map(|finding| (finding.check, finding.severity)).collect()
     }
@@ -177,7 +204,7 @@ mod tests {
 
     #[test]
     fn backups_fail_when_they_are_overdue_or_refused() {
-        let severity = |status: Value| of_backups("a", &status, timestamp::parse(NOW).unwrap()).severity;
+        let severity = |status: Value| of_backups("a", &status.into(), timestamp::parse(NOW).unwrap()).severity;
         let old = "2029-12-31T12:00:00Z";
         assert_eq!(severity(json!({"latest": old, "due": NOW})), Severity::Ok);
         assert_eq!(severity(json!({"latest": old, "due": old})), Failed);

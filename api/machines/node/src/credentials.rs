@@ -1,15 +1,14 @@
 //! The bootstrap tokens with which machines join, and the clients of a node.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, ObjectMeta, timestamp};
+use kelson_objects::core::Secret;
+use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, timestamp};
 use ring::rand::{SecureRandom, SystemRandom};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -57,7 +56,7 @@ pub async fn create_node_token(client: &Client, life: Duration, node: &str) -> R
 /// # Errors
 /// What the API server refuses.
 pub async fn delete_node_tokens(client: &Client, node: &str) -> Result<()> {
-    delete_tokens(client, |token| token.metadata.annotations.get(TOKEN_NODE).is_some_and(|own| own == node)).await
+    delete_tokens(client, |token| token.metadata().annotations().get(TOKEN_NODE) == Some(node)).await
 }
 
 /// Deletes the tokens of [`create_token`]. Those of servers, and other bootstrap tokens, stay.
@@ -66,22 +65,15 @@ pub async fn delete_node_tokens(client: &Client, node: &str) -> Result<()> {
 /// What the API server refuses.
 pub async fn delete_worker_tokens(client: &Client) -> Result<()> {
     let groups = STANDARD.encode(JOINING_GROUP);
-    delete_tokens(client, |token| token.data.get("auth-extra-groups") == Some(&groups)).await
+    delete_tokens(client, |token| token.data().get("auth-extra-groups") == Some(&groups)).await
 }
 
-#[derive(Deserialize)]
-struct TokenSecret {
-    metadata: ObjectMeta,
-    #[serde(default)]
-    data: BTreeMap<String, String>,
-}
-
-async fn delete_tokens(client: &Client, is_selected: impl Fn(&TokenSecret) -> bool) -> Result<()> {
+async fn delete_tokens(client: &Client, is_selected: impl Fn(&Secret) -> bool) -> Result<()> {
     let of_type = ListParams { field_selector: format!("type={TOKEN_TYPE}"), ..ListParams::default() };
-    let mut tokens = client.list::<TokenSecret>(&Gvr::SECRETS, NAMESPACE, &of_type).await.context("join tokens")?.items;
+    let mut tokens = client.list::<Secret>(&Gvr::SECRETS, NAMESPACE, &of_type).await.context("join tokens")?.items;
     tokens.retain(is_selected);
-    for TokenSecret { metadata, .. } in tokens {
-        match client.delete(&Gvr::SECRETS, NAMESPACE, &metadata.name, &json!({})).await {
+    for token in tokens {
+        match client.delete(&Gvr::SECRETS, NAMESPACE, token.metadata().name(), &json!({})).await {
             Err(error) if !error.is_not_found() => return Err(error).context("a join token"),
             _ => {}
         }

@@ -3,6 +3,8 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, anyhow};
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::{Object, json_object};
 use kelson_wire::kube::{Client, Gvr};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -41,6 +43,12 @@ pub(crate) fn image() -> &'static str {
     MANIFESTS.lines().find_map(|line| line.trim().strip_prefix("image: ")).unwrap_or_default()
 }
 
+#[json_object]
+struct AnyObject {
+    kind: Value,
+    metadata: ObjectMeta,
+}
+
 /// Parses a manifest.
 ///
 /// # Errors
@@ -49,8 +57,9 @@ fn parse(manifest: &str) -> Result<Vec<(Gvr, Value)>> {
     let mut objects = Vec::new();
     for document in serde_yaml_ng::Deserializer::from_str(manifest) {
         let object = Value::deserialize(document)?;
-        let kind = KINDS.into_iter().find(|known| object["kind"] == known.kind);
-        objects.push((kind.ok_or_else(|| anyhow!("unexpected kind {}", object["kind"]))?, object));
+        let named = AnyObject::of(&object).kind();
+        let kind = KINDS.into_iter().find(|known| *named == known.kind);
+        objects.push((kind.ok_or_else(|| anyhow!("unexpected kind {named}"))?, object));
     }
     Ok(objects)
 }
@@ -61,7 +70,7 @@ fn parse(manifest: &str) -> Result<Vec<(Gvr, Value)>> {
 /// What the API server refuses.
 pub async fn create(client: &Client) -> Result<()> {
     for (kind, object) in parse(MANIFESTS)? {
-        let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+        let namespace = AnyObject::of(&object).metadata().namespace();
         match client.create::<IgnoredAny>(&kind, namespace, &object).await {
             Err(error) if !error.is_already_exists() => return Err(error).context(kind.kind),
             _ => {}

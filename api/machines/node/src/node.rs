@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::BoxFuture;
 use kelson_common::tasks::Tasks;
 use kelson_wire::kube::Kubeconfig;
 use tokio::net::TcpListener;
@@ -78,47 +79,54 @@ impl RealNode {
     }
 
     /// All that can refuse the node comes before the first change of the machine.
-    pub(crate) async fn join(self, stop: CancellationToken, ready: oneshot::Sender<()>) -> Result<()> {
-        let layout = &self.layout;
-        let certificates = KubeletCertificates::new(layout, &self.machine.name);
-        let enrolled = stop.run_until_cancelled(membership::enrol(layout, &self.bootstrap, &certificates)).await;
-        let Some(Enrolment { mut proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
-        let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
-        let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
-        if settings.features != NodeFeatures::default() {
-            checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
-        }
-        let mut tasks = NodeTasks::default();
-        let mut follower = None;
-        if let Some(membership) = membership {
-            let port = self.settings.balancer_port;
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
-            let listener =
-                listener.with_context(|| format!("cannot listen on port {port}; choose another --balancer-port"))?;
-            follower = Some((Follower::new(membership, layout, &self.bootstrap.server), listener));
-        }
-        layout.create()?;
-        let is_new_folder = held.is_none();
-        let _held = held.map_or_else(|| layout.lock(), Ok)?;
-        if follower.is_some() && Membership::load(layout).is_none() {
-            let Some(claimed) = stop.run_until_cancelled(self.claim_name(is_new_folder)).await else { return Ok(()) };
-            claimed?;
-            // kube-proxy must not begin with a token that ends with the join token.
-            let own = stop.run_until_cancelled(proxy_token::request(&self.bootstrap, Some(&certificates), None));
-            if let Ok(Some(Ok(token))) = tokio::time::timeout(proxy_token::TIMEOUT, own).await {
-                proxy_token = token.text;
+    ///
+    /// Boxed, so that only this crate compiles it.
+    #[inline(never)]
+    pub(crate) fn join(self, stop: CancellationToken, ready: oneshot::Sender<()>) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let layout = &self.layout;
+            let certificates = KubeletCertificates::new(layout, &self.machine.name);
+            let enrolled = stop.run_until_cancelled(membership::enrol(layout, &self.bootstrap, &certificates)).await;
+            let Some(Enrolment { mut proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
+            let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
+            let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
+            if settings.features != NodeFeatures::default() {
+                checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
             }
-        }
-        layout.write_proxy_token(&proxy_token)?;
-        let follower = follower.map(|(follower, listener)| {
-            start_loop(&mut tasks.balancer, "balancer", balancer::serve(listener, follower.servers.subscribe()));
-            follower
-        });
-        let ended = stop.run_until_cancelled(self.serve(follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
-        let stopped = tasks.session.stop().await.map_err(Into::into);
-        let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };
-        let rest = tasks.runtime.stop().await.and(tasks.balancer.stop().await);
-        ended.and(stopped).and(cleaned).and(rest.map_err(Into::into))
+            let mut tasks = NodeTasks::default();
+            let mut follower = None;
+            if let Some(membership) = membership {
+                let port = self.settings.balancer_port;
+                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+                let listener = listener
+                    .with_context(|| format!("cannot listen on port {port}; choose another --balancer-port"))?;
+                follower = Some((Follower::new(membership, layout, &self.bootstrap.server), listener));
+            }
+            layout.create()?;
+            let is_new_folder = held.is_none();
+            let _held = held.map_or_else(|| layout.lock(), Ok)?;
+            if follower.is_some() && Membership::load(layout).is_none() {
+                let Some(claimed) = stop.run_until_cancelled(self.claim_name(is_new_folder)).await else {
+                    return Ok(());
+                };
+                claimed?;
+                // kube-proxy must not begin with a token that ends with the join token.
+                let own = stop.run_until_cancelled(proxy_token::request(&self.bootstrap, Some(&certificates), None));
+                if let Ok(Some(Ok(token))) = tokio::time::timeout(proxy_token::TIMEOUT, own).await {
+                    proxy_token = token.text;
+                }
+            }
+            layout.write_proxy_token(&proxy_token)?;
+            let follower = follower.map(|(follower, listener)| {
+                start_loop(&mut tasks.balancer, "balancer", balancer::serve(listener, follower.servers.subscribe()));
+                follower
+            });
+            let ended = stop.run_until_cancelled(self.serve(follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
+            let stopped = tasks.session.stop().await.map_err(Into::into);
+            let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };
+            let rest = tasks.runtime.stop().await.and(tasks.balancer.stop().await);
+            ended.and(stopped).and(cleaned).and(rest.map_err(Into::into))
+        })
     }
 
     /// After another failure than a refusal the name may be bound, so the folder keeps the password.

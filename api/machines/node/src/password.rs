@@ -10,10 +10,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use kelson_common::file::replace_private;
+use kelson_objects::meta::Status;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::certificates::KubeletCertificates;
@@ -99,10 +99,11 @@ impl Claimant {
         if status.is_success() {
             return Ok(serde_json::from_slice(&body)?);
         }
-        let answer = serde_json::from_slice::<Value>(&body).unwrap_or_default();
+        let answer = serde_json::from_slice::<Status>(&body).unwrap_or_default();
         let message = match status.as_u16() {
             401 => "the token has expired or is wrong; get another one with `kelson node token`".into(),
-            _ => answer["message"].as_str().map_or_else(|| status.to_string(), String::from),
+            _ if answer.message().is_empty() => status.to_string(),
+            _ => answer.message().into(),
         };
         Err(if status.is_client_error() { Refused(message).into() } else { anyhow!(message) })
     }

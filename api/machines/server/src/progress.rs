@@ -2,9 +2,8 @@
 
 use anyhow::Result;
 use kelson_node::discovery::CA_GENERATION;
+use kelson_objects::core::Node;
 use kelson_wire::kube::{Gvr, ListParams};
-use serde::Deserialize;
-use serde_json::Value;
 
 use crate::context::{ServerContext, member_name};
 use crate::keys::{ClusterKeys, RotationKind};
@@ -12,11 +11,6 @@ use crate::protocol::RotationStatus;
 
 /// Selects the nodes that `kelson node join` or `kelson server` runs. Only they report what they have applied.
 const OWN_NODES: &str = "kelson.dev/containers=real";
-
-#[derive(Deserialize)]
-struct NodeMetadata {
-    metadata: Value,
-}
 
 /// The rotation of these keys, with the servers and nodes that have not applied its step.
 pub async fn rotation_status(context: &ServerContext, keys: &ClusterKeys) -> Result<Option<RotationStatus>> {
@@ -28,9 +22,9 @@ pub async fn rotation_status(context: &ServerContext, keys: &ClusterKeys) -> Res
     if rotation.kind == RotationKind::Ca {
         let params = ListParams { label_selector: OWN_NODES.into(), ..ListParams::default() };
         let applied = keys.ca_generation.to_string();
-        for NodeMetadata { metadata } in context.admin().list(&Gvr::NODES, "", &params).await?.items {
-            if metadata["annotations"][CA_GENERATION] != *applied {
-                waits_for.push(format!("node {}", metadata["name"].as_str().unwrap_or_default()));
+        for node in context.admin().list::<Node>(&Gvr::NODES, "", &params).await?.items {
+            if node.metadata().annotations().get(CA_GENERATION) != Some(&applied) {
+                waits_for.push(format!("node {}", node.metadata().name()));
             }
         }
     }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use kelson_wire::kube::{Https, Transport};
+use kelson_objects::meta::Status;
+use kelson_wire::kube::{Body, Https, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::keys::{ClusterSettings, RotationKind};
 
@@ -125,16 +126,26 @@ impl std::error::Error for Refused {}
 
 /// Sends a request, and reads the response. The error of a refusal is [`Refused`].
 pub async fn call<T: DeserializeOwned>(server: &Https, request: Request<Bytes>) -> Result<T> {
-    let exchange = async {
-        let (parts, body) = server.call(request).await?.into_parts();
-        Ok((parts.status, Limited::new(body, MAX_BODY_BYTES).collect().await?.to_bytes()))
-    };
-    let answered = tokio::time::timeout(TIMEOUT, exchange).await.context("the server does not answer")?;
-    let (status, body) = answered.map_err(anyhow::Error::from_boxed)?;
-    if status.is_success() {
-        return serde_json::from_slice(&body).context("the server's response is malformed");
-    }
-    let refusal = serde_json::from_slice::<Value>(&body).unwrap_or_default();
-    let message = refusal["message"].as_str().map_or_else(|| status.to_string(), String::from);
-    Err(Refused { status, message }.into())
+    serde_json::from_slice(&send(server, request).await?).context("the server's response is malformed")
+}
+
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn send(server: &Https, request: Request<Bytes>) -> BoxFuture<'_, Result<Bytes>> {
+    Box::pin(async move {
+        let exchange = async {
+            let (parts, body) = server.call(request).await?.into_parts();
+            let body: Body = Limited::new(body, MAX_BODY_BYTES).boxed_unsync();
+            Ok((parts.status, body.collect().await?.to_bytes()))
+        };
+        let answered = tokio::time::timeout(TIMEOUT, exchange).await.context("the server does not answer")?;
+        let (status, body) = answered.map_err(anyhow::Error::from_boxed)?;
+        if status.is_success() {
+            return Ok(body);
+        }
+
+        let refusal = serde_json::from_slice::<Status>(&body).unwrap_or_default();
+        let message = if refusal.message().is_empty() { status.to_string() } else { refusal.message().into() };
+        Err(Refused { status, message }.into())
+    })
 }

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::BoxFuture;
 use kelson_backup::{BackupError, BackupSource};
 use kelson_bolt::{Db, schema};
 use kelson_node::discovery::JoinToken;
@@ -19,31 +20,47 @@ use crate::recovery::adopt_restored;
 /// # Errors
 /// If a server runs in `dir` or has data there, or there is no intact backup that the token opens.
 pub async fn restore(dir: &DataDir, source: &BackupSource, token: &JoinToken, replace: bool) -> Result<String> {
-    let lock = dir.lock()?;
-    let secret = server_secret(token)?;
-    ensure!(
-        replace || dir.member()?.is_none(),
-        "{} has the data of a cluster: add --replace to delete it, or change --data-dir",
-        dir.path().display()
-    );
-    // The revision of the restored store depends on the time.
-    check_clock(SystemTime::now())?;
-    let (name, db) = fetch_newest(source, secret, dir).await?;
-    // Without a member, a store can only be left from an interrupted restore.
-    dir.forget_cluster()?;
-    // The file may have been the only copy, and a restore that fails needs the token again.
-    crate::data_dir::write(&dir.token(), &format!("{}\n", token.reveal()))?;
-    // With new IDs, servers that were not deleted cannot connect to this one.
-    let config =
-        Config { node_id: random_id()?, cluster_id: random_id()?, ..Config::new("restored", Data::Dir(dir.store())) };
-    // Kubelets and other clients run on, and have seen later revisions. These must not appear again, not even after a
-    // second restore of the same backup. So the revision grows by the time in milliseconds.
-    let bump = u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
-    let import = move || anyhow::Ok(kelson_etcd::backup::restore(&db, DataImport::begin(config)?, bump, |_| {})?);
-    tokio::task::spawn_blocking(import).await?.with_context(|| format!("cannot restore {name}"))?;
-    drop(lock);
-    adopt_restored(dir, token).await?;
-    Ok(name)
+    restore_backup(dir, source, token, replace).await
+}
+
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn restore_backup<'a>(
+    dir: &'a DataDir,
+    source: &'a BackupSource,
+    token: &'a JoinToken,
+    replace: bool,
+) -> BoxFuture<'a, Result<String>> {
+    Box::pin(async move {
+        let lock = dir.lock()?;
+        let secret = server_secret(token)?;
+        ensure!(
+            replace || dir.member()?.is_none(),
+            "{} has the data of a cluster: add --replace to delete it, or change --data-dir",
+            dir.path().display()
+        );
+        // The revision of the restored store depends on the time.
+        check_clock(SystemTime::now())?;
+        let (name, db) = fetch_newest(source, secret, dir).await?;
+        // Without a member, a store can only be left from an interrupted restore.
+        dir.forget_cluster()?;
+        // The file may have been the only copy, and a restore that fails needs the token again.
+        crate::data_dir::write(&dir.token(), &format!("{}\n", token.reveal()))?;
+        // With new IDs, servers that were not deleted cannot connect to this one.
+        let config = Config {
+            node_id: random_id()?,
+            cluster_id: random_id()?,
+            ..Config::new("restored", Data::Dir(dir.store()))
+        };
+        // Kubelets and other clients run on, and have seen later revisions. These must not appear again, not even
+        // after a second restore of the same backup. So the revision grows by the time in milliseconds.
+        let bump = u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
+        let import = move || anyhow::Ok(kelson_etcd::backup::restore(&db, DataImport::begin(config)?, bump, |_| {})?);
+        tokio::task::spawn_blocking(import).await?.with_context(|| format!("cannot restore {name}"))?;
+        drop(lock);
+        adopt_restored(dir, token).await?;
+        Ok(name)
+    })
 }
 
 /// If the location has a backup from the future, the revisions decide between it and the last other one.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail};
+use futures_util::future::BoxFuture;
 use kelson_common::tasks::Tasks;
 use kelson_kube::Gateway;
 use kelson_node::tunnel::TunnelServer;
@@ -122,28 +123,38 @@ pub async fn run(
 }
 
 /// Founds a cluster, or joins one.
-async fn enroll(options: &ServerOptions, stop: &CancellationToken) -> Result<MemberRecord> {
-    options.data_dir.check_unused()?;
-    if let Some(factory) = &options.node {
-        factory()?.check(&options.disabled)?;
-    }
-    match &options.join {
-        None => join::found(options),
-        Some(target) => Sponsor::connect(target).await?.join(options, stop).await,
-    }
+///
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn enroll<'a>(options: &'a ServerOptions, stop: &'a CancellationToken) -> BoxFuture<'a, Result<MemberRecord>> {
+    Box::pin(async move {
+        options.data_dir.check_unused()?;
+        if let Some(factory) = &options.node {
+            factory()?.check(&options.disabled)?;
+        }
+        match &options.join {
+            None => join::found(options),
+            Some(target) => Sponsor::connect(target).await?.join(options, stop).await,
+        }
+    })
 }
 
 /// Takes back a join that has failed or was interrupted. The data stays if the server may have got its vote.
-async fn undo_join(options: &ServerOptions, record: &MemberRecord, ended: Result<()>) -> Result<()> {
-    let withdrawn = async {
-        let target = options.join.as_ref().context("--join is missing")?;
-        Sponsor::connect(target).await?.withdraw(record.id).await
-    };
-    match withdrawn.await {
-        Ok(()) => options.data_dir.forget_cluster()?,
-        Err(error) => tracing::warn!("the join cannot be undone ({error:#}); start the server again to finish it"),
-    }
-    ended
+///
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn undo_join<'a>(options: &'a ServerOptions, record: &'a MemberRecord, ended: Result<()>) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let withdrawn = async {
+            let target = options.join.as_ref().context("--join is missing")?;
+            Sponsor::connect(target).await?.withdraw(record.id).await
+        };
+        match withdrawn.await {
+            Ok(()) => options.data_dir.forget_cluster()?,
+            Err(error) => tracing::warn!("the join cannot be undone ({error:#}); start the server again to finish it"),
+        }
+        ended
+    })
 }
 
 /// Runs the server from the opening of its store to its closing.
@@ -164,14 +175,7 @@ async fn run_member(
     let renewing = credentials::keep_fresh(options.clone(), records.known.subscribe(), renewed);
     start_until_stopped(&mut tasks.keys, "certificates", renewing);
     let serving = async {
-        take_part(&node, options, record).await?;
-        load_keys(&records, options, record).await?;
-        join::check_target(options, &records.known.borrow(), node.members().len())?;
-        start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
-        start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());
-        start_until_stopped(&mut tasks.keys, "quota", quota::run(node.clone()));
-        let context = start_api(options, &node, &records, credentials, &mut tasks).await?;
-        start_clients(&context, &mut tasks.clients)?;
+        let context = start_serving(options, record, &node, &records, credentials, &mut tasks).await?;
         on_ready(&RunningServer { admin: context.admin(), node: node.clone() }, &mut tasks.clients);
         let failure = tokio::select! {
             failure = tasks.clients.failed() => failure,
@@ -192,6 +196,29 @@ async fn run_member(
     let closed = node.shutdown().await.map_err(anyhow::Error::from);
     let stopped = stopped.and(tasks.store.stop().await).map_err(anyhow::Error::from);
     closed.and(ended).and(stopped)
+}
+
+/// Starts all parts that need the store. Boxed, so that only this crate compiles them: the caller is generic.
+#[inline(never)]
+fn start_serving<'a>(
+    options: &'a Arc<ServerOptions>,
+    record: &'a mut MemberRecord,
+    node: &'a Node,
+    records: &'a Records,
+    credentials: watch::Receiver<Arc<Credentials>>,
+    tasks: &'a mut TaskGroups,
+) -> BoxFuture<'a, Result<Arc<ServerContext>>> {
+    Box::pin(async move {
+        take_part(node, options, record).await?;
+        load_keys(records, options, record).await?;
+        join::check_target(options, &records.known.borrow(), node.members().len())?;
+        start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
+        start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());
+        start_until_stopped(&mut tasks.keys, "quota", quota::run(node.clone()));
+        let context = start_api(options, node, records, credentials, tasks).await?;
+        start_clients(&context, &mut tasks.clients)?;
+        Ok(context)
+    })
 }
 
 /// Starts work that runs until it is dropped.

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddrV4};
 
 use anyhow::Result;
 use kelson_common::cidr::{self, Ipv4Net};
-use serde_json::Value;
+use kelson_objects::json_object;
 
 use super::plan::NetworkPlan;
 use crate::programs::NodePrograms;
@@ -26,12 +26,22 @@ const OVERHEAD: u64 = 50;
 /// The table of nftables that accepts VXLAN only from nodes, and sets its source port.
 const TABLE: &str = "kelson_vxlan";
 
+/// A link or a route, as `ip -json` prints it.
+#[json_object]
+struct Listed {
+    ifname: String,
+    ifalias: String,
+    mtu: Option<u64>,
+    dst: String,
+    dev: String,
+}
+
 fn hardware_address(range: &Ipv4Net) -> String {
     let [a, b, c, d] = range.network().octets();
     format!("02:6b:{a:02x}:{b:02x}:{c:02x}:{d:02x}")
 }
 
-async fn listed(programs: &NodePrograms, arguments: &[&str]) -> Result<Vec<Value>> {
+async fn listed(programs: &NodePrograms, arguments: &[&str]) -> Result<Vec<Listed>> {
     let text = programs.run("ip", &[&["-json"], arguments].concat(), "").await?;
     Ok(serde_json::from_str(&text).unwrap_or_default())
 }
@@ -47,7 +57,7 @@ async fn batch(programs: &NodePrograms, program: &str, commands: &str) -> Result
 /// The largest packet of a pod that fits into VXLAN on the link with `address`, in bytes.
 pub async fn pod_mtu(programs: &NodePrograms, address: IpAddr) -> u64 {
     let links = listed(programs, &["address", "show", "to", &address.to_string()]).await.unwrap_or_default();
-    let mtu = links.iter().filter(|link| link["ifname"] != "lo").find_map(|link| link["mtu"].as_u64());
+    let mtu = links.iter().filter(|link| link.ifname() != "lo").find_map(Listed::mtu);
     mtu.unwrap_or(1500).saturating_sub(OVERHEAD)
 }
 
@@ -59,11 +69,11 @@ pub async fn apply(programs: &NodePrograms, plan: &NetworkPlan) -> Result<()> {
     let mut routes = String::new();
     let mut entries = String::new();
     for route in listed(programs, &["route", "show", "protocol", PROTOCOL]).await? {
-        let Some(range) = route["dst"].as_str().and_then(cidr::parse_ipv4) else { continue };
+        let Some(range) = cidr::parse_ipv4(route.dst()) else { continue };
         if !plan.routes.contains_key(&range) && !plan.tunnels.contains_key(&range) {
             routes += &format!("route delete {range} protocol {PROTOCOL}\n");
         }
-        if route["dev"] == LINK && !plan.tunnels.contains_key(&range) {
+        if route.dev() == LINK && !plan.tunnels.contains_key(&range) {
             routes += &format!("neighbour delete {} dev {LINK}\n", range.network());
             entries += &format!("fdb delete {} dev {LINK} self\n", hardware_address(&range));
         }
@@ -110,7 +120,7 @@ async fn add_vxlan(programs: &NodePrograms, plan: &NetworkPlan, endpoint: Socket
     let alias = format!("{gateway},{endpoint},{mtu}");
     let present = listed(programs, &["link", "show", LINK]).await.unwrap_or_default();
     let mut commands = String::new();
-    if present.first().is_none_or(|link| link["ifalias"] != alias) {
+    if present.first().is_none_or(|link| link.ifalias() != alias) {
         commands.extend(present.first().map(|_| format!("link delete {LINK}\n")));
         let hardware = hardware_address(&plan.range);
         commands += &format!("link add {LINK} address {hardware} mtu {mtu} type vxlan id {VNI} local {address} ");

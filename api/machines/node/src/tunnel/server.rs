@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::Empty;
 use hyper::client::conn::http2::{Builder, SendRequest};
@@ -146,23 +147,32 @@ impl TunnelServer {
     /// # Errors
     /// The socket cannot be created.
     pub async fn serve(self, socket: PathBuf, stop: CancellationToken) -> Result<()> {
-        // An earlier process may have left it.
-        let _ = std::fs::remove_file(&socket);
-        let listener = UnixListener::bind(&socket).with_context(|| format!("cannot listen on {}", socket.display()))?;
-        std::fs::set_permissions(&socket, std::fs::Permissions::from_mode(0o600))?;
-        let accepting = async {
-            let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-            while let Ok(place) = places.clone().acquire_owned().await {
-                match listener.accept().await {
-                    Ok((stream, _)) => drop(tokio::spawn(self.clone().proxy(stream, Arc::new(place)))),
-                    Err(_) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
+        self.listen(socket, stop).await
+    }
+
+    /// Boxed, so that only this crate compiles it.
+    #[inline(never)]
+    fn listen(self, socket: PathBuf, stop: CancellationToken) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            // An earlier process may have left it.
+            let _ = std::fs::remove_file(&socket);
+            let listener =
+                UnixListener::bind(&socket).with_context(|| format!("cannot listen on {}", socket.display()))?;
+            std::fs::set_permissions(&socket, std::fs::Permissions::from_mode(0o600))?;
+            let accepting = async {
+                let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+                while let Ok(place) = places.clone().acquire_owned().await {
+                    match listener.accept().await {
+                        Ok((stream, _)) => drop(tokio::spawn(self.clone().proxy(stream, Arc::new(place)))),
+                        Err(_) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
+                    }
                 }
-            }
-        };
-        let watching = self.0.nodes.clone().run(self.0.client.clone());
-        stop.run_until_cancelled(async { tokio::join!(accepting, watching) }).await;
-        self.0.tunnels.lock().clear();
-        Ok(())
+            };
+            let watching = self.0.nodes.clone().run(self.0.client.clone());
+            stop.run_until_cancelled(async { tokio::join!(accepting, watching) }).await;
+            self.0.tunnels.lock().clear();
+            Ok(())
+        })
     }
 
     async fn proxy(self, stream: UnixStream, place: Arc<OwnedSemaphorePermit>) {

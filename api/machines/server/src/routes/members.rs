@@ -5,9 +5,10 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
+use kelson_objects::core::Node;
 use kelson_raft::{Change, Error, Member};
 use kelson_wire::kube::Gvr;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -112,8 +113,8 @@ async fn clean_up(context: &ServerContext, member: &Member) -> anyhow::Result<()
     context.records.set_report(member.id, None).await?;
     let client = context.admin();
     let name = member_name(member);
-    match client.get::<Value>(&Gvr::NODES, "", &name).await {
-        Ok(node) if node["metadata"]["labels"][CONTROL_PLANE].is_string() => {
+    match client.get::<Node>(&Gvr::NODES, "", &name).await {
+        Ok(node) if node.metadata().labels().contains_key(CONTROL_PLANE) => {
             Ok(client.delete(&Gvr::NODES, "", &name, &json!({})).await?)
         }
         Err(error) if !error.is_not_found() => Err(error.into()),

@@ -11,11 +11,11 @@ use kelson_kube::{Enrollment, User};
 use kelson_node::credentials::{JOINING_GROUP, SERVERS_GROUP};
 use kelson_node::objects::NodeView;
 use kelson_node::password::{NameClaim, NameGrant};
+use kelson_objects::core::Secret;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, ObjectMeta};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::json;
 
 use super::refusal::Refusal;
 use crate::context::{CONTROL_PLANE, ServerContext};
@@ -128,9 +128,9 @@ pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &Nam
 
     if verdict == Verdict::Write || stored.as_ref() != Some(&enrollment) {
         let version = secret.as_ref().map(|secret| &secret.resource_version);
-        let mut object = enrollment.to_secret(name);
-        object["metadata"]["resourceVersion"] = json!(version);
-        object["metadata"]["annotations"][HASH] = hash.into();
+        let mut object = Secret::from(enrollment.to_secret(name));
+        object.metadata_mut().set_resource_version(version.map(|version| &**version));
+        object.metadata_mut().annotations_mut().insert(HASH, hash);
         // Of two claims at a time, one fails here.
         match version {
             Some(_) => client.update::<IgnoredAny>(&Gvr::SECRETS, NAMESPACE, &secret_name, "", &object).await?,
@@ -209,6 +209,8 @@ mod tests {
 
     use super::Credential::{Certificate, JoinToken, ServerToken};
     use super::Verdict::{Keep, Refuse, Write};
+    use serde_json::json;
+
     use super::*;
 
     fn meta(object: Value) -> ObjectMeta {

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use kelson_common::tasks::Tasks;
 use kelson_controllers::PrivateKeyPem;
 use kelson_kube::{AuthenticationConfig, Gateway, RequestHeaderConfig};
-use kelson_nodesim::KubeletConfig;
+use kelson_nodesim::{KubeletConfig, Simulator};
 use kelson_wire::store::Store;
 use tokio::net::TcpListener;
 
@@ -96,6 +96,15 @@ pub fn nodesim_config(nodes: u32, listen: SocketAddr, certificates: &Certificate
         }),
         ..kelson_nodesim::Config::default()
     })
+}
+
+/// Runs a simulator as one of `tasks`.
+pub fn start_simulator(tasks: &mut Tasks, name: &'static str, simulator: Simulator) {
+    let token = tasks.token();
+    tasks.start(name, async move {
+        simulator.run(token).await;
+        anyhow::Ok(())
+    });
 }
 
 /// Interval at which so many simulated nodes renew their leases. The controllers must know of a longer one.

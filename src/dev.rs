@@ -154,7 +154,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
     let settings = kelson_scheduler::Config::default();
     let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
-    let scheduling = kelson_scheduler::run(scheduler, settings, metrics, token.clone());
+    let scheduling = kelson_scheduler::run(scheduler, settings, metrics, token);
     clients.start("scheduler", async move {
         scheduling.await;
         Ok::<_, anyhow::Error>(())
@@ -167,10 +167,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     settings.timings.lease = lease;
     let earlier = settings.clone();
     let (simulator, nodes) = Simulator::new(agents, settings).await?;
-    clients.start("nodesim", async move {
-        simulator.run(token).await;
-        Ok::<_, anyhow::Error>(())
-    });
+    components::start_simulator(&mut clients, "nodesim", simulator);
 
     let token = clients.token();
     let user = gateway.transport(User::new("kubernetes-admin", &["system:masters", "system:authenticated"]));

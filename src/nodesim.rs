@@ -53,10 +53,6 @@ pub async fn run(options: NodesimOptions) -> Result<()> {
         simulator = simulator.with_node_connections(connect);
     }
     let mut tasks = Tasks::default();
-    let token = tasks.token();
-    tasks.start("nodesim", async move {
-        simulator.run(token).await;
-        Ok::<_, anyhow::Error>(())
-    });
+    components::start_simulator(&mut tasks, "nodesim", simulator);
     shutdown::until_stopped(stop, tasks).await
 }

@@ -9,9 +9,11 @@ use http::Method;
 use kelson_client::kubeconfig::{self, SearchPath};
 use kelson_client::region::{Clusters, Import};
 use kelson_common::duration::GoDuration;
+use kelson_objects::Object;
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
+use super::documents::{Resource, ResourceList};
 use super::{names, tables};
 use crate::interval;
 use crate::output::{self, OutputFormat};
@@ -159,9 +161,8 @@ impl BackupCommand {
                 (found, format!("the backup {backup} of {name} is deleted"))
             }
             BackupCommand::Backups { name } => {
-                let backups = clusters.call(Method::GET, name, "backups", None).await?["value"].take();
-                let table = tables::backups(backups.as_array().map_or(&[][..], Vec::as_slice));
-                (backups, table.to_string())
+                let backups = ResourceList::from(clusters.call(Method::GET, name, "backups", None).await?);
+                (backups.value().json().clone(), tables::backups(backups.value().as_slice()).to_string())
             }
             BackupCommand::BackupPolicy { name, enabled, interval, retention, max_backups, max_size_mib } => {
                 let change = json!({
@@ -169,7 +170,7 @@ impl BackupCommand {
                     "maxBackups": max_backups, "maxSizeMiB": max_size_mib,
                 });
                 let policy = clusters.backup_policy(name, change).await?;
-                let text = serde_json::to_string_pretty(&policy["properties"])?;
+                let text = serde_json::to_string_pretty(Resource::of(&policy).properties().json())?;
                 (policy, text)
             }
             BackupCommand::Restore { name, point: Point { backup, time } } => {

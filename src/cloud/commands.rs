@@ -7,12 +7,14 @@ use clap::{Args, Subcommand};
 use http::Method;
 use kelson_client::kubeconfig::SearchPath;
 use kelson_client::region::{CONNECTION, Clusters, RegionSession, RegionStart, Tier};
+use kelson_objects::Object;
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
 use super::backup_commands::BackupCommand;
 use super::create::{Create, Creation, tier_parser};
 use super::data_dir::DataDir;
+use super::documents::{Invoice, Resource};
 use super::{names, simulate, tables};
 use crate::output::{self, OutputFormat};
 use crate::progress::during;
@@ -250,7 +252,7 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
             let month = month.unwrap_or_else(|| timestamp::now()[..7].to_owned());
             let path = format!("/providers/Kelson.Billing/invoices/{month}?forecast={forecast}");
             let invoice = client.call(Method::GET, &path, None).await?;
-            return print(&invoice, tables::invoice(&invoice), format);
+            return print(&invoice, tables::invoice(Invoice::of(&invoice)), format);
         }
         Command::Reserve(flags) => {
             let body = json!({
@@ -297,12 +299,12 @@ async fn delete(clusters: &Clusters<'_>, flags: Delete, format: OutputFormat) ->
     let mut found = if flags.all { clusters.list().await? } else { Vec::new() };
     for name in &flags.names {
         let cluster = if flags.ignore_not_found { clusters.find(name).await? } else { Some(clusters.get(name).await?) };
-        if let Some(cluster) = cluster.filter(|cluster| found.iter().all(|other| other["id"] != cluster["id"])) {
-            found.push(cluster);
-        }
+        let is_new = |cluster: &Value| found.iter().all(|other| Resource::of(other).id() != Resource::of(cluster).id());
+        let new = cluster.filter(is_new);
+        found.extend(new);
     }
     let search = SearchPath::new(flags.kubeconfig.as_deref());
-    for name in found.iter().filter_map(|cluster| cluster["name"].as_str()) {
+    for name in Resource::of_slice(&found).iter().map(Resource::name) {
         for (file, removed) in during("delete", clusters.delete(name, &search)).await? {
             if removed.names != [name] {
                 eprintln!("removed from {}: the contexts {}", file.display(), removed.names.join(", "));
@@ -317,7 +319,7 @@ async fn delete(clusters: &Clusters<'_>, flags: Delete, format: OutputFormat) ->
 
 fn print_deleted(clusters: &[Value], format: OutputFormat) -> Result<()> {
     let lines: Vec<String> =
-        clusters.iter().map(|cluster| format!("{} is deleted", cluster["name"].as_str().unwrap_or_default())).collect();
+        clusters.iter().map(|cluster| format!("{} is deleted", Resource::of(cluster).name())).collect();
     print(&clusters.into(), if lines.is_empty() { "no cluster to delete".into() } else { lines.join("\n") }, format)
 }
 

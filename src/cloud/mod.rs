@@ -5,6 +5,7 @@ mod commands;
 mod control_plane;
 mod create;
 mod data_dir;
+mod documents;
 mod environment;
 mod input;
 mod machine;

@@ -70,11 +70,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     // Before the simulator lists the pods, so that those of an earlier process are taken over.
     vms.apply(specs, &handle).await?;
     let mut tasks = Tasks::default();
-    let token = tasks.token();
-    tasks.start("nodes", async move {
-        simulator.run(token).await;
-        Ok::<_, anyhow::Error>(())
-    });
+    components::start_simulator(&mut tasks, "nodes", simulator);
     let nodes = handle.clone();
     let path = folder.join(logs::CONTAINER_LOG);
     let token = tasks.token();

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use comfy_table::{Table, presets};
+use comfy_table::Table;
 use kelson_client::region::{Clusters, planned_pods};
+use kelson_objects::Map;
 use serde_json::{Value, json};
 
+use super::documents::{Change, SimulatedPool, Simulation};
 use super::names;
 use crate::output::{self, OutputFormat};
 
@@ -41,38 +43,41 @@ pub async fn run(clusters: &Clusters<'_>, options: &Simulate, format: OutputForm
     for file in &options.filename {
         pods.extend(planned_pods(file)?);
     }
-    let mut pools = json!({});
+
+    let mut pools = Map::<SimulatedPool>::from(json!({}));
     for (pool, count) in &options.node_count {
-        pools[pool]["count"] = count.parse::<u32>().with_context(|| format!("--node-count {pool}={count}"))?.into();
+        let count: u32 = count.parse().with_context(|| format!("--node-count {pool}={count}"))?;
+        pools.entry_mut(pool).set_count(count);
     }
     for (pool, size) in &options.node_vm_size {
-        pools[pool]["vmSize"] = size.as_str().into();
+        pools.entry_mut(pool).set_vm_size(size);
     }
+
     let change = json!({"pods": pods, "pools": pools});
     let outcome = clusters.act(&options.name, "simulate", Some(&change)).await?;
     if format == OutputFormat::Json {
         return output::print_json(&outcome);
     }
+
+    let outcome = Simulation::from(outcome);
     println!("{}", table(&outcome));
-    if let Some(count @ 1..) = outcome["podsWithoutNode"].as_u64() {
+    if let count @ 1.. = outcome.pods_without_node() {
         println!("pods without a node: {count}");
     }
     Ok(())
 }
 
-fn table(outcome: &Value) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(["POOL", "VM SIZE", "NODES", "USD A MONTH"]);
-    let change = |value: &Value| {
+fn table(outcome: &Simulation) -> Table {
+    let mut table = output::table(["POOL", "VM SIZE", "NODES", "USD A MONTH"]);
+    let change = |value: &Change| {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let now = text(&value["now"]);
-        let then = text(&value["then"]);
+        let now = text(value.now());
+        let then = text(value.then());
         if now == then { now } else { format!("{now} -> {then}") }
     };
-    for pool in outcome["pools"].as_array().into_iter().flatten() {
-        let text = |key: &str| pool[key].as_str().unwrap_or_default().to_owned();
-        table.add_row([text("name"), text("vmSize"), change(&pool["nodes"]), change(&pool["monthlyCost"])]);
+    for pool in outcome.pools() {
+        table.add_row([pool.name(), pool.vm_size(), &change(pool.nodes()), &change(pool.monthly_cost())]);
     }
-    table.add_row(["total".into(), String::new(), String::new(), change(&outcome["monthlyCost"])]);
+    table.add_row(["total", "", "", &change(outcome.monthly_cost())]);
     table
 }

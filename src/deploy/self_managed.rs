@@ -13,7 +13,7 @@ use kelson_nodesim::{DEFAULT_SIZE, NodeClass, Simulator};
 use kelson_wire::kube::Client;
 use serde_json::Value;
 
-use crate::{output, shutdown};
+use crate::{components, output, shutdown};
 
 /// Runs the cluster until a signal.
 pub async fn run(model: &Description, config: &Value, folder: &Path) -> Result<()> {
@@ -64,10 +64,6 @@ async fn start_agents(model: &Description, client: Client) -> Result<Tasks> {
         }
     }
     let mut tasks = Tasks::default();
-    let token = tasks.token();
-    tasks.start("nodes", async move {
-        simulator.run(token).await;
-        anyhow::Ok(())
-    });
+    components::start_simulator(&mut tasks, "nodes", simulator);
     Ok(tasks)
 }

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use comfy_table::{Table, presets};
+use comfy_table::Table;
 use kelson_managed::kql::{self, Answer, Limits, Options, TimeRange};
 use kelson_managed::logs::collector::{self, Content, Demand, Sources};
 use kelson_managed::logs::ingest::Cluster;
 use kelson_managed::logs::{CLUSTER_FILE, LogStore, Retention, analytics};
+use kelson_objects::json_object;
 use kelson_wire::kube::Client;
-use serde_json::Value as Json;
 use tokio_util::sync::CancellationToken;
 
 use crate::folder;
-use crate::output::OutputFormat;
+use crate::output::{self, OutputFormat};
 
 /// `kelson logs`.
 #[derive(Args)]
@@ -171,9 +171,7 @@ fn filtered(options: &Logs) -> String {
 }
 
 fn table(answer: &Answer) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
-    table.set_header(answer.columns.iter().map(|column| &column.name));
+    let mut table = output::table(answer.columns.iter().map(|column| &column.name));
     for row in &answer.rows {
         table.add_row(row.iter().map(|value| value.to_text()));
     }
@@ -219,8 +217,13 @@ fn cluster_name(id: &str) -> &str {
     id.rsplit('/').next().unwrap_or_default()
 }
 
+#[json_object]
+struct ClusterFile {
+    id: Option<String>,
+}
+
 /// The id of the cluster that a log store belongs to; `None` if the folder is none.
 fn cluster_id(folder: &Path) -> Option<String> {
-    let cluster: Json = serde_json::from_slice(&std::fs::read(folder.join(CLUSTER_FILE)).ok()?).ok()?;
-    cluster["id"].as_str().map(str::to_owned)
+    let cluster: ClusterFile = serde_json::from_slice(&std::fs::read(folder.join(CLUSTER_FILE)).ok()?).ok()?;
+    cluster.id().map(str::to_owned)
 }

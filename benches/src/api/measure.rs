@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt;
+use kelson_objects::core::PodList;
 use kelson_wire::kube::Transport;
 use serde_json::json;
 
@@ -155,8 +156,8 @@ fn pod(number: u64) -> serde_json::Value {
 
 /// Changes pods while all of them are watched, and waits until each watch has delivered each change.
 async fn watch(programs: &Programs, writer: &dyn Transport, sizes: Sizes, encoding: Encoding) -> Result<Figures> {
-    let list = load::json(writer, "/api/v1/pods?limit=1").await?;
-    let version = list["metadata"]["resourceVersion"].as_str().unwrap_or("0");
+    let list = PodList::from(load::json(writer, "/api/v1/pods?limit=1").await?);
+    let version = Some(list.metadata().resource_version()).filter(|version| !version.is_empty()).unwrap_or("0");
     let path = format!("/api/v1/pods?watch=true&resourceVersion={version}&timeoutSeconds=3600");
     let seen = Arc::new(AtomicU64::new(0));
     let mut watches = Vec::with_capacity(sizes.watchers);

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 pub use self::control_plane::IssueCredentials;
@@ -51,7 +52,7 @@ pub struct ApiBench {
 
 /// How to print the result.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Format {
+pub(crate) enum Format {
     Table,
     Json,
 }
@@ -61,39 +62,53 @@ enum Format {
 /// # Errors
 /// If a server cannot be started or misbehaves; nothing is printed then.
 pub async fn run(options: ApiBench, credentials: IssueCredentials, stop: CancellationToken) -> Result<()> {
-    let own = std::env::current_exe().context("this program's path")?;
-    let store = options.etcd.clone().unwrap_or_else(|| own.clone());
-    let ours = Side::new("kelson", options.server.as_deref().unwrap_or(&own), &store).context("--server")?;
-    let peer = options.peer.as_deref().map(|program| Side::new("kube-apiserver", program, &store).context("--peer"));
-    let sides: Vec<Side> = [Some(ours), peer.transpose()?].into_iter().flatten().collect();
-    let sizes = Sizes {
-        pods: options.pods,
-        watchers: options.watchers as usize,
-        time: Duration::from_secs(options.seconds.into()),
-    };
-    let mut found: Vec<Vec<Vec<Figures>>> = vec![vec![Vec::new(); sides.len()]; WORKLOADS.len()];
-    for turn in 1..=options.alternations {
-        for (at, side) in sides.iter().enumerate() {
-            eprintln!("{} {turn}/{}", side.name, options.alternations);
-            let programs = Programs::start(side, credentials).await.with_context(|| side.name.to_owned())?;
-            let measured = tokio::select! {
-                measured = measure::all(&programs, sizes) => measured.with_context(|| side.name.to_owned())?,
-                () = stop.cancelled() => anyhow::bail!("interrupted"),
-            };
-            for (runs, figures) in found.iter_mut().zip(measured) {
-                runs[at].push(figures);
+    compare(options, credentials, stop).await
+}
+
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn compare(
+    options: ApiBench,
+    credentials: IssueCredentials,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let own = std::env::current_exe().context("this program's path")?;
+        let store = options.etcd.clone().unwrap_or_else(|| own.clone());
+        let ours = Side::new("kelson", options.server.as_deref().unwrap_or(&own), &store).context("--server")?;
+        let peer =
+            options.peer.as_deref().map(|program| Side::new("kube-apiserver", program, &store).context("--peer"));
+        let sides: Vec<Side> = [Some(ours), peer.transpose()?].into_iter().flatten().collect();
+        let sizes = Sizes {
+            pods: options.pods,
+            watchers: options.watchers as usize,
+            time: Duration::from_secs(options.seconds.into()),
+        };
+        let mut found: Vec<Vec<Vec<Figures>>> = vec![vec![Vec::new(); sides.len()]; WORKLOADS.len()];
+        for turn in 1..=options.alternations {
+            for (at, side) in sides.iter().enumerate() {
+                eprintln!("{} {turn}/{}", side.name, options.alternations);
+                let programs = Programs::start(side, credentials).await.with_context(|| side.name.to_owned())?;
+                let measured = tokio::select! {
+                    measured = measure::all(&programs, sizes) => measured.with_context(|| side.name.to_owned())?,
+                    () = stop.cancelled() => anyhow::bail!("interrupted"),
+                };
+                for (runs, figures) in found.iter_mut().zip(measured) {
+                    runs[at].push(figures);
+                }
+                programs.end().await.with_context(|| side.name.to_owned())?;
             }
-            programs.end().await.with_context(|| side.name.to_owned())?;
         }
-    }
-    let comparisons = WORKLOADS.into_iter().zip(found).map(|((name, about), sides)| Comparison { name, about, sides });
-    let report = Report {
-        sides: sides.iter().map(|side| (side.name.to_owned(), side.version.clone())).collect(),
-        comparisons: comparisons.collect(),
-    };
-    match options.output {
-        Format::Json => println!("{}", serde_json::to_string_pretty(&report.json())?),
-        Format::Table => println!("{}", report.table()),
-    }
-    Ok(())
+        let comparisons =
+            WORKLOADS.into_iter().zip(found).map(|((name, about), sides)| Comparison { name, about, sides });
+        let report = Report {
+            sides: sides.iter().map(|side| (side.name.to_owned(), side.version.clone())).collect(),
+            comparisons: comparisons.collect(),
+        };
+        match options.output {
+            Format::Json => println!("{}", serde_json::to_string_pretty(&report.json())?),
+            Format::Table => println!("{}", report.table()),
+        }
+        Ok(())
+    })
 }

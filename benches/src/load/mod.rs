@@ -20,7 +20,8 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, ValueEnum, value_parser};
+use clap::{Args, value_parser};
+use futures_util::future::LocalBoxFuture;
 use kelson_wire::kube::Kubeconfig;
 use tokio_util::sync::CancellationToken;
 
@@ -32,7 +33,7 @@ use self::objects::Manifests;
 use self::phases::LoadTest;
 use self::report::{LoadReport, SideResult};
 use self::shape::LoadShape;
-use crate::api::IssueCredentials;
+use crate::api::{Format, IssueCredentials};
 
 /// Requests per second that Kubernetes' controllers and scheduler may make for each pod per second, so that their
 /// limits do not set the pace.
@@ -87,12 +88,6 @@ pub struct LoadBench {
     /// How to print the result.
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     output: Format,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Format {
-    Table,
-    Json,
 }
 
 impl LoadBench {
@@ -178,24 +173,37 @@ impl LoadBench {
 /// If a program ends, a request fails, or the pods do not reach their state in time; no result is printed then. An
 /// objective that is missed is a result.
 pub async fn run(options: LoadBench, credentials: IssueCredentials, stop: CancellationToken) -> Result<()> {
-    // A wrong path is reported before the run.
-    if let Some(file) = &options.plot {
-        let opened = std::fs::OpenOptions::new().create(true).append(true).open(file);
-        opened.with_context(|| format!("--plot {}", file.display()))?;
-    }
-    let (nodes, sides) = match &options.kubeconfig {
-        Some(file) => {
-            let (nodes, result) = options.on_running_cluster(&Kubeconfig::load(file)?, &stop).await?;
-            (nodes, vec![result])
+    load_and_report(options, credentials, stop).await
+}
+
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn load_and_report(
+    options: LoadBench,
+    credentials: IssueCredentials,
+    stop: CancellationToken,
+) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        // A wrong path is reported before the run.
+        if let Some(file) = &options.plot {
+            let opened = std::fs::OpenOptions::new().create(true).append(true).open(file);
+            opened.with_context(|| format!("--plot {}", file.display()))?;
         }
-        None => (options.nodes, options.on_new_clusters(credentials, &stop).await?),
-    };
-    let report = LoadReport { nodes, pods: options.shape(nodes).pods(), pods_per_second: options.rate, sides };
-    match options.output {
-        Format::Json => println!("{}", serde_json::to_string_pretty(&report)?),
-        Format::Table => println!("{}", report.table()),
-    }
-    let write =
-        |file: &PathBuf| std::fs::write(file, plot::svg(&report)).with_context(|| format!("--plot {}", file.display()));
-    options.plot.as_ref().map_or(Ok(()), write)
+        let (nodes, sides) = match &options.kubeconfig {
+            Some(file) => {
+                let (nodes, result) = options.on_running_cluster(&Kubeconfig::load(file)?, &stop).await?;
+                (nodes, vec![result])
+            }
+            None => (options.nodes, options.on_new_clusters(credentials, &stop).await?),
+        };
+        let report = LoadReport { nodes, pods: options.shape(nodes).pods(), pods_per_second: options.rate, sides };
+        match options.output {
+            Format::Json => println!("{}", serde_json::to_string_pretty(&report)?),
+            Format::Table => println!("{}", report.table()),
+        }
+        let write = |file: &PathBuf| {
+            std::fs::write(file, plot::svg(&report)).with_context(|| format!("--plot {}", file.display()))
+        };
+        options.plot.as_ref().map_or(Ok(()), write)
+    })
 }

@@ -1,16 +1,16 @@
 //! The objects of a workload, and the patch that scales or updates it.
 
+use kelson_objects::Object;
+use kelson_objects::apps::{Deployment, DeploymentSpec};
+use kelson_objects::core::{Container, PodSpec, ServiceSpec};
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
 use super::shape::{Workload, WorkloadKind};
+use crate::pod::{UPDATED_LABEL, WORKLOAD_LABEL};
 
 /// Label of all namespaces and pods of a run. Its value is the run's name.
 pub const RUN_LABEL: &str = "kelson.dev/load";
-/// Label of a pod with the name of its workload.
-pub const WORKLOAD_LABEL: &str = "workload";
-/// Label of the pods that have the template of the update.
-pub const UPDATED_LABEL: &str = "updated";
 
 const STATEFUL_SETS: Gvr = Gvr { resource: "statefulsets", kind: "StatefulSet", ..Gvr::DEPLOYMENTS };
 
@@ -63,52 +63,55 @@ impl Manifests {
             "ConfigMap" => json!({"immutable": true, "data": {"settings.yaml": "workers: 4\nlevel: info\n"}}),
             "Secret" => json!({"immutable": true, "stringData": {"password": workload.name}}),
             "Service" => {
-                let mut spec = json!({"selector": {WORKLOAD_LABEL: workload.name}, "ports": [{"port": 80}]});
+                let mut spec =
+                    ServiceSpec::from(json!({"selector": {WORKLOAD_LABEL: workload.name}, "ports": [{"port": 80}]}));
                 if workload.kind == WorkloadKind::StatefulSet {
-                    spec["clusterIP"] = "None".into();
+                    spec.set_cluster_ip("None");
                 }
                 json!({"spec": spec})
             }
             _ => json!({"spec": self.controller(workload)}),
         };
-        object["apiVersion"] = resource.api_version().into();
-        object["kind"] = resource.kind.into();
-        object["metadata"] = json!({"name": workload.name, "labels": {RUN_LABEL: self.run}});
+
+        // All kinds have these fields.
+        let header = Deployment::of_mut(&mut object);
+        header.set_api_version(resource.api_version());
+        header.set_kind(resource.kind);
+        *header.metadata_mut() = json!({"name": workload.name, "labels": {RUN_LABEL: self.run}}).into();
         object
     }
 
     fn controller(&self, workload: &Workload) -> Value {
         let Workload { name, created, .. } = workload;
         let selector = json!({"matchLabels": {WORKLOAD_LABEL: name}});
-        let mut pod = json!({
-            "terminationGracePeriodSeconds": 1,
-            "containers": [{"name": "main", "image": self.image, "resources": {"requests": {"cpu": "1m", "memory": "4M"}}}],
-        });
+        let mut container =
+            json!({"name": "main", "image": self.image, "resources": {"requests": {"cpu": "1m", "memory": "4M"}}});
+        let mut pod = PodSpec::from(json!({"terminationGracePeriodSeconds": 1}));
         let mut spec = match workload.kind {
             WorkloadKind::Deployment => {
-                pod["volumes"] = json!([
-                    {"name": "settings", "configMap": {"name": name}},
-                    {"name": "password", "secret": {"secretName": name}},
-                ]);
-                pod["containers"][0]["volumeMounts"] = json!([
-                    {"name": "settings", "mountPath": "/etc/settings"},
-                    {"name": "password", "mountPath": "/etc/password"},
-                ]);
+                pod.volumes_mut().push(json!({"name": "settings", "configMap": {"name": name}}));
+                pod.volumes_mut().push(json!({"name": "password", "secret": {"secretName": name}}));
+                let mounts = Container::of_mut(&mut container).volume_mounts_mut();
+                mounts.push(json!({"name": "settings", "mountPath": "/etc/settings"}));
+                mounts.push(json!({"name": "password", "mountPath": "/etc/password"}));
                 json!({"replicas": created, "selector": selector})
             }
             WorkloadKind::StatefulSet => {
                 json!({"replicas": created, "selector": selector, "serviceName": name, "podManagementPolicy": "Parallel"})
             }
             WorkloadKind::Job => {
-                pod["restartPolicy"] = "Never".into();
+                pod.set_restart_policy("Never");
                 json!({"parallelism": created})
             }
             WorkloadKind::DaemonSet => {
-                pod["tolerations"] = json!([{"operator": "Exists"}]);
+                pod.tolerations_mut().push(json!({"operator": "Exists"}));
                 json!({"selector": selector, "updateStrategy": {"rollingUpdate": {"maxUnavailable": "10%"}}})
             }
         };
-        spec["template"] = json!({"metadata": {"labels": {RUN_LABEL: self.run, WORKLOAD_LABEL: name}}, "spec": pod});
+
+        pod.containers_mut().push(container);
+        let template = json!({"metadata": {"labels": {RUN_LABEL: self.run, WORKLOAD_LABEL: name}}, "spec": pod});
+        *DeploymentSpec::of_mut(&mut spec).template_mut() = template.into();
         spec
     }
 }

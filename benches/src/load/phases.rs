@@ -79,7 +79,9 @@ impl LoadTest {
         let mut watch = JoinSet::new();
         let observer = pods.clone();
         watch.spawn(reflector.run(Cache::new(), move |deltas| {
-            let (mut observer, now, wall) = (observer.lock(), Instant::now(), SystemTime::now());
+            let mut observer = observer.lock();
+            let now = Instant::now();
+            let wall = SystemTime::now();
             deltas.iter().for_each(|delta| observer.observe(delta, now, wall));
         }));
         let nodes = Arc::new(Mutex::new(NodeObserver::default()));

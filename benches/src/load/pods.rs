@@ -5,36 +5,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Result;
 use hdrhistogram::Histogram;
-use kelson_wire::kube::{Delta, Keyed, ObjectMeta, timestamp};
+use kelson_wire::kube::{Delta, timestamp};
 use rustc_hash::FxHashMap;
-use serde::Deserialize;
 
-use super::objects::{UPDATED_LABEL, WORKLOAD_LABEL};
-use crate::schedule;
+use crate::{PodView, schedule};
 
-#[derive(Deserialize)]
-pub struct Pod {
-    metadata: ObjectMeta,
-    #[serde(default)]
-    status: PodStatus,
-}
-
-#[derive(Default, Deserialize)]
-struct PodStatus {
-    #[serde(default)]
-    phase: String,
-}
-
-impl Keyed for Pod {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
-
-impl Pod {
-    fn is_running(&self) -> bool {
-        self.status.phase == "Running" && self.metadata.deletion_timestamp.is_none()
-    }
+fn is_running(pod: &PodView) -> bool {
+    pod.is_running && pod.metadata.deletion_timestamp.is_none()
 }
 
 /// Numbers of a workload's pods.
@@ -51,7 +28,7 @@ pub struct PodObserver {
     /// Time at which each pod that does not run yet was first seen, by UID.
     starting: FxHashMap<Arc<str>, Instant>,
     /// The state in which each pod is counted, by key. The event of a deletion has a later one.
-    counted: FxHashMap<String, Arc<Pod>>,
+    counted: FxHashMap<String, Arc<PodView>>,
     pub running: i64,
     /// Number of events.
     pub changes: u64,
@@ -77,15 +54,15 @@ impl PodObserver {
     }
 
     /// Takes a change that arrived at `now`, which is `wall` on the calendar.
-    pub fn observe(&mut self, delta: &Delta<Pod>, now: Instant, wall: SystemTime) {
+    pub fn observe(&mut self, delta: &Delta<PodView>, now: Instant, wall: SystemTime) {
         self.changes += 1;
-        let uid = |pod: &Option<Arc<Pod>>| pod.as_ref().map(|pod| pod.metadata.uid.clone());
+        let uid = |pod: &Option<Arc<PodView>>| pod.as_ref().map(|pod| pod.metadata.uid.clone());
         if uid(&delta.old) != uid(&delta.new) {
             uid(&delta.old).and_then(|uid| self.starting.remove(&uid));
             self.starting.extend(uid(&delta.new).map(|uid| (uid, now)));
         }
         if let Some(pod) = &delta.new
-            && pod.is_running()
+            && is_running(pod)
             && let Some(seen) = self.starting.remove(&pod.metadata.uid)
         {
             // Both times are lower bounds: a watch that lags sees the creation late, and the stamp has whole seconds.
@@ -106,14 +83,13 @@ impl PodObserver {
         }
     }
 
-    fn count(&mut self, pod: &Pod, step: i64) {
-        let labels = &pod.metadata.labels;
-        let Some(workload) = labels.get(WORKLOAD_LABEL) else { return };
+    fn count(&mut self, pod: &PodView, step: i64) {
+        let Some(workload) = &pod.workload else { return };
         let counts = self.workloads.entry(workload.to_string()).or_default();
-        let running = step * i64::from(pod.is_running());
+        let running = step * i64::from(is_running(pod));
         counts.existing += step;
         counts.running += running;
-        counts.updated += step * i64::from(labels.contains_key(UPDATED_LABEL));
+        counts.updated += step * i64::from(pod.is_updated);
         self.running += running;
     }
 }
@@ -123,10 +99,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::pod::WORKLOAD_LABEL;
 
     const CREATED: &str = "2026-01-01T00:00:00Z";
 
-    fn pod(uid: &str, phase: &str) -> Option<Arc<Pod>> {
+    fn pod(uid: &str, phase: &str) -> Option<Arc<PodView>> {
         let metadata =
             json!({"name": "a", "uid": uid, "creationTimestamp": CREATED, "labels": {WORKLOAD_LABEL: "web"}});
         Some(Arc::new(serde_json::from_value(json!({"metadata": metadata, "status": {"phase": phase}})).unwrap()))
@@ -134,7 +111,9 @@ mod tests {
 
     #[test]
     fn a_deletion_takes_back_what_was_counted_whatever_its_last_state() {
-        let (mut observer, now, wall) = (PodObserver::new().unwrap(), Instant::now(), SystemTime::now());
+        let mut observer = PodObserver::new().unwrap();
+        let now = Instant::now();
+        let wall = SystemTime::now();
         observer.observe(&Delta { old: None, new: pod("1", "Running") }, now, wall);
         assert_eq!(observer.counts("web"), PodCounts { existing: 1, running: 1, updated: 0 });
         observer.observe(&Delta { old: pod("1", "Succeeded"), new: None }, now, wall);

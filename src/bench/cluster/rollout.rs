@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
+use kelson_benches::PodView;
 use kelson_benches::process::{Usage, usage};
-use kelson_wire::kube::{Cache, Client, Gvr, Https, Keyed, Kubeconfig, ListMeta, ListParams, ObjectMeta, Reflector};
+use kelson_wire::kube::{Cache, Client, Gvr, Https, Kubeconfig, ListMeta, ListParams, Reflector};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
@@ -35,53 +36,6 @@ const LISTS: u32 = 3;
 /// Objects in each response that kubectl asks for.
 const KUBECTL_PAGE: usize = 500;
 
-/// What the benchmark keeps of a pod: a million must fit beside the server.
-#[derive(Deserialize)]
-#[serde(from = "RawPod")]
-struct Pod {
-    metadata: ObjectMeta,
-    is_bound: bool,
-    is_running: bool,
-}
-
-#[derive(Deserialize)]
-struct RawPod {
-    metadata: ObjectMeta,
-    #[serde(default)]
-    spec: PodSpec,
-    #[serde(default)]
-    status: PodStatus,
-}
-
-impl From<RawPod> for Pod {
-    fn from(raw: RawPod) -> Pod {
-        let ObjectMeta { name, namespace, uid, resource_version, .. } = raw.metadata;
-        Pod {
-            metadata: ObjectMeta { name, namespace, uid, resource_version, ..ObjectMeta::default() },
-            is_bound: raw.spec.node_name.is_some(),
-            is_running: &*raw.status.phase == "Running",
-        }
-    }
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct PodSpec {
-    node_name: Option<Box<str>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PodStatus {
-    phase: Box<str>,
-}
-
-impl Keyed for Pod {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
-
 /// When a watcher saw each stage of each pod.
 struct Stages {
     created: HashMap<Arc<str>, Instant>,
@@ -92,10 +46,10 @@ struct Stages {
 }
 
 impl Stages {
-    fn see(&mut self, old: Option<&Pod>, new: &Pod, now: Instant) {
+    fn see(&mut self, old: Option<&PodView>, new: &PodView, now: Instant) {
         let created = *self.created.entry(new.metadata.uid.clone()).or_insert(now);
         let micros = u64::try_from((now - created).as_micros()).unwrap_or(LONGEST).clamp(1, LONGEST);
-        if new.is_bound && old.is_none_or(|old| !old.is_bound) {
+        if new.is_bound() && old.is_none_or(|old| !old.is_bound()) {
             self.bound.saturating_record(micros);
         }
         if new.is_running && old.is_none_or(|old| !old.is_running) {
@@ -214,7 +168,7 @@ struct Rollout {
 }
 
 async fn roll_out(server: &Server, pods: u32, bar: &ProgressBar) -> Result<Rollout> {
-    let cache = Cache::<Pod>::new();
+    let cache = Cache::<PodView>::new();
     let stages = Arc::new(Mutex::new(Stages {
         created: HashMap::new(),
         bound: Histogram::new_with_bounds(1, LONGEST, 3)?,

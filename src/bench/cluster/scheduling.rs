@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
+use kelson_benches::PodView;
 use kelson_benches::process::{peak_memory, usage};
 use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_kube::{Gateway, User};
 use kelson_raft::{Data, Node};
 use kelson_scheduler::{Attempt, Config, Metrics};
-use kelson_wire::kube::{ApiError, Cache, Client, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
-use serde::Deserialize;
+use kelson_wire::kube::{ApiError, Cache, Client, Delta, Gvr, ListParams, Reflector};
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -43,25 +43,6 @@ const LONGEST: u64 = 600_000_000;
 const NODE_MILLIS: usize = 4_000;
 const NODE_PODS: usize = 110;
 const POD_MILLIS: usize = 100;
-
-#[derive(Deserialize)]
-struct Pod {
-    metadata: ObjectMeta,
-    #[serde(default)]
-    spec: Spec,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Spec {
-    node_name: String,
-}
-
-impl Keyed for Pod {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
 
 /// Runs the workload.
 pub async fn run(options: &ClusterBench) -> Result<Scheduling> {
@@ -184,11 +165,11 @@ async fn create_pod(client: Client, name: String) -> Result<(), ApiError> {
 
 /// Every pod is bound, and no node has more than it can hold.
 async fn audit(client: &Client, pods: usize) -> Result<()> {
-    let listed = client.list::<Pod>(&Gvr::PODS, "", &ListParams::default()).await?;
+    let listed = client.list::<PodView>(&Gvr::PODS, "", &ListParams::default()).await?;
     let mut held: HashMap<&str, usize> = HashMap::new();
     for pod in &listed.items {
-        ensure!(!pod.spec.node_name.is_empty(), "{} was said to be bound, and is not", pod.metadata.name);
-        *held.entry(pod.spec.node_name.as_str()).or_default() += 1;
+        ensure!(pod.is_bound(), "{} was said to be bound, and is not", pod.metadata.name);
+        *held.entry(&pod.node_name).or_default() += 1;
     }
     ensure!(listed.items.len() == pods, "{} pods instead of {pods}", listed.items.len());
     let most = held.values().max().copied().unwrap_or(0);
@@ -199,12 +180,12 @@ async fn audit(client: &Client, pods: usize) -> Result<()> {
 /// Latencies of pods that come while nothing else is to be done.
 async fn singles(watcher: &Client, client: &Client, count: u32) -> Result<Percentiles> {
     let (bound, mut seen) = mpsc::unbounded_channel();
-    let cache = Cache::<Pod>::new();
+    let cache = Cache::<PodView>::new();
     let watching = tokio::spawn(Reflector::all(watcher.clone(), Gvr::PODS).run(cache.clone(), {
-        move |deltas: Vec<Delta<Pod>>| {
+        move |deltas: Vec<Delta<PodView>>| {
             let now = Instant::now();
             for pod in deltas.into_iter().filter_map(|delta| delta.new) {
-                if !pod.spec.node_name.is_empty() {
+                if pod.is_bound() {
                     // The receiver goes when the last one was seen.
                     let _ = bound.send((pod.metadata.name.clone(), now));
                 }

@@ -1,0 +1,78 @@
+//! What the benchmarks keep of a pod: a million must fit beside the server.
+
+use kelson_wire::kube::{Keyed, ObjectMeta};
+use serde::Deserialize;
+
+/// Label of a pod with the name of its workload.
+pub(crate) const WORKLOAD_LABEL: &str = "workload";
+/// Label of the pods that have the template of the update.
+pub(crate) const UPDATED_LABEL: &str = "updated";
+
+#[derive(Deserialize)]
+#[serde(from = "Fields")]
+#[non_exhaustive]
+pub struct PodView {
+    /// Only the names, the UID, the version and the times.
+    pub metadata: ObjectMeta,
+    /// Empty until the pod is bound.
+    pub node_name: Box<str>,
+    pub is_running: bool,
+    pub(crate) workload: Option<Box<str>>,
+    pub(crate) is_updated: bool,
+}
+
+#[derive(Deserialize)]
+struct Fields {
+    metadata: ObjectMeta,
+    #[serde(default)]
+    spec: Spec,
+    #[serde(default)]
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    node_name: Box<str>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    phase: Box<str>,
+}
+
+impl From<Fields> for PodView {
+    fn from(Fields { metadata, spec, status }: Fields) -> PodView {
+        let ObjectMeta {
+            name, namespace, uid, resource_version, creation_timestamp, deletion_timestamp, labels, ..
+        } = metadata;
+        PodView {
+            metadata: ObjectMeta {
+                name,
+                namespace,
+                uid,
+                resource_version,
+                creation_timestamp,
+                deletion_timestamp,
+                ..ObjectMeta::default()
+            },
+            node_name: spec.node_name,
+            is_running: &*status.phase == "Running",
+            workload: labels.get(WORKLOAD_LABEL).map(|name| name.as_str().into()),
+            is_updated: labels.contains_key(UPDATED_LABEL),
+        }
+    }
+}
+
+impl PodView {
+    pub fn is_bound(&self) -> bool {
+        !self.node_name.is_empty()
+    }
+}
+
+impl Keyed for PodView {
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+}

@@ -205,12 +205,10 @@ async fn check_address(client: &Client, name: &str, claim: &NameClaim) -> Result
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::Credential::{Certificate, JoinToken, ServerToken};
     use super::Verdict::{Keep, Refuse, Write};
-    use serde_json::json;
-
     use super::*;
 
     fn meta(object: Value) -> ObjectMeta {

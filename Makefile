@@ -158,6 +158,10 @@ bench: compile peers ## measures what packages contain: make bench ARGS="store -
 etcd-tests: build peers ## etcd's own end-to-end tests, about 40 minutes: make etcd-tests ONLY=TestCtlV3Watch
 	@bash tests/suites/etcd-tests.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/etcd-tests" "$(ONLY)"
 
+.PHONY: h2spec
+h2spec: build ## HTTP/2 conformance of the store and the API server, about a minute; needs Go
+	@python3 -B tests/suites/h2spec.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/h2spec"
+
 .PHONY: terraform
 terraform: build ## OpenTofu with the provider azurerm against a region; needs micromamba: make terraform ONLY=basic
 	@bash tests/suites/terraform.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/terraform" $(ONLY)

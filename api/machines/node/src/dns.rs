@@ -3,8 +3,8 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, anyhow};
-use kelson_objects::meta::ObjectMeta;
-use kelson_objects::{Object, json_object};
+use kelson_objects::Object;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{Client, Gvr};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -43,12 +43,6 @@ pub(crate) fn image() -> &'static str {
     MANIFESTS.lines().find_map(|line| line.trim().strip_prefix("image: ")).unwrap_or_default()
 }
 
-#[json_object]
-struct AnyObject {
-    kind: Value,
-    metadata: ObjectMeta,
-}
-
 /// Parses a manifest.
 ///
 /// # Errors
@@ -57,9 +51,9 @@ fn parse(manifest: &str) -> Result<Vec<(Gvr, Value)>> {
     let mut objects = Vec::new();
     for document in serde_yaml_ng::Deserializer::from_str(manifest) {
         let object = Value::deserialize(document)?;
-        let named = AnyObject::of(&object).kind();
-        let kind = KINDS.into_iter().find(|known| *named == known.kind);
-        objects.push((kind.ok_or_else(|| anyhow!("unexpected kind {named}"))?, object));
+        let named = PartialObjectMetadata::of(&object).kind();
+        let kind = KINDS.into_iter().find(|known| named == known.kind);
+        objects.push((kind.ok_or_else(|| anyhow!("unexpected kind {named:?}"))?, object));
     }
     Ok(objects)
 }
@@ -70,7 +64,7 @@ fn parse(manifest: &str) -> Result<Vec<(Gvr, Value)>> {
 /// What the API server refuses.
 pub async fn create(client: &Client) -> Result<()> {
     for (kind, object) in parse(MANIFESTS)? {
-        let namespace = AnyObject::of(&object).metadata().namespace();
+        let namespace = PartialObjectMetadata::of(&object).metadata().namespace();
         match client.create::<IgnoredAny>(&kind, namespace, &object).await {
             Err(error) if !error.is_already_exists() => return Err(error).context(kind.kind),
             _ => {}

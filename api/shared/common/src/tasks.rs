@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::pin::Pin;
 
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -67,7 +68,12 @@ impl Tasks {
     where
         E: Into<BoxError> + 'static,
     {
-        self.running.spawn(async move { (name, task.await.map_err(Into::into)) });
+        self.spawn(Box::pin(async move { (name, task.await.map_err(Into::into)) }));
+    }
+
+    /// Takes a boxed future, so that tokio's code for a task is compiled once.
+    fn spawn(&mut self, task: Pin<Box<dyn Future<Output = (&'static str, Result<(), BoxError>)> + Send>>) {
+        self.running.spawn(task);
     }
 
     /// Waits until a task ends by itself, which is a failure.

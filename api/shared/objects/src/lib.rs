@@ -39,6 +39,7 @@
 extern crate self as kelson_objects;
 
 mod collections;
+pub mod documents;
 mod object;
 mod scalar;
 #[cfg(test)]

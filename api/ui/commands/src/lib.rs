@@ -8,7 +8,6 @@
 //! | [`region`] | the Resource Manager API, cluster files, and a region in the background |
 //! | [`stack`] | the objects of a Compose file in a cluster |
 
-mod documents;
 pub mod input;
 pub mod kubeconfig;
 pub mod manifest;

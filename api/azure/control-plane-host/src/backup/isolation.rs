@@ -6,12 +6,12 @@
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kelson_objects::Object as _;
 use kelson_objects::admissionregistration::ValidatingWebhookConfiguration;
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_objects::apiregistration::APIService;
 use kelson_objects::core::{Node, Secret};
-use kelson_objects::meta::ObjectMeta;
-use kelson_objects::{Object as _, json_object};
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::store::{ListOptions, Object, Store, Written};
 use serde_json::{Value, json};
 
@@ -19,12 +19,6 @@ use serde_json::{Value, json};
 const PAGE: usize = 256;
 /// Annotation of a webhook configuration with the names of the webhooks that it had in the source.
 const REMOVED_WEBHOOKS: &str = "kelson.dev/removed-webhooks";
-
-/// An object of any kind.
-#[json_object]
-struct PartialObjectMetadata {
-    metadata: ObjectMeta,
-}
 
 /// What happens to an object.
 enum Edit {

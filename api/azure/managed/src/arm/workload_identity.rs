@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
+use kelson_common::tls::jws::{Base64Rules, CompactToken};
 use kelson_objects::authentication::TokenReview;
 use kelson_objects::core::{Pod, ServiceAccount};
 use kelson_objects::{Object, json_object};
@@ -61,8 +62,8 @@ pub async fn exchange(region: &Region, form: &[(String, String)]) -> TokenRespon
     };
 
     // These claims only choose the credential and the cluster. The review decides.
-    let claims = assertion.split('.').nth(1).and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
-    let claims: Claims = claims.and_then(|claims| serde_json::from_slice(&claims).ok()).unwrap_or_default();
+    let token = CompactToken::parse(assertion, Base64Rules::Canonical);
+    let claims: Claims = token.and_then(|token| token.claims()).unwrap_or_default();
     let stored = region.children(&format!("{key}/federatedidentitycredentials/"));
     let mut credentials = stored.iter().map(|(_, one)| FederatedIdentityCredentialProperties::of_resource(one));
     let Some(credential) = credentials.find(|one| one.issuer() == claims.iss() && one.subject() == claims.sub()) else {

@@ -1,8 +1,7 @@
 //! The objects that a cluster of AKS has from its start: system pods and storage classes.
 
 use kelson_objects::core::ServiceSpec;
-use kelson_objects::json_object;
-use kelson_objects::meta::ObjectMeta;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_objects::storage::StorageClass;
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
@@ -33,14 +32,6 @@ pub const fn namespaced(group: &'static str, resource: &'static str, kind: &'sta
 
 pub const fn cluster_scoped(group: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
     Gvr { group, version: "v1", resource, kind, namespaced: false }
-}
-
-/// An object of any kind.
-#[json_object]
-pub struct PartialObjectMetadata {
-    api_version: String,
-    kind: String,
-    metadata: ObjectMeta,
 }
 
 /// One object that the region keeps in a cluster.

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{ApiError, Client, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -12,9 +13,7 @@ use tokio::task::JoinSet;
 
 use super::Region;
 use super::host::{ControlPlane, HostError, ReviewService};
-use crate::cluster::addons::{
-    self, DEFAULT_CLASS, MANAGED_LABEL, PartialObjectMetadata, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS,
-};
+use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS};
 use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
 use crate::cluster::{Cluster, app_routing, node_guard, real_vms, safeguards, secrets_store};
 use crate::error::{ArmError, ArmResult};

@@ -9,6 +9,7 @@ use http::{Request, header};
 use http_body_util::{BodyExt, Limited};
 use kelson_objects::Object;
 use kelson_objects::apiextensions::CustomResourceDefinition;
+use kelson_objects::documents::{ApiResource, ApiResourceList, PartialObjectMetadata};
 use kelson_objects::meta::Status;
 use kelson_wire::kube::{Client, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -16,7 +17,6 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::read::Manifest;
-use crate::documents::{ApiResource, ApiResourceList, PartialObjectMetadata};
 
 /// `kubectl` is the manager of `kubectl apply`, so that a later one takes the fields over without a conflict.
 const QUERY: &str = "fieldManager=kubectl&force=true&fieldValidation=Strict";

@@ -15,6 +15,7 @@ use kelson_objects::Object;
 use kelson_objects::apiextensions::CustomResourceDefinitionList;
 use kelson_objects::apiregistration::APIServiceList;
 use kelson_objects::core::Service;
+use kelson_objects::documents::{ApiGroupList, ApiResourceList, PartialObjectMetadataList, VersionInfo};
 use kelson_objects::networking::ServiceCIDR;
 use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig};
 use kelson_wire::proxy::Proxy;
@@ -22,7 +23,6 @@ use serde_json::{Value, json};
 
 use super::clusters::Clusters;
 use super::documents::UploadResult;
-use crate::documents::{ApiGroupList, ApiResourceList, PartialObjectMetadataList, VersionInfo};
 
 /// Objects of one list request, and the bytes from which an upload request is full. The region takes 4 MiB.
 const PAGE: &str = "500";

@@ -6,9 +6,9 @@ use anyhow::{Context, Result, bail};
 use kelson_objects::Object;
 use kelson_objects::apps::Deployment;
 use kelson_objects::batch::Job;
+use kelson_objects::documents::PartialObjectMetadata;
 use serde_json::{Value, json};
 
-use crate::documents::PartialObjectMetadata;
 use crate::manifest::{self, Manifest};
 
 /// Number and template of the pods of each workload in a file or folder.

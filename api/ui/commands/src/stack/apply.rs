@@ -5,11 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use kelson_managed::compose::{MANAGED_LABEL, STACK_LABEL};
 use kelson_objects::Object;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use serde_json::{Map, Value as Json, json};
 use tokio::time::{Instant, sleep};
-
-use crate::documents::PartialObjectMetadata;
 
 /// What a stack consists of, in the order in which it is removed.
 pub const KINDS: &[Gvr] = &[

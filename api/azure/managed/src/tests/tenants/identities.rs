@@ -114,7 +114,7 @@ async fn a_resource_below_the_path_of_a_federated_credential_is_no_credential() 
 
     let claims = URL_SAFE_NO_PAD.encode(json!({"iss": "https://issuer.test", "sub": "s"}).to_string());
     let client = identity["properties"]["clientId"].as_str().unwrap();
-    let form = format!("grant_type=client_credentials&client_id={client}&client_assertion=a.{claims}.b");
+    let form = format!("grant_type=client_credentials&client_id={client}&client_assertion=e30.{claims}.AAAA");
     let (_, response) = tenant.send(http::Request::post("/adfs/oauth2/token"), form).await;
     assert!(response["error_description"].as_str().unwrap().starts_with("AADSTS70021:"), "{response}");
 }

@@ -1,44 +1,44 @@
-//! Kubernetes' documents that `kelson-objects` has no types for: objects of any kind, and discovery.
+//! Kubernetes' documents that the schemas lack: objects of any kind, and discovery.
 
-use kelson_objects::meta::{ListMeta, ObjectMeta};
-use kelson_objects::{List, json_object};
+use crate::meta::{ListMeta, ObjectMeta};
+use crate::{List, json_object};
 
 /// An object of any kind.
 #[json_object]
-pub(crate) struct PartialObjectMetadata {
+pub struct PartialObjectMetadata {
     api_version: String,
     kind: String,
     metadata: ObjectMeta,
 }
 
 #[json_object]
-pub(crate) struct PartialObjectMetadataList {
+pub struct PartialObjectMetadataList {
     metadata: ListMeta,
     items: List<PartialObjectMetadata>,
 }
 
 #[json_object]
-pub(crate) struct ApiGroupList {
+pub struct ApiGroupList {
     groups: List<ApiGroup>,
 }
 
 #[json_object]
-pub(crate) struct ApiGroup {
+pub struct ApiGroup {
     versions: List<GroupVersion>,
 }
 
 #[json_object]
-pub(crate) struct GroupVersion {
+pub struct GroupVersion {
     group_version: String,
 }
 
 #[json_object]
-pub(crate) struct ApiResourceList {
+pub struct ApiResourceList {
     resources: List<ApiResource>,
 }
 
 #[json_object]
-pub(crate) struct ApiResource {
+pub struct ApiResource {
     name: String,
     kind: String,
     namespaced: bool,
@@ -46,6 +46,6 @@ pub(crate) struct ApiResource {
 }
 
 #[json_object]
-pub(crate) struct VersionInfo {
+pub struct VersionInfo {
     minor: String,
 }

@@ -116,7 +116,9 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
 /// Names of the containers, those that run first in front.
 pub fn containers(subject: &Subject) -> Vec<String> {
     let spec = subject.pod_spec();
-    spec.init_containers().iter().chain(spec.containers()).map(|container| container.name().into()).collect()
+    let names = spec.init_containers().iter().chain(spec.containers()).map(|container| container.name());
+    // The template in a custom resource may have containers without a name.
+    names.filter(|name| !name.is_empty()).map(String::from).collect()
 }
 
 /// The containers to read, and how many others there are.

@@ -3,7 +3,7 @@
 use kelson_objects::core::{
     Container, ContainerStatus, EnvVarSource, ObjectFieldSelector, Pod, PodSpec, Probe, SecretKeySelector,
 };
-use kelson_objects::{List, Map, Object};
+use kelson_objects::{List, Map, Object, json_object};
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -19,6 +19,19 @@ pub const STATUS_FIELDS: &[&str] = &["initContainerStatuses", "containerStatuses
 /// The fields of a container that have a layout of their own.
 const LAID_OUT: &[&str] =
     &["name", "image", "resources", "env", "command", "args", "startupProbe", "livenessProbe", "readinessProbe"];
+
+/// Fields of a container and of a probe's action. They are shown whatever their type is, because the template in a
+/// custom resource need not be a valid one.
+#[json_object]
+struct Unvalidated {
+    name: Value,
+    image: Value,
+    scheme: Value,
+    host: Value,
+    port: Value,
+    path: Value,
+    service: Value,
+}
 
 /// `pod` is empty for a template.
 pub fn html(fields: &Fields, pod: &Pod, spec: &PodSpec) -> Markup {
@@ -39,6 +52,8 @@ pub fn html(fields: &Fields, pod: &Pod, spec: &PodSpec) -> Markup {
 }
 
 fn panel(fields: &Fields, pod: &Pod, role: &str, spec: &Container, status: &ContainerStatus) -> Markup {
+    let name = plain(Unvalidated::of(spec.json()).name());
+    let image = plain(Unvalidated::of(spec.json()).image());
     let lines = [
         ("Command", words(spec.command())),
         ("Arguments", words(spec.args())),
@@ -62,12 +77,12 @@ fn panel(fields: &Fields, pod: &Pod, role: &str, spec: &Container, status: &Cont
     }
 
     html! {
-        section.panel.container data-key=(spec.name()) {
-            h3 { (spec.name()) " " @if !role.is_empty() { span.kind { (role) } " " } (state(status)) }
+        section.panel.container data-key=(name) {
+            h3 { (name) " " @if !role.is_empty() { span.kind { (role) } " " } (state(status)) }
             div.columns {
                 div {
                     dl.fields {
-                        dt { "Image" } dd { code { (spec.image()) } }
+                        dt { "Image" } dd { code { (image) } }
                         @for (label, line) in lines.iter().filter(|(_, line)| !line.is_empty()) { dt { (label) } dd { code { (line) } } }
                         @if spec.env().json().is_array() { dt { "Environment" } dd { @for variable in spec.env() {
                             div { code { (variable.name()) "=" (variable.value()) } (source(fields, pod, variable.value_from())) }
@@ -98,16 +113,21 @@ fn words(list: &List<String>) -> String {
     List::<Value>::of(list.json()).iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
+fn action(field: &impl Object) -> Option<&Unvalidated> {
+    field.json().is_object().then(|| Unvalidated::of(field.json()))
+}
+
 /// A probe in one line; empty if there is none.
 fn probe(probe: &Probe) -> String {
-    let action = if let Some(exec) = probe.exec().present() {
-        format!("run {}", words(exec.command()))
-    } else if let Some(get) = probe.http_get().present() {
-        format!("GET {}://{}:{}{}", get.scheme().to_lowercase(), get.host(), plain(get.port()), get.path())
-    } else if let Some(tcp) = probe.tcp_socket().present() {
-        format!("TCP {}:{}", tcp.host(), plain(tcp.port()))
-    } else if let Some(grpc) = probe.grpc().present() {
-        format!("gRPC :{} {}", grpc.port(), grpc.service().unwrap_or_default()).trim_end().into()
+    let action = if probe.exec().json().is_object() {
+        format!("run {}", words(probe.exec().command()))
+    } else if let Some(get) = action(probe.http_get()) {
+        let scheme = plain(get.scheme()).to_lowercase();
+        format!("GET {scheme}://{}:{}{}", plain(get.host()), plain(get.port()), plain(get.path()))
+    } else if let Some(tcp) = action(probe.tcp_socket()) {
+        format!("TCP {}:{}", plain(tcp.host()), plain(tcp.port()))
+    } else if let Some(grpc) = action(probe.grpc()) {
+        format!("gRPC :{} {}", plain(grpc.port()), plain(grpc.service())).trim_end().into()
     } else {
         return String::new();
     };
@@ -141,5 +161,18 @@ fn source(fields: &Fields, pod: &Pod, from: &EnvVarSource) -> Markup {
             "fieldRef" => { "from " (path) }
             _ => { "from " @for (name, value) in Map::<Value>::of(of).iter() { (name) "=" (plain(value)) " " } }
         } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_shows_fields_of_any_type() {
+        assert!(probe(&json!({"grpc": {"port": "admin", "service": 7}}).into()).starts_with("gRPC :admin 7;"));
+        assert!(probe(&json!({"grpc": {}}).into()).starts_with("gRPC :;"));
     }
 }

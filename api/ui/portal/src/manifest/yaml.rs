@@ -27,7 +27,9 @@ pub fn print(object: &Value) -> String {
 pub fn editable(object: &AnyObject) -> Value {
     let mut object = object.clone();
     remove_fields(object.json_mut(), &["status"]);
-    remove_fields(object.metadata_mut().json_mut(), MACHINE_METADATA);
+    if object.metadata().is_present() {
+        remove_fields(object.metadata_mut().json_mut(), MACHINE_METADATA);
+    }
     object.into()
 }
 

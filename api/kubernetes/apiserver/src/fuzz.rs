@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::cel::types::Type;
 use crate::cel::{self, Budget, Checked, Dialect, Expression, Sizes};
+use crate::fast_path::status_body::StatusBody;
 use crate::protobuf::{self, encode};
-use crate::subresources::status_body::StatusBody;
 use crate::{field_manager, schema, validate};
 
 pub use custom::custom_resource;

@@ -13,17 +13,17 @@ use kelson_wire::kube::{Body, BoxError, Transport};
 use kelson_wire::store::Store;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::admission::{self, AdmissionState, PluginSet};
+use crate::admission::{self, AdmissionState, PluginSet, Table};
 use crate::aggregator::{self, Aggregator};
 use crate::audit::AuditRecorder;
 use crate::auth::enrollment::Reader;
 use crate::auth::rbac::{self, Rbac};
 use crate::auth::{AccessControl, Authenticator, AuthorizerChain};
-use crate::cache::PodModels;
 use crate::cluster::{Backend, ClusterState};
 use crate::controlplane::custom_resources::{self, Definitions};
 use crate::controlplane::progress::{StartProgress, Step};
 use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases};
+use crate::fast_path::FastPaths;
 use crate::server::body::BodyBudget;
 use crate::server::inflight::InflightLimits;
 use crate::server::metrics::Metrics;
@@ -46,13 +46,22 @@ impl Gateway {
     /// cluster has (the four namespaces, the `kubernetes` Service). What admission refuses is created later.
     ///
     /// # Errors
-    /// If the store fails, or the configuration has a mistake.
+    /// If the store fails, or the configuration or the variable `KELSON_FAST_PATHS_OFF` has a mistake.
     #[inline(never)]
     pub fn start(store: Arc<dyn Store>, config: Config) -> BoxFuture<'static, Result<Gateway, Error>> {
-        Box::pin(Gateway::open(store, config))
+        Box::pin(async move {
+            let fast_paths = FastPaths::from_environment().map_err(Error::Configuration)?;
+            Gateway::open(store, config, fast_paths, admission::table).await
+        })
     }
 
-    async fn open(store: Arc<dyn Store>, config: Config) -> Result<Gateway, Error> {
+    /// [`Gateway::start`] with the parts that tests replace.
+    pub(crate) async fn open(
+        store: Arc<dyn Store>,
+        config: Config,
+        fast_paths: FastPaths,
+        table: fn(&ClusterState) -> Table,
+    ) -> Result<Gateway, Error> {
         let plugins = PluginSet::new(&config.enabled_admission_plugins, &config.disabled_admission_plugins);
         let plugins = plugins.map_err(|message| Error::Bootstrap { what: "admission".into(), message })?;
         let plugins = plugins.gated(&config.features);
@@ -66,7 +75,7 @@ impl Gateway {
         let rbac = Rbac::new(&catalog).ok_or_else(missing)?;
         let authorizer = Arc::new(AuthorizerChain::new(&cluster, &rbac).map_err(Error::Configuration)?);
         let access = AccessControl { authenticator: Authenticator::new(&cluster).await?, authorizer, rbac };
-        let admission = AdmissionState::new(plugins, &cluster).map_err(Error::Configuration)?;
+        let admission = AdmissionState::new(plugins, table(&cluster), &cluster).map_err(Error::Configuration)?;
         admission::initialize_metrics(&cluster.registry);
         let audit = AuditRecorder::open(&cluster)?.map(Arc::new);
         let mut background = maintenance(&cluster, &access);
@@ -91,7 +100,7 @@ impl Gateway {
             access,
             admission,
             aggregator: Aggregator::default(),
-            pod_models: PodModels::default(),
+            fast_paths,
             openapi: OpenApiCache::default(),
             audit,
             metrics: Metrics::default(),

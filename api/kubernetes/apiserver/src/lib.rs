@@ -5,7 +5,7 @@
 //! | type | has | used by |
 //! |---|---|---|
 //! | `ClusterState` | store, catalog, configuration, outgoing calls | everything below |
-//! | `AccessControl`, `AdmissionState`, `Aggregator` | what one stage keeps between requests | that stage, handlers |
+//! | `AccessControl`, `AdmissionState`, `Aggregator`, `FastPaths` | what one stage keeps | that stage, handlers |
 //! | `ApiRequest` | one request, and references to the above | admission plugins, handlers |
 //! | `ServerState` | all of these; audit, limits, metrics | `server`, the loops of `controlplane` and `aggregator` |
 
@@ -19,6 +19,7 @@ mod config;
 mod controlplane;
 mod custom;
 mod error;
+mod fast_path;
 mod field_manager;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;

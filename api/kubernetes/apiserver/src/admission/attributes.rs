@@ -54,11 +54,13 @@ pub struct Attributes<'a> {
     pub dry_run: bool,
     /// Whether webhooks or policies had the chance to change the object after the built-in plugins.
     pub is_hooked: bool,
-    /// Whether the objects lack members that only webhooks and policies read. The handler has found none for the
-    /// request, and one that appears meanwhile does not run.
+    /// Whether the objects lack their `managedFields`. The handler has found no webhook or policy for the request,
+    /// and one that appears meanwhile does not run.
     pub is_partial: bool,
     /// JSON text of the namespace object, looked up at first use. Empty if there is none.
     namespace_text: OnceLock<Bytes>,
+    /// The text from the store, if the cache has none.
+    stored_namespace: OnceLock<Bytes>,
 }
 
 impl<'a> Attributes<'a> {
@@ -80,6 +82,7 @@ impl<'a> Attributes<'a> {
             is_hooked: false,
             is_partial: false,
             namespace_text: OnceLock::new(),
+            stored_namespace: OnceLock::new(),
         }
     }
 
@@ -147,6 +150,9 @@ impl<'a> Attributes<'a> {
 
     /// The text of the namespace object, empty if the cache does not have it.
     pub fn namespace_text(&self) -> &Bytes {
+        if let Some(stored) = self.stored_namespace.get() {
+            return stored;
+        }
         self.namespace_text.get_or_init(|| {
             let namespaces = &self.request.cluster.core.namespaces.storage;
             let found = namespaces.cache.get(namespaces.resource.key("", &self.namespace).as_bytes());
@@ -155,8 +161,8 @@ impl<'a> Attributes<'a> {
     }
 
     /// Remembers the text of a namespace that is not in the cache yet.
-    pub fn set_namespace_text(&mut self, text: Bytes) {
-        self.namespace_text = OnceLock::from(text);
+    pub fn set_namespace_text(&self, text: Bytes) {
+        self.stored_namespace.get_or_init(|| text);
     }
 
     /// The namespace object, null if there is none.

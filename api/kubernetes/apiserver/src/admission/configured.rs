@@ -6,7 +6,6 @@ use kelson_generic::admission::EventOrigin;
 use serde_json::Value;
 
 use super::Attributes;
-use crate::registry::Subresource;
 use crate::status::{ApiResult, StatusError};
 
 /// EventRateLimit.
@@ -32,10 +31,9 @@ pub async fn check_images(attributes: &Attributes<'_>, pod: &Value) -> ApiResult
     let Some(plugin) = &attributes.request.admission.settings.image_policy else { return Ok(()) };
     let lists: &[&str] = match attributes.subresource {
         None => &["containers", "initContainers"],
-        Some(Subresource::EphemeralContainers) => &["ephemeralContainers"],
-        Some(_) => return Ok(()),
+        Some(_) => &["ephemeralContainers"],
     };
-    let verdict = Box::pin(plugin.review(&attributes.namespace, pod, lists)).await;
+    let verdict = plugin.review(&attributes.namespace, pod, lists).await;
     verdict.annotations.into_iter().for_each(|(name, value)| attributes.annotate(name, value));
     verdict.refusal.map_or(Ok(()), |why| Err(attributes.forbidden(pod, why)))
 }

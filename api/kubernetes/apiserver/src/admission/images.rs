@@ -27,9 +27,9 @@ fn is_concerned(attributes: &Attributes<'_>, pod: &Value) -> bool {
 }
 
 /// Sets the pull policy of containers and of image volumes.
-pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) {
+pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
     if !is_concerned(attributes, pod) {
-        return;
+        return Ok(());
     }
     for list in CONTAINERS {
         for container in entries_mut(pod, list).iter_mut().filter_map(Value::as_object_mut) {
@@ -39,6 +39,7 @@ pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) {
     for image in entries_mut(pod, "volumes").iter_mut().filter_map(|volume| volume.get_mut("image")?.as_object_mut()) {
         image.insert("pullPolicy".into(), json!("Always"));
     }
+    Ok(())
 }
 
 /// Checks that no later plugin has changed these policies.

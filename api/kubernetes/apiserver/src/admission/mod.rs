@@ -2,13 +2,15 @@
 //!
 //! The plugins are those of kube-apiserver, in its order ([`Plugin`]). Mutating plugins see an object with its
 //! defaults, and validating ones its final form. An update that meets a conflict runs admission again on the new
-//! object. Each plugin knows from cached state that it has nothing to do.
+//! object. `table` has what each plugin handles and reads; `phases` and the fast paths follow it.
 
 mod attributes;
 mod certificates;
+mod chain;
 mod configured;
 mod connect_options;
 mod dynamic;
+mod external_ips;
 mod images;
 mod limited_resources;
 mod limits;
@@ -31,21 +33,23 @@ mod service_account;
 mod signing;
 mod state;
 mod storage;
+mod table;
 mod token_audiences;
 mod toleration_restriction;
 mod tolerations;
 
 pub use attributes::{Attributes, Operation};
 pub use certificates::set_requester;
+#[cfg(test)]
+pub use chain::{Action, Step};
+pub use chain::{Steps, Table};
 pub use dynamic::type_check;
 pub use nodes::topology_labels;
-pub use phases::{
-    admits_deletion, admits_event, admits_renewal, admits_status, connect, create, delete, has_hooks, is_idle, mutate,
-    pod_inputs, validate, wait_applied,
-};
+pub use phases::{connect, create, delete, has_hooks, is_configured_by, mutate, validate};
 pub use plugins::{Plugin, PluginSet};
 pub use pod_security::has_repeatable_annotations;
 pub use pod_security::metrics::initialize as initialize_metrics;
 #[cfg(test)]
 pub use quota::initial_status;
 pub use state::AdmissionState;
+pub use table::table;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use serde_json::{Value, json};
 
-use super::{Attributes, Operation, Plugin};
+use super::Attributes;
 use crate::auth::User;
 use crate::json_scan;
 use crate::request::ApiRequest;
@@ -20,7 +20,7 @@ const PROTECTED: [&str; 3] = ["default", "kube-system", "kube-public"];
 ///
 /// # Errors
 /// Those of the store.
-pub async fn load(attributes: &mut Attributes<'_>) -> ApiResult<()> {
+pub async fn load(attributes: &Attributes<'_>) -> ApiResult<()> {
     if attributes.resource().namespaced && attributes.namespace_text().is_empty() {
         let cluster = attributes.request.cluster;
         if let Some(text) = cluster.read_stored(&cluster.core.namespaces, "", &attributes.namespace).await? {
@@ -30,33 +30,54 @@ pub async fn load(attributes: &mut Attributes<'_>) -> ApiResult<()> {
     Ok(())
 }
 
-/// NamespaceAutoProvision and NamespaceLifecycle for a new object, after [`load`]. Objects that have outlived their
-/// namespace can still be updated, so that their finalizers can be removed.
+/// Whether the object belongs to a namespace. Access may be reviewed for any namespace: a refusal would reveal which
+/// ones exist.
+fn is_content(attributes: &Attributes<'_>) -> bool {
+    attributes.resource().namespaced && !attributes.resource().unstored
+}
+
+/// Whether the namespace of an object does not exist, or before [`load`] is not in the cache.
+pub fn is_missing(attributes: &Attributes<'_>) -> bool {
+    is_content(attributes) && attributes.namespace_text().is_empty()
+}
+
+/// The refusal of an object whose namespace [`is_missing`].
+pub fn not_found(attributes: &Attributes<'_>) -> StatusError {
+    StatusError::not_found(&attributes.request.cluster.core.namespaces.resource, &attributes.namespace)
+}
+
+/// Whether NamespaceLifecycle accepts a new object. Objects that have outlived their namespace can still be updated, so
+/// that their finalizers can be removed.
+pub fn takes_content(attributes: &Attributes<'_>) -> bool {
+    !is_content(attributes) || !(is_missing(attributes) || is_terminating(attributes.namespace_text()))
+}
+
+/// NamespaceLifecycle for a new object, unless its namespace [`takes_content`].
 ///
 /// # Errors
-/// 404 if the namespace does not exist, 403 if it is being deleted or cannot be created.
-pub async fn admit(attributes: &mut Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let plugins = attributes.request.admission.plugins;
-    if plugins.has(Plugin::NamespaceAutoProvision) && !attributes.dry_run && attributes.namespace_text().is_empty() {
-        // Boxed, so that the futures of all other requests stay small.
-        Box::pin(provision(attributes.request)).await.map_err(|error| attributes.forbidden(object, error.message()))?;
-        load(attributes).await?;
+/// 404 if the namespace does not exist, 403 if it is being deleted.
+pub fn refuse_content(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
+    if is_missing(attributes) {
+        return Err(not_found(attributes));
     }
-    if !plugins.has(Plugin::NamespaceLifecycle) {
-        return Ok(());
-    }
-    check_exists(attributes)?;
-    if !is_terminating(attributes.namespace_text()) {
-        return Ok(());
-    }
+
     let namespace = &attributes.namespace;
     let why = format!("unable to create new content in namespace {namespace} because it is being terminated");
     let cause = format!("namespace {namespace} is being terminated");
     Err(attributes.forbidden(object, why).with_cause("NamespaceTerminating", cause, "metadata.namespace"))
 }
 
+/// NamespaceAutoProvision for a new object whose namespace [`is_missing`].
+///
+/// # Errors
+/// 403 if the namespace cannot be created.
+pub async fn provision(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
+    create(attributes.request).await.map_err(|error| attributes.forbidden(object, error.message()))?;
+    load(attributes).await
+}
+
 /// Creates the namespace of a request as the API server's own user. The creation goes through admission again.
-async fn provision(request: &ApiRequest<'_>) -> ApiResult<()> {
+async fn create(request: &ApiRequest<'_>) -> ApiResult<()> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": request.target.namespace}});
     let post = Request::post("/api/v1/namespaces").header(header::CONTENT_TYPE, "application/json");
     let (parts, body) = post.body(Bytes::from(namespace.to_string())).map_err(StatusError::internal)?.into_parts();
@@ -82,41 +103,16 @@ async fn provision(request: &ApiRequest<'_>) -> ApiResult<()> {
     }
 }
 
-/// Checks that the namespace of an object exists, after [`load`].
-///
-/// # Errors
-/// 404 if it does not.
-pub fn check_exists(attributes: &Attributes<'_>) -> ApiResult<()> {
-    if attributes.operation == Operation::Connect || !is_content(attributes) || !attributes.namespace_text().is_empty()
-    {
-        return Ok(());
-    }
-    Err(StatusError::not_found(&attributes.request.cluster.core.namespaces.resource, &attributes.namespace))
-}
-
-/// Whether the object belongs to a namespace. Access may be reviewed for any namespace: a refusal would reveal which
-/// ones exist.
-pub fn is_content(attributes: &Attributes<'_>) -> bool {
-    attributes.resource().namespaced && !attributes.resource().unstored
-}
-
-/// NamespaceLifecycle for a deletion.
+/// NamespaceLifecycle for the deletion of a namespace.
 ///
 /// # Errors
 /// 403 for the namespaces that every cluster has.
-pub fn check_deletion(attributes: &Attributes<'_>) -> ApiResult<()> {
-    if attributes.resource().is("", "namespaces") && PROTECTED.contains(&&*attributes.name) {
+pub fn check_deletion(attributes: &Attributes<'_>, _: &Value) -> ApiResult<()> {
+    if PROTECTED.contains(&&*attributes.name) {
         let why = "this namespace may not be deleted";
         return Err(StatusError::forbidden(attributes.resource(), &attributes.name, why));
     }
     Ok(())
-}
-
-/// Whether the cache has the namespace of a request, and it is not being deleted.
-pub fn is_active(request: &ApiRequest<'_>) -> bool {
-    let namespaces = &request.cluster.core.namespaces.storage;
-    let entry = namespaces.cache.get(namespaces.resource.key("", &request.target.namespace).as_bytes());
-    entry.is_some_and(|entry| !is_terminating(&entry.object_bytes()))
 }
 
 fn is_terminating(namespace: &[u8]) -> bool {

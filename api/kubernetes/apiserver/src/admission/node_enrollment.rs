@@ -9,12 +9,11 @@ use serde_json::Value;
 
 use super::attributes::{Attributes, Operation};
 use super::signing;
-use crate::auth::enrollment::{self, Enrollment, NAMESPACE, Reader, Source};
+use crate::auth::enrollment::{Enrollment, NAMESPACE, Reader, Source};
 use crate::auth::node::node_name;
 use crate::auth::user::User;
 use crate::cluster::{ClusterState, system_fields};
 use crate::object::metadata_text;
-use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
 
 const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
@@ -22,13 +21,6 @@ const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 const TOKEN_NODE: &str = "kelson.dev/node";
 /// Label of the Nodes that `kelson node join` runs.
 const REAL_LABEL: &str = "kelson.dev/containers";
-
-/// Whether [`admit`] has to see a request.
-pub fn applies(request: &ApiRequest<'_>) -> bool {
-    let resource = request.target.resource();
-    let is_concerned = resource.is("", "nodes") || resource.is("certificates.k8s.io", "certificatesigningrequests");
-    is_concerned && enrollment::is_enabled(request.cluster)
-}
 
 /// For a deletion `object` is the present one.
 ///

@@ -76,6 +76,17 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     answer.or_else(refuse)
 }
 
+/// Whether [`check`] reads no more than the attributes, the node of a pod or slice, a status, and changes of labels.
+pub fn needs_only_outline(attributes: &Attributes<'_>) -> bool {
+    let resource = attributes.resource();
+    match (attributes.operation, attributes.subresource) {
+        (Operation::Delete, _) => true,
+        (Operation::Update, Some(Subresource::Status)) => resource.is("", "pods") || resource.group == "apps",
+        (Operation::Update, None) => resource.is("coordination.k8s.io", "leases"),
+        _ => resource.is("", "events"),
+    }
+}
+
 /// `Err` says why a write is refused.
 type Answer = Result<(), String>;
 

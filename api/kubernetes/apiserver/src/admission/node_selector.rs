@@ -14,7 +14,7 @@ const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
 /// # Errors
 /// Those of [`check`].
 pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    let mut labels = check(attributes, pod)?;
+    let mut labels = of_namespace(attributes, pod)?;
     if let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut).filter(|_| !labels.is_empty()) {
         labels.extend(spec.get("nodeSelector").and_then(Value::as_object).cloned().unwrap_or_default());
         spec.insert("nodeSelector".into(), labels.into());
@@ -22,12 +22,17 @@ pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
     Ok(())
 }
 
-/// Compares the selectors of a new pod and of its namespace; returns that of the namespace.
+/// Compares the selectors of a new pod and of its namespace.
 ///
 /// # Errors
 /// 403 if they have different values for one label, or the configuration does not allow a label in the namespace. 500
 /// if a selector is malformed.
-pub fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Map<String, Value>> {
+pub fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
+    of_namespace(attributes, pod).map(drop)
+}
+
+/// The selector of the namespace, if that of the pod agrees with it.
+fn of_namespace(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Map<String, Value>> {
     let configured =
         |name: &str| attributes.request.admission.settings.node_selectors.get(name).map_or("", String::as_str);
     let annotation = attributes.namespace_annotation(ANNOTATION);

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use kelson_objects::Object;
+use kelson_objects::core::Node;
 use kelson_wire::kube::quota::{ResourceList, pod_requests, resource_list};
 use serde_json::{Map, Value, json};
 
@@ -16,18 +18,12 @@ const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const TOPOLOGY: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
 
 /// Taints a new node until its controller finds that it is ready.
-pub fn taint(node: &mut Value) {
-    let Some(map) = node.as_object_mut() else { return };
-    let spec = map.entry("spec").or_insert_with(|| json!({}));
-    let Some(spec) = spec.as_object_mut() else { return };
-    let taints = spec.entry("taints").or_insert_with(|| json!([]));
-    if !taints.is_array() {
-        *taints = json!([]);
-    }
-    let Some(taints) = taints.as_array_mut() else { return };
-    if !taints.iter().any(|taint| taint["key"] == NOT_READY && taint["effect"] == "NoSchedule") {
+pub fn taint(_: &Attributes<'_>, node: &mut Value) -> ApiResult<()> {
+    let taints = Node::of_mut(node).spec_mut().taints_mut();
+    if !taints.iter().any(|taint| taint.key() == NOT_READY && taint.effect() == "NoSchedule") {
         taints.push(json!({"key": NOT_READY, "effect": "NoSchedule"}));
     }
+    Ok(())
 }
 
 /// Zone and region of a node, as labels for its pods.

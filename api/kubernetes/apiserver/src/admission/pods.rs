@@ -1,104 +1,21 @@
-//! The built-in plugins for pods, in their order.
+//! Plugins that read nothing but the pod: DefaultTolerationSeconds, ExtendedResourceToleration and
+//! LimitPodHardAntiAffinityTopology.
 
 use serde_json::{Value, json};
 
-use super::{
-    Attributes, Operation, Plugin, configured, images, limits, node_restriction, node_selector, nodes, owners,
-    pod_security, priority, runtime_class, service_account, toleration_restriction,
-};
-use crate::registry::Subresource;
+use super::Attributes;
 use crate::status::ApiResult;
 
-/// Changes a pod that is created, or an update of one.
-///
-/// # Errors
-/// What the first plugin refuses.
-pub async fn mutate(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    let plugins = attributes.request.admission.plugins;
-    let is_new = attributes.operation == Operation::Create;
-    if plugins.has(Plugin::LimitRanger) && (is_new || attributes.subresource == Some(Subresource::Resize)) {
-        limits::set_defaults(attributes, pod)?;
-    }
-    if is_new && plugins.has(Plugin::ServiceAccount) {
-        service_account::admit(attributes, pod).await?;
-    }
-    if plugins.has(Plugin::NodeRestriction) {
-        node_restriction::check(attributes, pod)?;
-    }
-    if attributes.subresource.is_some() {
-        return Ok(());
-    }
-    if plugins.has(Plugin::AlwaysPullImages) {
-        images::admit(attributes, pod);
-    }
-    if is_new && plugins.has(Plugin::PodNodeSelector) {
-        node_selector::admit(attributes, pod)?;
-    }
-    if plugins.has(Plugin::Priority) {
-        priority::admit_pod(attributes, pod)?;
-    }
-    if plugins.has(Plugin::DefaultTolerationSeconds) {
-        let config = &attributes.request.cluster.config;
-        add_tolerations(pod, config.not_ready_toleration_seconds, config.unreachable_toleration_seconds);
-    }
-    if plugins.has(Plugin::PodTolerationRestriction) {
-        toleration_restriction::admit(attributes, pod)?;
-    }
-    if plugins.has(Plugin::ExtendedResourceToleration) {
-        tolerate_extended_resources(pod);
-    }
-    if is_new && plugins.has(Plugin::RuntimeClass) {
-        runtime_class::admit(attributes, pod).await?;
-    }
-    if is_new && plugins.has(Plugin::PodTopologyLabels) {
-        nodes::label_pod(attributes, pod)?;
-    }
+/// DefaultTolerationSeconds: how long a pod stays on a node that is lost.
+pub fn tolerate_lost_node(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
+    let config = &attributes.request.cluster.config;
+    add_tolerations(pod, config.not_ready_toleration_seconds, config.unreachable_toleration_seconds);
     Ok(())
 }
 
-/// Checks a pod in its final form.
-///
-/// # Errors
-/// What the first plugin refuses.
-pub async fn validate(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let plugins = attributes.request.admission.plugins;
-    let is_whole = attributes.subresource.is_none();
-    let is_new = attributes.operation == Operation::Create && is_whole;
-    let is_resize = attributes.subresource == Some(Subresource::Resize);
-    if is_new && plugins.has(Plugin::LimitPodHardAntiAffinityTopology) {
-        check_anti_affinity(attributes, pod)?;
-    }
-    if plugins.has(Plugin::LimitRanger) {
-        limits::check(attributes, pod)?;
-    }
-    if plugins.has(Plugin::ServiceAccount) {
-        service_account::check(attributes, pod).await?;
-    }
-    if is_whole && plugins.has(Plugin::AlwaysPullImages) {
-        images::check(attributes, pod)?;
-    }
-    configured::check_images(attributes, pod).await?;
-    if plugins.has(Plugin::PodSecurity) {
-        pod_security::check_pod(attributes, pod)?;
-    }
-    if is_new && plugins.has(Plugin::PodNodeSelector) {
-        node_selector::check(attributes, pod)?;
-    }
-    if is_whole && plugins.has(Plugin::PodTolerationRestriction) {
-        toleration_restriction::check(attributes, pod)?;
-    }
-    if plugins.has(Plugin::OwnerReferencesPermissionEnforcement) {
-        owners::check(attributes, pod)?;
-    }
-    if is_new && plugins.has(Plugin::RuntimeClass) {
-        runtime_class::check(attributes, pod).await?;
-    }
-    if is_resize && plugins.has(Plugin::NodeDeclaredFeatureValidator) {
-        nodes::check_features(attributes, pod)?;
-    }
-    if is_resize && plugins.has(Plugin::PodResizeValidator) {
-        nodes::check_resize(attributes, pod)?;
-    }
+/// ExtendedResourceToleration: a pod tolerates the taints that are named after the resources that it requests.
+pub fn tolerate_resources(_: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
+    tolerate_extended_resources(pod);
     Ok(())
 }
 
@@ -111,7 +28,6 @@ fn list<'a>(pod: &'a mut Value, field: &str) -> Option<&'a mut Vec<Value>> {
     list.as_array_mut()
 }
 
-/// DefaultTolerationSeconds: how long a pod stays on a node that is lost.
 fn add_tolerations(pod: &mut Value, not_ready: i64, unreachable: i64) {
     let Some(tolerations) = list(pod, "tolerations") else { return };
     for (key, seconds) in [("node.kubernetes.io/not-ready", not_ready), ("node.kubernetes.io/unreachable", unreachable)]
@@ -128,7 +44,6 @@ fn add_tolerations(pod: &mut Value, not_ready: i64, unreachable: i64) {
     }
 }
 
-/// ExtendedResourceToleration: a pod tolerates the taints that are named after the resources that it requests.
 fn tolerate_extended_resources(pod: &mut Value) {
     let mut names = std::collections::BTreeSet::new();
     for field in ["initContainers", "containers"] {
@@ -148,7 +63,7 @@ fn tolerate_extended_resources(pod: &mut Value) {
 }
 
 /// LimitPodHardAntiAffinityTopology: pods keep others away from a node only, not from a zone.
-fn check_anti_affinity(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
+pub fn check_affinity(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
     let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     let mut keys = terms.as_array().into_iter().flatten().filter_map(|term| term["topologyKey"].as_str());
     match keys.find(|key| *key != "kubernetes.io/hostname") {

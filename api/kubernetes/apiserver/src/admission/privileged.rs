@@ -5,7 +5,6 @@ use serde_json::Value;
 use super::Attributes;
 use super::pod_security::template_pointer;
 use crate::object::metadata_text;
-use crate::registry::Subresource;
 use crate::status::{ApiResult, Cause, StatusError};
 
 const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
@@ -16,10 +15,7 @@ const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContain
 /// 422 with a cause for each privileged container, and one for host processes of Windows.
 pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let resource = attributes.resource();
-    let pointer = if resource.is("", "pods") { Some("") } else { template_pointer(resource) };
-    // Other subresources do not change containers.
-    let changes_containers = matches!(attributes.subresource, None | Some(Subresource::EphemeralContainers));
-    let Some(pointer) = pointer.filter(|_| changes_containers) else { return Ok(()) };
+    let pointer = template_pointer(resource);
     let mut causes = Vec::new();
     for list in CONTAINERS {
         let pointer = format!("{pointer}/spec/{list}");

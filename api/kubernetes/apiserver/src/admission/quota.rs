@@ -10,60 +10,64 @@ use kelson_wire::store::Written;
 use serde_json::Value;
 
 use super::{Attributes, Operation, limited_resources};
-use crate::cluster::{ClusterState, CurrentObject};
+use crate::cluster::CurrentObject;
 use crate::registry::Subresource;
 use crate::status::{ApiResult, StatusError};
 
 /// Attempts against writers other than this server.
 const MAX_ATTEMPTS: usize = 16;
 
-/// Whether a request can change what its namespace uses.
-fn is_concerned(attributes: &Attributes<'_>, object: &Value) -> bool {
+/// Whether no quota can be charged for a request, whatever its object is.
+pub fn is_idle(attributes: &Attributes<'_>) -> bool {
+    let quotas = &attributes.request.cluster.core.resource_quotas.storage;
+    let needs_quota = !attributes.request.admission.settings.limited_resources.is_empty();
+    if !needs_quota && quotas.cache.len() == 0 || !can_change_usage(attributes) {
+        return true;
+    }
+
+    let prefix = quotas.resource.prefix(&attributes.namespace);
+    !needs_quota && quotas.cache.snapshot(prefix.as_bytes(), b"", 1).entries.is_empty()
+}
+
+/// Whether a request of this kind can change what a namespace uses.
+fn can_change_usage(attributes: &Attributes<'_>) -> bool {
     let resource = attributes.resource();
-    let is_update = attributes.operation == Operation::Update;
-    let old = attributes.old.unwrap_or(&Value::Null);
-    let counted = Counted::of(&resource.group, &resource.plural);
-    match (counted, attributes.subresource) {
-        (Counted::Pods, None) if is_update => quota::is_terminating(old) != quota::is_terminating(object),
-        (Counted::Pods, Some(Subresource::Resize)) => true,
-        (Counted::Claims, Some(Subresource::Status)) => {
-            let fields = ["allocatedResources", "currentVolumeAttributesClassName", "modifyVolumeStatus"];
-            fields.into_iter().any(|field| old["status"][field] != object["status"][field])
-        }
+    let is_counted = match (Counted::of(&resource.group, &resource.plural), attributes.subresource) {
+        (Counted::Pods, Some(Subresource::Resize)) | (Counted::Claims, Some(Subresource::Status)) => true,
         (_, Some(_)) => false,
         (Counted::Objects, None) => {
             let is_event = resource.is("", "events") || resource.is("events.k8s.io", "events");
-            !is_update && !is_event && !resource.unstored
+            attributes.operation != Operation::Update && !is_event && !resource.unstored
         }
         (_, None) => true,
+    };
+    is_counted && resource.namespaced
+}
+
+/// Whether an update of a pod, or of the status of a claim, leaves its usage as it is.
+fn keeps_usage(attributes: &Attributes<'_>, object: &Value) -> bool {
+    let Some(old) = attributes.old else { return false };
+    if attributes.subresource == Some(Subresource::Status) {
+        let fields = ["allocatedResources", "currentVolumeAttributesClassName", "modifyVolumeStatus"];
+        return fields.into_iter().all(|field| old["status"][field] == object["status"][field]);
     }
+    attributes.is("", "pods") && quota::is_terminating(old) == quota::is_terminating(object)
 }
 
-/// Whether a namespace has quotas.
-pub fn is_limited(cluster: &ClusterState, namespace: &str) -> bool {
-    let quotas = &cluster.core.resource_quotas.storage;
-    let in_namespace = || quotas.cache.snapshot(quotas.resource.prefix(namespace).as_bytes(), b"", 1).entries;
-    quotas.cache.len() != 0 && !in_namespace().is_empty()
-}
-
-/// Charges the quotas of the namespace.
+/// Charges the quotas of the namespace, unless the plugin [`is_idle`].
 ///
 /// # Errors
 /// 403 if one of them is exceeded.
 pub async fn charge(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let cluster = attributes.request.cluster;
-    let quotas = &cluster.core.resource_quotas.storage;
-    let has_limited = !attributes.request.admission.settings.limited_resources.is_empty();
-    if has_limited && attributes.resource().namespaced && is_concerned(attributes, object) {
-        limited_resources::check(attributes, object)?;
-    }
-    if quotas.cache.len() == 0
-        || !attributes.resource().namespaced
-        || !is_concerned(attributes, object)
-        || !is_limited(cluster, &attributes.namespace)
-    {
+    if keeps_usage(attributes, object) {
         return Ok(());
     }
+    if !attributes.request.admission.settings.limited_resources.is_empty() {
+        limited_resources::check(attributes, object)?;
+    }
+
+    let cluster = attributes.request.cluster;
+    let quotas = &cluster.core.resource_quotas.storage;
     let prefix = quotas.resource.prefix(&attributes.namespace);
     let _turn = attributes.request.admission.quota_locks.of(&attributes.namespace).lock().await;
     let entries = quotas.cache.snapshot(prefix.as_bytes(), b"", 0).entries;

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use rand::Rng;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{Attributes, Operation};
 use crate::auth::node::refers_to_anything;
-use crate::registry::Subresource;
+use crate::cluster::system_fields::generate_name;
 use crate::status::{ApiResult, StatusError};
 
 /// How long a pod waits for the account `default` of a new namespace, which a controller creates.
@@ -19,8 +18,6 @@ const TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME_PREFIX: &str = "kube-api-access-";
 /// Life of a projected token in seconds. The kubelet renews it.
 const TOKEN_SECONDS: i64 = 3607;
-/// Letters of generated suffixes: no vowels, so no words.
-const SUFFIX: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 
 /// The parts of a ServiceAccount that matter for pods.
 #[derive(Default, Deserialize)]
@@ -82,16 +79,20 @@ pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()
     if account.enforces_secrets() { check_secrets(attributes, pod, &name, &account, &LISTS[..2]) } else { Ok(()) }
 }
 
+/// Whether [`admit`] has checked all that a write of a pod or of its ephemeral containers changes.
+pub fn is_checked(attributes: &Attributes<'_>) -> bool {
+    attributes.subresource.is_none() && !(attributes.operation == Operation::Create && attributes.is_hooked)
+}
+
 /// Checks an ephemeral container that is added to a pod, and a new pod that hooks may have changed after [`admit`].
 ///
 /// # Errors
 /// 403 if it has no account, or uses secrets that the account does not allow.
 pub async fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let lists = match (attributes.operation, attributes.subresource) {
-        (Operation::Update, Some(Subresource::EphemeralContainers)) => &LISTS[2..],
-        (Operation::Create, None) if attributes.is_hooked && is_mirror(pod) => return check_mirror(attributes, pod),
-        (Operation::Create, None) if attributes.is_hooked => &LISTS[..2],
-        _ => return Ok(()),
+    let lists = match attributes.subresource {
+        Some(_) => &LISTS[2..],
+        None if is_mirror(pod) => return check_mirror(attributes, pod),
+        None => &LISTS[..2],
     };
     let name = pod["spec"]["serviceAccountName"].as_str().unwrap_or_default();
     if name.is_empty() {
@@ -164,11 +165,7 @@ fn mount_token(spec: &mut Map<String, Value>) {
     let volumes = spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
     let mut names = volumes.filter_map(|volume| volume["name"].as_str());
     let existing = names.find(|name| name.starts_with(VOLUME_PREFIX)).map(String::from);
-    let name = existing.clone().unwrap_or_else(|| {
-        let mut random = rand::rng();
-        let suffix = (0..5).map(|_| char::from(SUFFIX[random.random_range(0..SUFFIX.len())]));
-        VOLUME_PREFIX.chars().chain(suffix).collect()
-    });
+    let name = existing.clone().unwrap_or_else(|| generate_name(VOLUME_PREFIX));
     let mut is_used = false;
     for list in ["initContainers", "containers"] {
         for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {

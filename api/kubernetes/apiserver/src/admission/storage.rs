@@ -1,10 +1,17 @@
 //! Plugins about storage and ingress: default classes, protection of objects in use, growing claims.
 
+use std::cmp::Reverse;
+
+use kelson_objects::Object;
+use kelson_objects::core::PersistentVolumeClaim;
+use kelson_objects::meta::ObjectMeta;
+use kelson_objects::networking::Ingress;
+use kelson_objects::storage::StorageClass;
 use kelson_wire::kube::amount::Amount;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Attributes;
-use crate::object::metadata_mut;
+use crate::object::PartialObjectMetadata;
 use crate::registry::Storage;
 use crate::status::ApiResult;
 
@@ -18,52 +25,56 @@ fn default_class(storage: &Storage, annotations: &[&str]) -> Option<String> {
     if storage.cache.len() == 0 {
         return None;
     }
+
     let entries = storage.cache.snapshot(storage.resource.prefix("").as_bytes(), b"", 0).entries;
-    let parsed = entries.iter().filter_map(|entry| serde_json::from_slice::<Value>(&entry.object_bytes()).ok());
-    let text = |class: &Value, field: &str| class["metadata"][field].as_str().unwrap_or_default().to_string();
-    let mut classes: Vec<_> = parsed
-        .filter(|class| annotations.iter().any(|name| class["metadata"]["annotations"][*name] == "true"))
-        .map(|class| (text(&class, "creationTimestamp"), text(&class, "name")))
-        .collect();
-    classes.sort_by(|left, right| right.0.cmp(&left.0).then_with(|| left.1.cmp(&right.1)));
-    classes.into_iter().next().map(|(_, name)| name)
+    let parsed = entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok());
+    let classes: Vec<PartialObjectMetadata> = parsed.collect();
+    let is_default = |class: &&ObjectMeta| annotations.iter().any(|name| class.annotations().get(name) == Some("true"));
+    let defaults = classes.iter().map(PartialObjectMetadata::metadata).filter(is_default);
+    let newest = defaults.min_by_key(|class| (Reverse(class.creation_timestamp()), class.name()))?;
+    Some(newest.name().into())
 }
 
-fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
-    object["metadata"]["annotations"][name].as_str()
+/// The class that a claim names, also in the form from before `spec.storageClassName`.
+fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.metadata().annotations().get(BETA_CLASS).or(claim.spec().storage_class_name())
 }
 
 /// DefaultStorageClass: a new claim without a class gets the default one.
-pub fn set_storage_class(attributes: &Attributes<'_>, claim: &mut Value) {
-    if annotation(claim, BETA_CLASS).is_some() || !claim["spec"]["storageClassName"].is_null() {
-        return;
-    }
+pub fn set_storage_class(attributes: &Attributes<'_>, claim: &mut Value) -> ApiResult<()> {
+    let claim = PersistentVolumeClaim::of_mut(claim);
     let classes = &attributes.request.cluster.core.storage_classes.storage;
-    if let Some(name) = default_class(classes, &DEFAULT_STORAGE) {
-        claim["spec"]["storageClassName"] = name.into();
+    if class_of(claim).is_none()
+        && let Some(name) = default_class(classes, &DEFAULT_STORAGE)
+    {
+        claim.spec_mut().set_storage_class_name(name);
     }
+    Ok(())
 }
 
 /// DefaultIngressClass: a new Ingress without a class gets the default one.
-pub fn set_ingress_class(attributes: &Attributes<'_>, ingress: &mut Value) {
-    let is_set = !ingress["spec"]["ingressClassName"].is_null();
-    if is_set || annotation(ingress, "kubernetes.io/ingress.class").is_some() {
-        return;
-    }
+pub fn set_ingress_class(attributes: &Attributes<'_>, ingress: &mut Value) -> ApiResult<()> {
+    let ingress = Ingress::of_mut(ingress);
     let classes = &attributes.request.cluster.core.ingress_classes.storage;
-    if let Some(name) = default_class(classes, &DEFAULT_INGRESS) {
-        ingress["spec"]["ingressClassName"] = name.into();
+    let annotated = ingress.metadata().annotations().get("kubernetes.io/ingress.class");
+    if ingress.spec().ingress_class_name().or(annotated).is_none()
+        && let Some(name) = default_class(classes, &DEFAULT_INGRESS)
+    {
+        ingress.spec_mut().set_ingress_class_name(name);
     }
+    Ok(())
 }
 
 /// StorageObjectInUseProtection: a finalizer that a controller removes once nothing uses the object.
-pub fn protect(object: &mut Value, finalizer: &str) -> ApiResult<()> {
-    let finalizers = metadata_mut(object)?.entry("finalizers").or_insert_with(|| json!([]));
-    if finalizers.is_null() {
-        *finalizers = json!([]);
-    }
-    if let Some(finalizers) = finalizers.as_array_mut().filter(|list| !list.iter().any(|one| one == finalizer)) {
-        finalizers.push(finalizer.into());
+pub fn protect(attributes: &Attributes<'_>, object: &mut Value) -> ApiResult<()> {
+    let finalizer = match attributes.resource().plural.as_str() {
+        "persistentvolumeclaims" => "kubernetes.io/pvc-protection",
+        "persistentvolumes" => "kubernetes.io/pv-protection",
+        _ => "kubernetes.io/vac-protection",
+    };
+    let finalizers = PartialObjectMetadata::of_mut(object).metadata_mut().finalizers_mut();
+    if !finalizers.contains(finalizer) {
+        finalizers.push(finalizer);
     }
     Ok(())
 }
@@ -72,31 +83,28 @@ pub fn protect(object: &mut Value, finalizer: &str) -> ApiResult<()> {
 ///
 /// # Errors
 /// 403 for other claims.
-pub fn check_growth(attributes: &Attributes<'_>, claim: &Value) -> ApiResult<()> {
-    let Some(old) = attributes.old else { return Ok(()) };
-    let size = |claim: &Value| {
-        let size = claim.pointer("/spec/resources/requests/storage").and_then(Value::as_str);
+pub fn check_growth(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
+    let Some(old) = attributes.old.map(PersistentVolumeClaim::of) else { return Ok(()) };
+    let claim = PersistentVolumeClaim::of(object);
+    let size = |claim: &PersistentVolumeClaim| {
+        let size = claim.spec().resources().requests().get("storage");
         size.and_then(|size| Amount::parse(size).ok()).unwrap_or(Amount::count(0))
     };
     if size(claim) <= size(old) {
         return Ok(());
     }
-    if old["status"]["phase"] != "Bound" {
-        return Err(attributes.forbidden(claim, "Only bound persistent volume claims can be expanded"));
+    if old.status().phase() != "Bound" {
+        return Err(attributes.forbidden(object, "Only bound persistent volume claims can be expanded"));
     }
-    let class = |claim: &Value| {
-        let class = annotation(claim, BETA_CLASS).or_else(|| claim["spec"]["storageClassName"].as_str());
-        class.unwrap_or_default().to_string()
-    };
-    let name = class(claim);
+
     let classes = &attributes.request.cluster.core.storage_classes.storage;
-    let found = classes.cache.get(classes.resource.key("", &name).as_bytes());
-    let found = found.filter(|_| !name.is_empty() && name == class(old));
-    let found = found.and_then(|entry| serde_json::from_slice::<Value>(&entry.object_bytes()).ok());
-    if found.is_some_and(|class| class["allowVolumeExpansion"] == true) {
+    let name = class_of(claim).filter(|name| !name.is_empty() && Some(*name) == class_of(old));
+    let entry = name.and_then(|name| classes.cache.get(classes.resource.key("", name).as_bytes()));
+    let class = entry.and_then(|entry| serde_json::from_slice::<StorageClass>(&entry.object_bytes()).ok());
+    if class.is_some_and(|class| class.allow_volume_expansion() == Some(true)) {
         return Ok(());
     }
     let why = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must \
                support resize";
-    Err(attributes.forbidden(claim, why))
+    Err(attributes.forbidden(object, why))
 }

@@ -11,20 +11,19 @@
 //! | `typed`, `compare`, `merge`, `configuration`, `nulls` | walks over values along their schema |
 //! | `versions`, `reset` | entries of other API versions; fields that an endpoint does not write |
 //! | `update`, `apply`, `last_applied` | the operations |
-//! | `scale`, `text` | the operations for a `Scale`, and for entries that stay text |
+//! | `scale` | the operations for a `Scale` |
 
 mod apply;
-mod compare;
+pub(crate) mod compare;
 mod configuration;
 mod last_applied;
-mod managed;
+pub(crate) mod managed;
 mod merge;
 mod mutation;
 mod nulls;
 mod reset;
 pub(crate) mod scale;
-mod set;
-pub(crate) mod text;
+pub(crate) mod set;
 mod typed;
 mod update;
 mod versions;
@@ -35,4 +34,4 @@ pub(crate) use managed::{
 };
 pub(crate) use mutation::merge_configuration;
 pub(crate) use nulls::add_nulls;
-pub(crate) use update::{FieldManager, is_apply, record_bootstrap, record_own_status};
+pub(crate) use update::{FieldManager, SERVER_FIELDS, is_apply, record_bootstrap, record_own_status};

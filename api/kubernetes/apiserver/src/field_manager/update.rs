@@ -21,7 +21,7 @@ use crate::{nesting, validate};
 const API_SERVER: &str = "kube-apiserver";
 
 /// Fields that no manager has.
-pub(super) static SERVER_FIELDS: LazyLock<FieldSet> = LazyLock::new(|| {
+pub(crate) static SERVER_FIELDS: LazyLock<FieldSet> = LazyLock::new(|| {
     let top = ["apiVersion", "kind", "metadata"].map(|name| FieldSet::of_field(&[name]));
     let metadata = [
         "clusterName",
@@ -70,9 +70,9 @@ fn manager_name(request: &ApiRequest<'_>) -> String {
 
 /// Keeps the entries for the writes of one manager to one endpoint. Objects are in the version of that endpoint.
 pub(crate) struct FieldManager<'a> {
-    pub(super) manager: Manager,
+    pub manager: Manager,
     pub(super) kind: &'a str,
-    pub(super) ty: TypeRef<'a>,
+    pub ty: TypeRef<'a>,
     pub(super) reset: ResetFields,
     /// `None` if the kind has one version.
     pub(super) source: Option<VersionSource<'a>>,
@@ -166,13 +166,13 @@ impl<'a> FieldManager<'a> {
         Ok(Changes { written: self.without_reset(written), removed: self.without_reset(removed) })
     }
 
-    pub(super) fn without_reset(&self, mut set: FieldSet) -> FieldSet {
+    pub fn without_reset(&self, mut set: FieldSet) -> FieldSet {
         self.reset.iter().for_each(|path| set.remove_field(path));
         set
     }
 
     /// The state of an object before its creation. Structures that are always present belong to no manager.
-    pub(super) fn empty_object(&self) -> Value {
+    pub fn empty_object(&self) -> Value {
         let mut object = json!({"apiVersion": self.manager.api_version, "kind": self.kind});
         if let Some(ty) = self.ty.structure() {
             // Two strings are a valid object of every kind.

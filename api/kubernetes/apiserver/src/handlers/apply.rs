@@ -7,8 +7,9 @@ use serde_json::Value;
 use super::decode::{self, FieldValidation};
 use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::served_view;
-use super::{create, effects, encode, guaranteed_update};
+use super::{create, encode, guaranteed_update};
 use crate::field_manager::{self, Applied, FieldManager};
+use crate::kinds;
 use crate::object::metadata_text;
 use crate::registry::strategy;
 use crate::request::ApiRequest;
@@ -45,7 +46,7 @@ pub async fn apply(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         .await;
         match updated {
             Ok(outcome) => {
-                effects::wait_applied(request, outcome.revision).await;
+                kinds::wait_applied(request, outcome.revision).await;
                 return encode::updated(request, &outcome);
             }
             Err(error) if error.code() == StatusCode::NOT_FOUND && request.target.subresource.is_none() => {}

@@ -5,25 +5,25 @@ use http::{Method, Response, StatusCode};
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
-use super::generated_name::{MAX_NAMES, generate};
 use super::prepare_update::check_entries;
 use super::write_options::check_options;
-use super::{decode, effects, encode, metadata_repair};
+use super::{decode, encode, metadata_repair};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
 use crate::auth::{self, ResourceAttributes};
-use crate::cluster::{WriteResult, serialize_apart, system_fields};
+use crate::cluster::system_fields::{self, MAX_NAMES, generate_name};
+use crate::cluster::{WriteResult, serialize_apart};
+use crate::fast_path::{flat_writes, managed_fields, repeated_pod};
 use crate::field_manager::{self, FieldManager};
-use crate::kinds::{self, flat_writes, repeated};
 use crate::object::{metadata_mut, metadata_text, new_uid};
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::{defaults, json_scan, nesting};
+use crate::{defaults, json_scan, kinds, nesting};
 
 /// `POST` to a collection.
 pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    if let Some(created) = repeated::create(request).await? {
+    if let Some(created) = repeated_pod::create(request).await? {
         return Ok(created);
     }
     check_options(request)?;
@@ -38,7 +38,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     let resource = request.resource();
     let namespace = request.target.namespace.as_str();
     let dry_run = request.query.dry_run()?;
-    let inputs = repeated::inputs(request);
+    let inputs = repeated_pod::inputs(request);
     if request.parts.method != Method::POST {
         authorize_create(request)?;
     }
@@ -55,15 +55,14 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     decode::add_defaults(served, &mut value)?;
     // The entries are written as text unless something reads them before the object is stored.
     let is_partial = !dry_run
-        && resource.codec.is_none()
         && field_manager::entries(&value).is_none()
         && !field_manager::is_apply(request)
-        && !admission::has_hooks(request, Operation::Create);
+        && managed_fields::stay_text(request, Operation::Create);
     let mut entries = None;
     if !field_manager::is_apply(request) {
         metadata_repair::deduplicate_owners(request, &mut value);
         match is_partial {
-            true => entries = FieldManager::of(request).update_text(None, None, &value),
+            true => entries = managed_fields::record(request, None, None, &value),
             false => FieldManager::of(request).update(None, &mut value),
         }
     }
@@ -88,7 +87,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     // Strategies derive labels from the name, so each generated name begins with the same object.
     let unnamed = (generated && hooks.depends_on_name).then(|| value.clone());
     for attempt in 1.. {
-        let name = if generated { generate(&base) } else { given.clone() };
+        let name = if generated { generate_name(&base) } else { given.clone() };
         if let Some(unnamed) = unnamed.as_ref().filter(|_| attempt > 1) {
             value = unnamed.clone();
         }
@@ -126,7 +125,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
         let key = Bytes::from(resource.key(namespace, &name));
         let text = serialize_apart(&value, entries.as_deref(), resource, request.cluster.config.max_body);
         let repeatable = inputs.filter(|_| generated).zip(text.as_ref().ok());
-        let mut model = repeatable.and_then(|(inputs, text)| repeated::model(request, inputs, &value, text));
+        let mut model = repeatable.and_then(|(inputs, text)| repeated_pod::model(request, inputs, &value, text));
         if text.is_ok() && !kinds::is_read_after_write(resource) {
             value = Value::Null;
         }
@@ -145,9 +144,9 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
             Ok(Some(WriteResult { bytes, revision, .. })) => {
                 claims.keep(request.cluster, &Value::Null, Some(&value)).await;
                 if let Some(model) = model {
-                    repeated::remember(request, *model);
+                    repeated_pod::remember(request, *model);
                 }
-                effects::wait_applied(request, revision).await;
+                kinds::wait_applied(request, revision).await;
                 return encode::stored(request, StatusCode::CREATED, &bytes, revision);
             }
             Ok(None) => {

@@ -8,10 +8,10 @@ use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
 use super::deletion_marks::{DeletionMarks, positive};
-use super::deletion_outline::{self, Outline};
-use super::{effects, encode, list};
+use super::{encode, list};
 use crate::admission::{self, Attributes, Operation};
 use crate::cluster::{ClusterState, CurrentObject, serialize};
+use crate::fast_path::{FastPath, deletion};
 use crate::kinds::{self, DeletionStep, GraceInputs};
 use crate::object::metadata_text;
 use crate::registry::Resource;
@@ -49,7 +49,7 @@ pub async fn delete(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let target = &request.target;
     let object = (&**target.resource(), target.namespace.as_str(), target.name.as_str());
     let deleted = delete_object(request.cluster, object, &options, dry_run, Some(request)).await?;
-    effects::wait_applied(request, deleted.revision).await;
+    kinds::wait_applied(request, deleted.revision).await;
     let code =
         if !deleted.gone && options.orphan_dependents == Some(false) { StatusCode::ACCEPTED } else { StatusCode::OK };
     if deleted.gone && !target.resource().strategy.returns_deleted {
@@ -75,7 +75,7 @@ pub async fn delete_collection(request: &ApiRequest<'_>) -> ApiResult<Response<B
     });
     let revisions = stream::iter(deletions).buffer_unordered(MAX_PARALLEL).try_collect::<Vec<i64>>().await?;
     if let Some(last) = revisions.into_iter().max() {
-        effects::wait_applied(request, last).await;
+        kinds::wait_applied(request, last).await;
     }
     list::respond(request, page).await
 }
@@ -125,37 +125,15 @@ enum Attempt {
 }
 
 impl Deletion<'_> {
-    /// Deletes the object as the watch cache has it, whose revision guards the write. `None` for any other outcome than
-    /// a write: it needs the object of the store.
+    /// The fast path. `None` for any other outcome than a write: it needs the object of the store.
     async fn of_cached(&self, namespace: &str) -> ApiResult<Option<Attempt>> {
         let Some(request) = self.request.filter(|_| !self.dry_run) else { return Ok(None) };
-        let Some(object) = deletion_outline::cached(request, namespace, self.name) else { return Ok(None) };
-        let mut tree = Value::Null;
-        if kinds::is_service(self.resource) || !admission::admits_deletion(request) {
-            tree = deletion_outline::tree(&object.value).unwrap_or_default();
-            if tree.is_null() || self.admit(request, &tree, &object, true).await.is_err() {
-                return Ok(None);
-            }
+        let Some(plan) = deletion::plan(request, namespace, self.name, self.options) else { return Ok(None) };
+        let attempt = self.write(&plan.object, plan.result, &plan.tree).await?;
+        if matches!(attempt, Attempt::Done(_)) {
+            request.fast_paths.count(FastPath::Deletion);
         }
-        let Some(planned) = self.plan_in_text(&object) else { return Ok(None) };
-        self.write(&object, planned, &tree).await.map(Some)
-    }
-
-    fn plan_in_text(&self, object: &Object) -> Option<Deleted> {
-        let Deletion { resource, options, .. } = *self;
-        let outline = Outline::read(&object.value)?;
-        let revision = object.mod_revision;
-        check_preconditions(resource, self.name, options, outline.uid, revision).ok()?;
-        let grace = || (kinds::hooks(resource).grace_period)(options, outline.grace_inputs());
-        let (bytes, gone) = match outline.marks.next_step(resource, options, grace) {
-            DeletionStep::Leave => return None,
-            DeletionStep::Mark(marks) => (outline.text_with(&marks)?, false),
-            DeletionStep::Remove if resource.strategy.graceful => {
-                (outline.text_with(&outline.marks.last_state(resource))?, true)
-            }
-            DeletionStep::Remove => (object.value.clone(), true),
-        };
-        Some(Deleted { bytes, revision, uid: outline.uid.to_owned(), gone })
+        Ok(Some(attempt))
     }
 
     async fn of_tree(&self, current: &CurrentObject) -> ApiResult<Attempt> {
@@ -168,7 +146,10 @@ impl Deletion<'_> {
         let is_pending = marks.is_pending(resource, options) || (hooks.is_deletion_pending)(value);
         if let Some(request) = self.request.filter(|_| !is_pending) {
             let completed = self.completed_options(request, value);
-            Deletion { options: &completed, ..*self }.admit(request, value, object, false).await?;
+            let mut attributes =
+                Attributes::existing(request, Operation::Delete, (value, object.mod_revision), self.dry_run);
+            attributes.delete_options = Some(&completed);
+            admission::delete(&mut attributes, value).await?;
         }
         let step = match hooks.delete.map_or(Ok(None), |delete| delete(options, value))? {
             Some(own) => own,
@@ -216,14 +197,6 @@ impl Deletion<'_> {
         completed
     }
 
-    async fn admit(&self, request: &ApiRequest<'_>, tree: &Value, object: &Object, is_partial: bool) -> ApiResult<()> {
-        let old = (tree, object.mod_revision);
-        let mut attributes = Attributes::existing(request, Operation::Delete, old, self.dry_run);
-        attributes.delete_options = Some(self.options);
-        attributes.is_partial = is_partial;
-        Box::pin(admission::delete(&mut attributes, tree)).await
-    }
-
     /// Removes or replaces the object. `tree` has the allocations of a Service.
     async fn write(&self, object: &Object, planned: Deleted, tree: &Value) -> ApiResult<Attempt> {
         let Deletion { cluster, resource, .. } = *self;
@@ -249,7 +222,9 @@ impl Deletion<'_> {
     }
 }
 
-fn check_preconditions(
+/// # Errors
+/// 409 if the object has another uid or revision than the options ask for.
+pub(crate) fn check_preconditions(
     resource: &Resource,
     name: &str,
     options: &DeleteOptions,

@@ -13,7 +13,7 @@ use crate::status::ApiResult;
 
 /// The members that a deletion may change. An absent one is null.
 #[derive(Clone, PartialEq)]
-pub(super) struct DeletionMarks {
+pub(crate) struct DeletionMarks {
     grace: Value,
     end: Value,
     finalizers: Value,

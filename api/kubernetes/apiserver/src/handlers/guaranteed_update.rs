@@ -12,8 +12,8 @@ use super::prepare_update::{check_preconditions, completes_deletion, prepare_upd
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
 use crate::cluster::{CurrentObject, EntriesTest, WriteResult, serialize_apart};
-use crate::field_manager::text::differ_by_times;
-use crate::field_manager::{self, FieldManager};
+use crate::fast_path::managed_fields::{self, differ_by_times};
+use crate::field_manager;
 use crate::kinds;
 use crate::object::metadata_mut;
 use crate::registry::{ObjectType, Subresource, strategy};
@@ -58,9 +58,9 @@ pub(super) async fn recorded_update(
     keeps_entries: EntriesTest<'_>,
     change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
 ) -> ApiResult<WriteResult> {
-    let is_plain = request.resource().codec.is_none() && request.target.served.is_stored();
+    let is_stored = request.target.served.is_stored();
     let stays_text =
-        |entries: &str| is_plain && !admission::has_hooks(request, Operation::Update) && keeps_entries(entries);
+        |entries: &str| is_stored && managed_fields::stay_text(request, Operation::Update) && keeps_entries(entries);
     update(request, request.target.subresource, version, &stays_text, change).await
 }
 
@@ -144,7 +144,7 @@ async fn attempt(
     let revision = current.object.mod_revision;
     let mut new = change(current)?;
     let stored_entries = current.entries.as_deref();
-    let recorded = |stored| FieldManager::of(request).update_text(Some(stored), Some(&current.value), &new);
+    let recorded = |stored| managed_fields::record(request, Some(stored), Some(&current.value), &new);
     let mut entries = stored_entries.and_then(recorded);
     check_preconditions(request, subresource, current, &mut new)?;
     let mut attributes = Attributes::existing(request, Operation::Update, (&current.value, revision), dry_run);

@@ -1,4 +1,5 @@
-//! The verbs, written once for every resource. What single kinds add is in [`crate::kinds`].
+//! The verbs, written once for every resource. What single kinds add is in [`crate::kinds`]. A write first tries its
+//! [fast path](crate::fast_path).
 
 mod apply;
 mod component_status;
@@ -7,12 +8,9 @@ mod create;
 mod decode;
 mod delete;
 mod deletion_marks;
-mod deletion_outline;
 pub(crate) mod dispatch;
-mod effects;
 mod encode;
 mod exchanged;
-mod generated_name;
 mod get;
 mod guaranteed_update;
 mod list;
@@ -26,10 +24,10 @@ mod write_options;
 
 pub(crate) use apply::configuration;
 pub(crate) use decode::decode;
-pub(crate) use delete::delete_object;
+pub(crate) use delete::{Deleted, check_preconditions, delete_object};
+pub(crate) use deletion_marks::DeletionMarks;
 pub(crate) use encode::{entry, finish, success_created, written};
 pub(crate) use exchanged::{decode_exchanged, sent_delete_options, sent_object};
-pub(crate) use generated_name::{MAX_NAMES, generate};
 pub(crate) use guaranteed_update::guaranteed_update;
 pub(crate) use patch::{ParsedPatch, patch_kind};
 pub(crate) use prepare_update::check_name;

@@ -9,14 +9,14 @@ use super::guaranteed_update::recorded_update;
 use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::{record, served_view};
 use super::write_options::check_options;
-use super::{apply, effects, encode};
-use crate::field_manager::text::with_entries;
+use super::{apply, encode};
+use crate::fast_path::managed_fields::with_entries;
+use crate::fast_path::status;
 use crate::patch::{PatchKind, go_text};
 use crate::registry::{ObjectType, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::subresources::status;
-use crate::{field_manager, validate};
+use crate::{field_manager, kinds, validate};
 
 /// The members of an operation of a JSON patch; all but the last are strings.
 const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
@@ -75,7 +75,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
         Ok(value)
     })
     .await?;
-    effects::wait_applied(request, outcome.revision).await;
+    kinds::wait_applied(request, outcome.revision).await;
     encode::updated(request, &outcome)
 }
 

@@ -10,14 +10,14 @@ use super::guaranteed_update::recorded_update;
 use super::metadata_repair::deduplicate_owners;
 use super::prepare_update::{check_name, uid_mismatch};
 use super::write_options::check_options;
-use super::{create, decode, effects, encode};
+use super::{create, decode, encode};
 use crate::cluster::CurrentObject;
+use crate::fast_path::{flat_writes, status};
 use crate::field_manager::{self, FieldManager};
-use crate::kinds::flat_writes;
+use crate::kinds;
 use crate::object::metadata_text;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
-use crate::subresources::status;
 
 /// `PUT` of an object or of its status or finalizers.
 pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
@@ -52,7 +52,7 @@ async fn replace_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let may_create = target.resource().strategy.create_on_update && target.subresource.is_none();
     match (outcome, body) {
         (Ok(outcome), _) => {
-            effects::wait_applied(request, outcome.revision).await;
+            kinds::wait_applied(request, outcome.revision).await;
             encode::updated(request, &outcome)
         }
         (Err(error), Some(value)) if may_create && error.code() == StatusCode::NOT_FOUND => {

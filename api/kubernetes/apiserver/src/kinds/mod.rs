@@ -6,7 +6,6 @@
 mod certificate_signing_request;
 pub(crate) mod custom_resource_definition;
 mod event;
-pub(crate) mod flat_writes;
 mod hooks;
 mod job;
 mod namespace;
@@ -17,20 +16,29 @@ mod validating_admission_policy;
 
 pub(crate) use event::check_event;
 pub(crate) use hooks::{DeletionStep, GraceInputs, KindHooks};
-pub(crate) use pod::repeated;
 pub(crate) use service::allocation::{claim, is_service, release};
 
+use crate::admission;
 use crate::registry::Resource;
-
-/// Whether the deletion of an object reads more than its metadata, its allocations and its grace period.
-pub(crate) fn is_read_when_deleted(resource: &Resource) -> bool {
-    hooks(resource).delete.is_some()
-}
+use crate::request::ApiRequest;
 
 /// Whether the trees of an object are needed after the store has accepted its write. Others are dropped before the
 /// write: they are then still in the processor's cache, and so is their memory for the next request.
 pub(crate) fn is_read_after_write(resource: &Resource) -> bool {
     resource.codec.is_some() || is_service(resource) || hooks(resource).after_write.is_some()
+}
+
+/// Waits until a write has changed what it configures: served resources, admission, or what users may do. Returns at
+/// once for other resources.
+pub(crate) async fn wait_applied(request: &ApiRequest<'_>, revision: i64) {
+    if let Some(wait) = hooks(request.resource()).wait_applied {
+        wait(request, revision).await;
+    }
+    if admission::is_configured_by(request)
+        && let Err(error) = request.cache().wait_for(&*request.cluster.store, revision).await
+    {
+        tracing::warn!(message = error.message(), "a change of admission is not in effect yet");
+    }
 }
 
 /// The hooks of a resource.

@@ -15,8 +15,9 @@ use super::route::Target;
 use crate::admission::AdmissionState;
 use crate::aggregator::Aggregator;
 use crate::auth::{AccessControl, User};
-use crate::cache::{Cache, PodModels};
+use crate::cache::Cache;
 use crate::cluster::ClusterState;
+use crate::fast_path::FastPaths;
 use crate::registry::Resource;
 use crate::status::ApiResult;
 
@@ -29,7 +30,7 @@ pub(crate) struct ApiRequest<'a> {
     pub access: &'a AccessControl,
     pub admission: &'a AdmissionState,
     pub aggregator: &'a Aggregator,
-    pub pod_models: &'a PodModels,
+    pub fast_paths: &'a FastPaths,
     /// Runs a further request that this one causes. The server passes it in, because admission lies below the handlers.
     pub dispatch: Dispatch,
     pub user: &'a User,

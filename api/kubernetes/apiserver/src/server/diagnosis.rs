@@ -115,6 +115,7 @@ fn metrics(server: &ServerState) -> String {
     server.access.authorizer.update_metrics();
     kelson_generic::storage::count_requests(&server.cluster.registry);
     let mut text = server.metrics.text(load, &server.cluster.catalog.load());
+    server.fast_paths.write_metric(&mut TextWriter::new(&mut text));
     for registry in [&current, &server.cluster.registry, &server.metrics.health] {
         registry.write(&mut TextWriter::new(&mut text));
     }

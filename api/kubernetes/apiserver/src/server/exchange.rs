@@ -226,7 +226,7 @@ impl Exchange<'_> {
             access: &gateway.access,
             admission: &gateway.admission,
             aggregator: &gateway.aggregator,
-            pod_models: &gateway.pod_models,
+            fast_paths: &gateway.fast_paths,
             dispatch: dispatch::run_nested,
             user,
             verb,

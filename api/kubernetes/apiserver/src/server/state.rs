@@ -17,9 +17,9 @@ use crate::admission::AdmissionState;
 use crate::aggregator::Aggregator;
 use crate::audit::AuditRecorder;
 use crate::auth::AccessControl;
-use crate::cache::PodModels;
 use crate::cluster::ClusterState;
 use crate::controlplane::progress::StartProgress;
+use crate::fast_path::FastPaths;
 
 /// State shared by all requests of a gateway.
 pub(crate) struct ServerState {
@@ -27,7 +27,7 @@ pub(crate) struct ServerState {
     pub access: AccessControl,
     pub admission: AdmissionState,
     pub aggregator: Aggregator,
-    pub pod_models: PodModels,
+    pub fast_paths: FastPaths,
     pub openapi: OpenApiCache,
     pub audit: Option<Arc<AuditRecorder>>,
     pub metrics: Metrics,

@@ -7,6 +7,4 @@ pub mod kubelet;
 pub mod log;
 pub mod proxy;
 pub mod scale;
-pub mod status;
-pub(crate) mod status_body;
 pub mod token;

@@ -1,5 +1,6 @@
 //! Writes of the components in this process take shorter ways, which must lead to the same objects.
 
+mod switches;
 mod text_writes;
 
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use super::hooks::{self, CompiledHooks};
 use super::versions::Versions;
 use super::{MutationRounds, mutating_policy, validating_policy, webhook};
 use crate::admission::state::Computed;
-use crate::admission::{Attributes, Plugin};
+use crate::admission::{Attributes, Operation, Plugin};
 use crate::cache::Cache;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
@@ -61,13 +61,14 @@ pub async fn mutate(attributes: &Attributes<'_>, object: &mut Value, rounds: &mu
     Ok(())
 }
 
-/// Runs the validating policies and webhooks.
+/// Runs the validating policies and webhooks. For a deletion `object` is the present one.
 ///
 /// # Errors
 /// What one of them refuses, or why it could not be asked.
-pub async fn validate(attributes: &Attributes<'_>, object: Option<&Value>) -> ApiResult<()> {
+pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let hooks = &current_hooks(attributes.request).value;
-    let mut versions = Versions::new(attributes, object);
+    let written = (attributes.operation != Operation::Delete).then_some(object);
+    let mut versions = Versions::new(attributes, written);
     if !hooks.validating_policies.is_empty() && runs(Plugin::ValidatingAdmissionPolicy, attributes) {
         validating_policy::run(&hooks.validating_policies, attributes, &mut versions)?;
     }

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
+use super::chain::Resources;
 use super::{Attributes, Operation};
 use crate::json_scan;
-use crate::registry::{Resource, Subresource};
+use crate::registry::Resource;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
 use checks::Violation;
@@ -119,9 +120,6 @@ fn warn_of_exemption(attributes: &Attributes<'_>, policy: &Policy, labels: &Valu
 /// # Errors
 /// 403 if it violates the enforced standard.
 pub fn check_pod(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    if !matches!(attributes.subresource, None | Some(Subresource::EphemeralContainers | Subresource::Resize)) {
-        return Ok(());
-    }
     let Some((policy, errors)) = policy(attributes) else { return Ok(()) };
     if attributes.operation == Operation::Update && !changes_images(pod, attributes.old) {
         return Ok(());
@@ -134,26 +132,35 @@ pub fn check_pod(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
 /// # Errors
 /// None: the pods themselves are refused.
 pub fn check_workload(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let Some(pointer) = template_pointer(attributes.resource()) else { return Ok(()) };
     let Some((policy, errors)) = policy(attributes) else { return Ok(()) };
     if errors.is_empty() && policy.warn.level == Level::Privileged && policy.audit.level == Level::Privileged {
         return Ok(());
     }
-    match object.pointer(pointer) {
+    match object.pointer(template_pointer(attributes.resource())) {
         Some(template) => evaluate(attributes, &policy, &errors, template, object, false),
         None => Ok(()),
     }
 }
 
-/// JSON pointer of the pod template in the objects of a resource.
-pub(super) fn template_pointer(resource: &Resource) -> Option<&'static str> {
-    match (resource.group.as_str(), resource.plural.as_str()) {
-        ("", "podtemplates") => Some("/template"),
-        ("", "replicationcontrollers")
-        | ("apps", "daemonsets" | "deployments" | "replicasets" | "statefulsets")
-        | ("batch", "jobs") => Some("/spec/template"),
-        ("batch", "cronjobs") => Some("/spec/jobTemplate/spec/template"),
-        _ => None,
+/// The resources whose objects have a pod template.
+pub(super) const WORKLOADS: Resources = &[
+    ("", "podtemplates"),
+    ("", "replicationcontrollers"),
+    ("apps", "daemonsets"),
+    ("apps", "deployments"),
+    ("apps", "replicasets"),
+    ("apps", "statefulsets"),
+    ("batch", "cronjobs"),
+    ("batch", "jobs"),
+];
+
+/// JSON pointer of a pod in itself, or of the pod template in one of the [`WORKLOADS`].
+pub(super) fn template_pointer(resource: &Resource) -> &'static str {
+    match resource.plural.as_str() {
+        "pods" => "",
+        "podtemplates" => "/template",
+        "cronjobs" => "/spec/jobTemplate/spec/template",
+        _ => "/spec/template",
     }
 }
 

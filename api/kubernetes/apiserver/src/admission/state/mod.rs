@@ -1,4 +1,4 @@
-//! What admission keeps between requests. Nothing here knows a request.
+//! What admission keeps between requests.
 
 mod derived;
 pub mod limit_ranges;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use kelson_generic::admission::AdmissionConfig;
 use kelson_generic::webhook::HttpClient;
 
+use super::chain::{Chain, Table};
 use super::dynamic::CompiledHooks;
 use super::pod_security::policy::Policy;
 use super::{Plugin, PluginSet};
@@ -23,7 +24,8 @@ pub use derived::Computed;
 
 /// The plugins that run, and what they have computed from cached objects.
 pub struct AdmissionState {
-    pub plugins: PluginSet,
+    pub(super) plugins: PluginSet,
+    pub(super) chain: Chain,
     pub(super) settings: AdmissionConfig,
     /// The Pod Security of a namespace without labels.
     pub(super) default_policy: Policy,
@@ -36,12 +38,13 @@ pub struct AdmissionState {
 impl AdmissionState {
     /// # Errors
     /// The mistakes in the settings of the plugins.
-    pub fn new(plugins: PluginSet, cluster: &ClusterState) -> Result<AdmissionState, String> {
+    pub fn new(plugins: PluginSet, table: Table, cluster: &ClusterState) -> Result<AdmissionState, String> {
         let runs = |name: &str| Plugin::parse(name).is_some_and(|plugin| plugins.has(plugin));
         let http: Arc<dyn HttpClient> = cluster.outbound.clone();
         let settings = AdmissionConfig::load(cluster.config.admission.as_ref(), &runs, &http)?;
         Ok(AdmissionState {
             plugins,
+            chain: Chain::new(table, plugins),
             default_policy: Policy::of_defaults(&settings.pod_security.defaults)?,
             settings,
             priority_classes: Derived::default(),
@@ -49,13 +52,5 @@ impl AdmissionState {
             quota_locks: QuotaLocks::default(),
             hooks: Derived::default(),
         })
-    }
-
-    /// Whether the settings make the admission of a pod depend on more than the pod and cached objects.
-    pub(super) fn admits_each_pod(&self) -> bool {
-        let settings = &self.settings;
-        settings.image_policy.is_some()
-            || !settings.limited_resources.is_empty()
-            || !settings.pod_security.exemptions.usernames.is_empty()
     }
 }

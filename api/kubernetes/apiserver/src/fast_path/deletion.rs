@@ -1,16 +1,17 @@
-//! The few members of a cached object that an ordinary deletion reads. The rest is copied as text.
+//! An ordinary deletion reads few members of the cached object. The rest is copied as text.
 
 use bytes::Bytes;
 use kelson_wire::store::Object;
 use serde_json::{Map, Value};
 
-use super::deletion_marks::DeletionMarks;
-use crate::admission::{self, Operation};
+use super::FastPath;
+use crate::admission::{Attributes, Operation, Steps};
+use crate::handlers::{Deleted, DeletionMarks, check_preconditions};
 use crate::json_scan;
-use crate::kinds::{self, GraceInputs};
-use crate::request::ApiRequest;
+use crate::kinds::{self, DeletionStep, GraceInputs};
+use crate::request::{ApiRequest, DeleteOptions};
 
-/// What the built-in plugins of admission read, and the allocations of a Service.
+/// The outline for admission, and the allocations of a Service.
 const TREE: [[&str; 2]; 9] = [
     ["metadata", "name"],
     ["metadata", "namespace"],
@@ -26,13 +27,59 @@ const TREE: [[&str; 2]; 9] = [
 /// Largest object that is deleted by its outline, in bytes. Its marks cannot make it too large to be stored.
 const MAX_SIZE: usize = 256 << 10;
 
-/// The object as the watch cache has it, with the resource version in its text. `None` if the deletion needs more than
-/// its outline, as webhooks and some kinds do.
-pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> Option<Object> {
+/// A deletion that only has to be written.
+pub(crate) struct Plan {
+    /// As the watch cache has it. Its revision guards the write.
+    pub object: Object,
+    pub result: Deleted,
+    /// The members in [`TREE`], or null if nothing reads them.
+    pub tree: Value,
+}
+
+/// Plans the deletion of a cached object. `None` if it is refused, changes nothing, or needs the whole object.
+pub(crate) fn plan(request: &ApiRequest<'_>, namespace: &str, name: &str, options: &DeleteOptions) -> Option<Plan> {
     let resource = request.resource();
-    if resource.codec.is_some()
-        || kinds::is_read_when_deleted(resource)
-        || admission::has_hooks(request, Operation::Delete)
+    let object = cached(request, namespace, name)?;
+    let tree = admitted_tree(request, name, &object, options)?;
+    let outline = Outline::read(&object.value)?;
+    check_preconditions(resource, name, options, outline.uid, object.mod_revision).ok()?;
+
+    let grace = || (kinds::hooks(resource).grace_period)(options, outline.grace_inputs());
+    let (bytes, gone) = match outline.marks.next_step(resource, options, grace) {
+        DeletionStep::Leave => return None,
+        DeletionStep::Mark(marks) => (outline.text_with(&marks)?, false),
+        DeletionStep::Remove if resource.strategy.graceful => {
+            (outline.text_with(&outline.marks.last_state(resource))?, true)
+        }
+        DeletionStep::Remove => (object.value.clone(), true),
+    };
+    let result = Deleted { bytes, revision: object.mod_revision, uid: outline.uid.to_owned(), gone };
+    Some(Plan { object, result, tree })
+}
+
+/// [`Plan::tree`], if admission accepts the deletion.
+fn admitted_tree(request: &ApiRequest<'_>, name: &str, object: &Object, options: &DeleteOptions) -> Option<Value> {
+    let mut attributes = Attributes::new(request, Operation::Delete, false);
+    attributes.name = name.into();
+    let checks = Steps::of(&attributes).on_outline(&attributes)?;
+    if checks.is_empty() && !kinds::is_service(request.resource()) {
+        return Some(Value::Null);
+    }
+
+    let tree = tree(&object.value)?;
+    let mut attributes = Attributes::existing(request, Operation::Delete, (&tree, object.mod_revision), false);
+    attributes.delete_options = Some(options);
+    let is_accepted = checks.accept(&attributes, &tree);
+    is_accepted.then_some(tree)
+}
+
+/// The object as the watch cache has it, with the resource version in its text. `None` for the kinds whose deletion
+/// needs more than an outline.
+fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> Option<Object> {
+    let resource = request.resource();
+    if !request.fast_paths.is_on(FastPath::Deletion)
+        || resource.codec.is_some()
+        || kinds::hooks(resource).delete.is_some()
     {
         return None;
     }
@@ -46,7 +93,7 @@ pub(super) fn cached(request: &ApiRequest<'_>, namespace: &str, name: &str) -> O
 }
 
 /// The members in [`TREE`].
-pub(super) fn tree(text: &[u8]) -> Option<Value> {
+fn tree(text: &[u8]) -> Option<Value> {
     let mut found = [const { 0..0 }; TREE.len()];
     json_scan::find_all(text, 0, &|path, depth| TREE[path].get(depth).copied(), &mut found);
     let mut tree = Value::Object(Map::new());
@@ -57,9 +104,9 @@ pub(super) fn tree(text: &[u8]) -> Option<Value> {
 }
 
 /// The metadata of an object, read in one pass.
-pub(super) struct Outline<'a> {
-    pub marks: DeletionMarks,
-    pub uid: &'a str,
+struct Outline<'a> {
+    marks: DeletionMarks,
+    uid: &'a str,
     text: &'a [u8],
     /// Where the members of `metadata` begin and end.
     start: usize,
@@ -70,7 +117,7 @@ pub(super) struct Outline<'a> {
 
 impl<'a> Outline<'a> {
     /// `None` for metadata in an unusual form.
-    pub fn read(text: &'a [u8]) -> Option<Outline<'a>> {
+    fn read(text: &'a [u8]) -> Option<Outline<'a>> {
         let metadata = json_scan::value_start(text, 0, "metadata").filter(|at| text.get(*at) == Some(&b'{'))?;
         let mut marks = [const { Value::Null }; 4];
         let mut uid = "";
@@ -92,7 +139,7 @@ impl<'a> Outline<'a> {
     }
 
     /// Scans the rest of the object, which only the first deletion of a pod needs.
-    pub fn grace_inputs(&self) -> GraceInputs<'a> {
+    fn grace_inputs(&self) -> GraceInputs<'a> {
         const PATHS: [[&str; 2]; 3] =
             [["spec", "nodeName"], ["spec", "terminationGracePeriodSeconds"], ["status", "phase"]];
         let text = self.text;
@@ -107,7 +154,7 @@ impl<'a> Outline<'a> {
     }
 
     /// The text to store for the object with other marks.
-    pub fn text_with(&self, marks: &DeletionMarks) -> Option<Bytes> {
+    fn text_with(&self, marks: &DeletionMarks) -> Option<Bytes> {
         let mut written = Vec::with_capacity(self.text.len() + 96);
         written.extend_from_slice(&self.text[..self.start]);
         let begin = |name: &[u8], to: &mut Vec<u8>| {

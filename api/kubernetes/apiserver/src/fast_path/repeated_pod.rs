@@ -11,15 +11,16 @@ use kelson_wire::store::Written;
 use memchr::memmem;
 use serde_json::Value;
 
-use crate::auth::node::node_of;
-use crate::cache::PodModel;
-use crate::handlers::{self, MAX_NAMES, generate};
+use super::FastPath;
+use super::pod_models::PodModel;
+use crate::admission::{self, Attributes, Operation, Steps};
+use crate::cluster::system_fields::{MAX_NAMES, generate_name};
 use crate::object::{metadata_text, new_uid};
 use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::status::{ApiResult, StatusError};
 use crate::text_edit::{Edit, apply};
-use crate::{admission, json_scan};
+use crate::{handlers, json_scan};
 
 /// What the random name of the volume with a token begins with.
 const TOKEN_VOLUME: &str = "kube-api-access-";
@@ -31,13 +32,14 @@ const SLOTS: [&[&str]; 3] = [&["metadata", "creationTimestamp"], &["metadata", "
 
 /// What admission reads for the pod of a request; `None` if the pod needs the generic handler.
 pub(crate) fn inputs(request: &ApiRequest<'_>) -> Option<u64> {
-    let is_usual = request.parts.method == Method::POST
+    let is_usual = request.fast_paths.is_on(FastPath::RepeatedPod)
+        && request.parts.method == Method::POST
         && request.body.len() <= MAX_BODY
         && request.resource().is("", "pods")
         && request.parts.uri.query().is_none()
-        && node_of(request.user).is_none()
         && matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json));
-    if is_usual { admission::pod_inputs(request) } else { None }
+    let attributes = is_usual.then(|| Attributes::new(request, Operation::Create, false))?;
+    Steps::of(&attributes).inputs(&attributes)
 }
 
 /// Creates a pod like an earlier one. `None`: there was none, and nothing was done.
@@ -48,7 +50,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
     let Some(inputs) = inputs(request) else { return Ok(None) };
     let resource = request.resource();
     let namespace = &request.target.namespace;
-    let found = request.pod_models.find(|model| model.inputs == inputs && is_for(model, request));
+    let found = request.fast_paths.pod_models.find(|model| model.inputs == inputs && is_for(model, request));
     let Some(model) = found else { return Ok(None) };
     request.notes.warn_all(model.warnings.iter().cloned());
     for (key, value) in &model.annotations {
@@ -56,11 +58,12 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
     }
     let mut name = String::new();
     for _ in 0..MAX_NAMES {
-        name = generate(&model.prefix);
+        name = generate_name(&model.prefix);
         let text = copy(&model, &name).ok_or_else(|| StatusError::internal("a kept pod cannot be copied"))?;
         let text = Bytes::from(text);
         let key = resource.key(namespace, &name);
         if let Written::Done { revision } = request.cluster.store.put(key.into(), text.clone(), 0, 0).await? {
+            request.fast_paths.count(FastPath::RepeatedPod);
             return handlers::written(request, StatusCode::CREATED, &text, revision).map(Some);
         }
     }
@@ -116,7 +119,7 @@ pub(crate) fn model(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &B
 
 /// Keeps the model of a pod that the store has accepted.
 pub(crate) fn remember(request: &ApiRequest<'_>, model: PodModel) {
-    request.pod_models.insert(model, |known| is_for(known, request));
+    request.fast_paths.pod_models.insert(model, |known| is_for(known, request));
 }
 
 /// Where the text of a pod has the name that admission chose for the token's volume.
@@ -138,7 +141,7 @@ fn is_for(model: &PodModel, request: &ApiRequest<'_>) -> bool {
 fn copy(model: &PodModel, name: &str) -> Option<Vec<u8>> {
     let now = timestamp::now();
     let uid = new_uid();
-    let volume = generate(TOKEN_VOLUME);
+    let volume = generate_name(TOKEN_VOLUME);
     let values = model.slots.iter().zip([&*now, name, &*uid]).chain([(&model.entry_time, &*now)]);
     let values = values.chain(model.volumes.iter().map(|at| (at, &*volume)));
     apply(&model.text, values.map(|(at, value)| Edit { at: at.clone(), text: format!("\"{value}\"") }).collect())

@@ -6,48 +6,62 @@ use std::borrow::Cow;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
-use super::compare::{Changes, compare};
-use super::managed::{MAX_UPDATERS, Manager, entries, keep_times, put_entries, take_entries};
-use super::set::FieldSet;
-use super::update::{FieldManager, SERVER_FIELDS};
+use super::FastPath;
+use crate::admission::{Attributes, Operation, Steps};
+use crate::field_manager::compare::{Changes, compare};
+use crate::field_manager::managed::{MAX_UPDATERS, Manager};
+use crate::field_manager::set::FieldSet;
+use crate::field_manager::{FieldManager, SERVER_FIELDS, entries, keep_times, put_entries, take_entries};
 use crate::json_scan;
+use crate::request::ApiRequest;
 
 /// Levels of written fields at most. Deeper ones may exceed the depth of a stored object.
 const MAX_DEPTH: usize = 64;
 
-impl FieldManager<'_> {
-    /// [`FieldManager::update`] for two objects of a built-in kind without their entries. `stored` is the text of those
-    /// of `live`. Returns the text of the new entries, if there are any.
-    pub fn update_text(&self, stored: Option<&str>, live: Option<&Value>, new: &Value) -> Option<String> {
-        if live.is_some() && stored.is_none() {
-            return None;
-        }
-        let old = live.map_or_else(|| Cow::Owned(self.empty_object()), Cow::Borrowed);
-        let Changes { written, removed } = compare(&old, new, self.ty);
-        let changes = Changes { written: self.without_reset(written), removed: self.without_reset(removed) };
-        match rewrite(&self.manager, stored, changes, &timestamp::now()) {
-            Some(text) => (text != "[]").then_some(text),
-            None => {
-                let live = live.map(|live| with_entries(live, stored));
-                let mut new = new.clone();
-                self.update(live.as_ref(), &mut new);
-                take_entries(&mut new).map(|list| list.to_string())
-            }
-        }
+/// Whether the entries can stay out of the trees of a write, as far as its resource and admission are concerned.
+pub(crate) fn stay_text(request: &ApiRequest<'_>, operation: Operation) -> bool {
+    if !request.fast_paths.is_on(FastPath::ManagedFields) || request.resource().codec.is_some() {
+        return false;
     }
 
-    /// The entries of a new object, from the text of its `fieldsV1`. `None` where [`FieldManager::update`] is needed.
-    pub fn first_entries(&self, fields: &str, now: &str) -> Option<String> {
-        let manager = Some(self.manager.name.as_str()).filter(|name| is_plain(name))?;
-        let entry = EntryText { fields: fields.into(), manager, applies: false, subresource: "", time: Some(now) };
-        Some(write_all(&[entry], &self.manager.api_version))
+    let attributes = Attributes::new(request, operation, false);
+    !Steps::of(&attributes).need_entries(&attributes)
+}
+
+/// [`FieldManager::update`] for two objects of a built-in kind without their entries. `stored` is the text of those of
+/// `live`. Returns the text of the new entries, if there are any.
+pub(crate) fn record(
+    request: &ApiRequest<'_>,
+    stored: Option<&str>,
+    live: Option<&Value>,
+    new: &Value,
+) -> Option<String> {
+    request.fast_paths.count(FastPath::ManagedFields);
+    let own = FieldManager::of(request);
+    let old = live.map_or_else(|| Cow::Owned(own.empty_object()), Cow::Borrowed);
+    let Changes { written, removed } = compare(&old, new, own.ty);
+    let changes = Changes { written: own.without_reset(written), removed: own.without_reset(removed) };
+    if let Some(text) = rewrite(&own.manager, stored, changes, &timestamp::now()) {
+        return (text != "[]").then_some(text);
     }
 
-    /// The entries after a change of one scalar. `None` where [`FieldManager::update`] is needed.
-    pub fn update_field(&self, stored: &str, path: &[&str]) -> Option<String> {
-        let changes = Changes { written: FieldSet::of_field(path), removed: FieldSet::default() };
-        rewrite(&self.manager, Some(stored), changes, &timestamp::now())
-    }
+    let live = live.map(|live| with_entries(live, stored));
+    let mut new = new.clone();
+    own.update(live.as_ref(), &mut new);
+    take_entries(&mut new).map(|list| list.to_string())
+}
+
+/// The entries of a new object, from the text of its `fieldsV1`. `None` where [`FieldManager::update`] is needed.
+pub(super) fn first_entries(own: &FieldManager<'_>, fields: &str, now: &str) -> Option<String> {
+    let manager = Some(own.manager.name.as_str()).filter(|name| is_plain(name))?;
+    let entry = EntryText { fields: fields.into(), manager, applies: false, subresource: "", time: Some(now) };
+    Some(write_all(&[entry], &own.manager.api_version))
+}
+
+/// The entries after a change of one scalar. `None` where [`FieldManager::update`] is needed.
+pub(super) fn update_field(own: &FieldManager<'_>, stored: &str, path: &[&str]) -> Option<String> {
+    let changes = Changes { written: FieldSet::of_field(path), removed: FieldSet::default() };
+    rewrite(&own.manager, Some(stored), changes, &timestamp::now())
 }
 
 /// A copy of an object, with the entries of a text.
@@ -67,7 +81,7 @@ pub(crate) fn differ_by_times(stored: &str, written: &str) -> bool {
 }
 
 /// The fields that a write of the status changes.
-pub(crate) struct StatusChanges(Changes);
+pub(super) struct StatusChanges(Changes);
 
 impl StatusChanges {
     pub fn between(own: &FieldManager<'_>, old: &Value, new: &Value) -> StatusChanges {

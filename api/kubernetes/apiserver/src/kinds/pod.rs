@@ -1,6 +1,4 @@
-//! Pod: it gets time to end, and many are created from one body.
-
-pub(crate) mod repeated;
+//! Pod: it gets time to end.
 
 use super::hooks::{GraceInputs, KindHooks};
 use crate::request::DeleteOptions;

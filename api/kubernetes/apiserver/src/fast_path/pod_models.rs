@@ -1,4 +1,4 @@
-//! The pods that controllers created last. `kinds/pod/repeated.rs` copies further ones from them.
+//! The pods that controllers created last. `repeated_pod.rs` copies further ones from them.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,7 +20,7 @@ pub struct PodModel {
     pub user_agent: Option<HeaderValue>,
     pub namespace: String,
     pub body: Bytes,
-    /// See [`crate::admission::pod_inputs`].
+    /// See [`crate::admission::Steps::inputs`].
     pub inputs: u64,
     /// `generateName`.
     pub prefix: String,

@@ -1,23 +1,19 @@
 //! `pods/binding`: a scheduler's decision becomes the pod's node.
 
-mod text;
-
 use http::{Response, StatusCode};
 use kelson_wire::kube::{Body, timestamp};
-use kelson_wire::store::Written;
 use serde_json::{Map, Value, json};
 
 use crate::admission::{self, Attributes};
 use crate::object::metadata_text;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
-use crate::request::negotiation;
 use crate::status::{ApiResult, StatusError};
-use crate::{Feature, handlers, schema, validate};
+use crate::{Feature, fast_path, handlers, schema, validate};
 
 /// `POST` to `pods/<name>/binding`, or to `bindings` with the pod's name in the body.
 pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    if !quick(request).await? {
+    if !fast_path::binding::bind(request).await? {
         Box::pin(bind_tree(request)).await?;
     }
     Ok(handlers::success_created(request))
@@ -71,38 +67,6 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
     .map(drop)
 }
 
-fn clears_nomination(request: &ApiRequest<'_>) -> bool {
-    request.cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding)
-}
-
-/// Binds a pod that is as the watch cache has it, by the guard of its revision. False: the fast path does not
-/// apply; the caller uses the generic handler.
-async fn quick(request: &ApiRequest<'_>) -> ApiResult<bool> {
-    let target = &request.target;
-    if target.name.is_empty()
-        || !admission::is_idle(request)
-        || !clears_nomination(request)
-        || request.parts.uri.query().is_some()
-        || !matches!(negotiation::encoding(&request.parts.headers), Ok(negotiation::Encoding::Json))
-    {
-        return Ok(false);
-    }
-    let Some(body) = text::Body::read(request.body, &target.namespace, &target.name) else { return Ok(false) };
-    let key = target.key();
-    let Some(entry) = request.cache().get(&key) else { return Ok(false) };
-    let now = timestamp::now();
-    let labels = if request.admission.plugins.has(admission::Plugin::PodTopologyLabels) {
-        admission::topology_labels(request.cluster, body.target.name)
-    } else {
-        Vec::new()
-    };
-    let target = text::Placement { node: body.target.name, labels: &labels };
-    let bound = text::bound(&entry.object_bytes(), body.metadata.uid, &target, &now);
-    let Some(bound) = bound.filter(|bound| bound.len() <= request.cluster.config.max_body) else { return Ok(false) };
-    let written = request.cluster.store.put(key, bound.into(), entry.revision, entry.lease).await?;
-    Ok(matches!(written, Written::Done { .. }))
-}
-
 /// Checks the name and the target of a `Binding`.
 fn check(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<()> {
     if !request.target.name.is_empty() && metadata_text(binding, "name") != request.target.name {
@@ -147,7 +111,7 @@ fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> Api
     let Some(map) = pod.as_object_mut() else { return Ok(()) };
     let status = map.entry("status").or_insert_with(|| json!({}));
     if let Some(status) = status.as_object_mut() {
-        if clears_nomination(request) {
+        if request.cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding) {
             status.remove("nominatedNodeName");
         }
         set_scheduled(status);

@@ -1,49 +1,95 @@
 //! The usual binding, written into the pod's text: the result of the generic handler, without building trees.
 
+use kelson_wire::kube::timestamp;
+use kelson_wire::store::Written;
 use serde::Deserialize;
 
-use crate::json_scan;
+use super::FastPath;
+use crate::admission::{self, Attributes, Operation, Plugin, Steps};
+use crate::request::ApiRequest;
+use crate::request::negotiation::{self, Encoding};
+use crate::status::ApiResult;
 use crate::text_edit::{Edit, apply, insert, without_version};
+use crate::{Feature, json_scan};
+
+/// Binds a pod that is as the watch cache has it, by the guard of its revision. False: nothing was written.
+///
+/// # Errors
+/// Those of the store.
+pub(crate) async fn bind(request: &ApiRequest<'_>) -> ApiResult<bool> {
+    let target = &request.target;
+    let cluster = request.cluster;
+    let is_usual = request.fast_paths.is_on(FastPath::Binding)
+        && !target.name.is_empty()
+        && cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding)
+        && request.parts.uri.query().is_none()
+        && matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json));
+    let body = is_usual.then(|| Body::read(request.body, &target.namespace, &target.name)).flatten();
+    let Some(body) = body else { return Ok(false) };
+    let Some(labels) = admitted_labels(request, body.target.name) else { return Ok(false) };
+
+    let key = target.key();
+    let Some(entry) = request.cache().get(&key) else { return Ok(false) };
+    let place = Placement { node: body.target.name, labels: &labels };
+    let text = bound(&entry.object_bytes(), body.metadata.uid, &place, &timestamp::now());
+    let Some(text) = text.filter(|text| text.len() <= cluster.config.max_body) else { return Ok(false) };
+
+    let written = cluster.store.put(key, text.into(), entry.revision, entry.lease).await?;
+    let is_done = matches!(written, Written::Done { .. });
+    if is_done {
+        request.fast_paths.count(FastPath::Binding);
+    }
+    Ok(is_done)
+}
+
+/// The labels that PodTopologyLabels gives the pod. `None` if another plugin has to see the binding.
+fn admitted_labels(request: &ApiRequest<'_>, node: &str) -> Option<Vec<(&'static str, String)>> {
+    let attributes = Attributes::new(request, Operation::Create, false);
+    let mut steps = Steps::of(&attributes);
+    let adds_labels = steps.take_over(Plugin::PodTopologyLabels);
+    steps.on_outline(&attributes).filter(Steps::is_empty)?;
+    Some(if adds_labels { admission::topology_labels(request.cluster, node) } else { Vec::new() })
+}
 
 /// The body that schedulers send. Anything more, or an escape in it, needs the generic handler.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Body<'a> {
+struct Body<'a> {
     #[serde(default)]
-    pub api_version: &'a str,
+    api_version: &'a str,
     #[serde(default)]
-    pub kind: &'a str,
+    kind: &'a str,
     #[serde(borrow)]
-    pub metadata: Meta<'a>,
+    metadata: Meta<'a>,
     #[serde(borrow)]
-    pub target: Target<'a>,
+    target: Target<'a>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Meta<'a> {
+struct Meta<'a> {
     #[serde(default)]
-    pub name: &'a str,
+    name: &'a str,
     #[serde(default)]
-    pub namespace: &'a str,
+    namespace: &'a str,
     #[serde(default)]
-    pub uid: &'a str,
+    uid: &'a str,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Target<'a> {
+struct Target<'a> {
     #[serde(default)]
-    pub api_version: &'a str,
+    api_version: &'a str,
     #[serde(default)]
-    pub kind: &'a str,
+    kind: &'a str,
     #[serde(default)]
-    pub name: &'a str,
+    name: &'a str,
 }
 
 impl<'a> Body<'a> {
     /// Reads the body of a request for the pod `namespace/name`, if it is the usual one.
-    pub fn read(text: &'a [u8], namespace: &str, name: &str) -> Option<Body<'a>> {
+    fn read(text: &'a [u8], namespace: &str, name: &str) -> Option<Body<'a>> {
         // serde would also read a structure from a list.
         if text.contains(&b'[') {
             return None;
@@ -65,15 +111,15 @@ impl<'a> Body<'a> {
 }
 
 /// Where a pod is put.
-pub struct Placement<'a> {
-    pub node: &'a str,
+struct Placement<'a> {
+    node: &'a str,
     /// Labels that the pod gets, in the order of names.
-    pub labels: &'a [(&'static str, String)],
+    labels: &'a [(&'static str, String)],
 }
 
 /// The stored text of a pod once it is bound to a node, from its text as it is served (with its resource version).
 /// `None` where the pod may not be bound, or is not as usual: then the generic handler decides.
-pub fn bound(pod: &[u8], uid: &str, place: &Placement<'_>, now: &str) -> Option<Vec<u8>> {
+fn bound(pod: &[u8], uid: &str, place: &Placement<'_>, now: &str) -> Option<Vec<u8>> {
     let mut metadata = None;
     let mut spec = None;
     let mut status = None;

@@ -10,10 +10,12 @@ use kelson_wire::kube::Body;
 use kelson_wire::store::Written;
 use serde_json::{Map, Value};
 
+use super::FastPath;
+use super::managed_fields::StatusChanges;
 use super::status_body::StatusBody;
+use crate::admission::{Attributes, Operation, Steps};
 use crate::cache::Entry;
 use crate::field_manager::FieldManager;
-use crate::field_manager::text::StatusChanges;
 use crate::patch::{self, PatchKind};
 use crate::registry::{ObjectType, Subresource};
 use crate::request::ApiRequest;
@@ -21,7 +23,7 @@ use crate::request::negotiation::{self, Encoding};
 use crate::schema::Type;
 use crate::status::ApiResult;
 use crate::text_edit::{self, Edit};
-use crate::{admission, defaults, handlers, json_scan, nesting, validate};
+use crate::{defaults, handlers, json_scan, nesting, validate};
 
 const PATHS: [&[&str]; 10] = [
     &["metadata"],
@@ -53,31 +55,44 @@ pub(crate) async fn write(request: &ApiRequest<'_>, how: Option<PatchKind>) -> A
         || request.query.has("dryRun")
         || request.query.has("fieldValidation")
         || (how.is_none() && !matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json)))
-        || admission::has_hooks(request, admission::Operation::Update)
+        || !request.fast_paths.is_on(FastPath::Status)
     {
         return Ok(None);
     }
+    let Some(checks) = remaining_checks(request) else { return Ok(None) };
+
     let mut outdated = None;
     for _ in 0..MAX_ATTEMPTS {
         let key = target.key();
         let Some(entry) = request.cache().get(&key).filter(|entry| Some(entry.revision) != outdated) else { break };
-        let text = match patched(request, &entry, how) {
+        let text = match patched(request, &entry, how, &checks) {
             // With encryption, an update without a change may have to be written with a newer key.
             Some(Patched::Unchanged) if !cluster.stores.is_encrypted(&key) => {
                 // No write guards the revision, and the cache may be behind.
                 let stored = cluster.store.get(key).await?.object;
-                let is_current = stored.is_some_and(|stored| stored.mod_revision == entry.revision);
-                return is_current.then(|| handlers::entry(request, StatusCode::OK, &entry)).transpose();
+                if stored.is_none_or(|stored| stored.mod_revision != entry.revision) {
+                    break;
+                }
+                request.fast_paths.count(FastPath::Status);
+                return handlers::entry(request, StatusCode::OK, &entry).map(Some);
             }
             Some(Patched::Text(text)) if text.len() <= MAX_TEXT.min(cluster.config.max_body) => Bytes::from(text),
             _ => break,
         };
         match cluster.store.put(key, text.clone(), entry.revision, entry.lease).await? {
-            Written::Done { revision } => return handlers::written(request, StatusCode::OK, &text, revision).map(Some),
+            Written::Done { revision } => {
+                request.fast_paths.count(FastPath::Status);
+                return handlers::written(request, StatusCode::OK, &text, revision).map(Some);
+            }
             Written::Conflict { .. } => outdated = Some(entry.revision),
         }
     }
     Ok(None)
+}
+
+fn remaining_checks<'a>(request: &'a ApiRequest<'a>) -> Option<Steps<'a>> {
+    let attributes = Attributes::new(request, Operation::Update, false);
+    Steps::of(&attributes).on_outline(&attributes)
 }
 
 /// Largest result, in bytes. The generic handler drops the entries of an object that the store finds too large.
@@ -91,7 +106,7 @@ enum Patched {
 
 /// The object with a patched status. `None` where the generic handler decides: for a precondition that does not hold,
 /// an update that completes a deletion, unusual entries, and a patch that causes an error or a warning.
-fn patched(request: &ApiRequest<'_>, entry: &Entry, how: Option<PatchKind>) -> Option<Patched> {
+fn patched(request: &ApiRequest<'_>, entry: &Entry, how: Option<PatchKind>, checks: &Steps<'_>) -> Option<Patched> {
     let ObjectType::BuiltIn(kind) = request.resource().object else { return None };
     let object = entry.object_bytes();
     let text = std::str::from_utf8(&object).ok()?;
@@ -141,7 +156,7 @@ fn patched(request: &ApiRequest<'_>, entry: &Entry, how: Option<PatchKind>) -> O
     }
     let changes = changes.filter(|changes| !changes.is_empty());
 
-    let status = checked(request, kind, status, &old)?;
+    let status = checked(request, kind, status, &old, checks)?;
     if status == part(&at) && annotations.is_none() {
         return changes.is_none().then_some(Patched::Unchanged);
     }
@@ -176,11 +191,20 @@ fn with_annotations(stored: &str, sent: Map<String, Value>, is_merged: bool) -> 
 }
 
 /// The text of the final form of a status that admission and validation accept without a warning.
-fn checked(request: &ApiRequest<'_>, kind: &'static Type, status: Value, old: &Value) -> Option<String> {
+fn checked(
+    request: &ApiRequest<'_>,
+    kind: &'static Type,
+    status: Value,
+    old: &Value,
+    checks: &Steps<'_>,
+) -> Option<String> {
     let mut new = Value::Object(Map::from_iter([("kind".to_owned(), kind.name.into()), ("status".to_owned(), status)]));
-    if !admission::admits_status(request, &new, old) {
-        return None;
+    if !checks.is_empty() {
+        let mut attributes = Attributes::new(request, Operation::Update, false);
+        attributes.old = Some(old);
+        checks.accept(&attributes, &new).then_some(())?;
     }
+
     drop_disabled_fields(kind.name, &mut new, Some(old));
     defaults::prepare_subresource(&mut new, old, kind, Subresource::Status);
     defaults::remove_empty(&mut new, old, kind);

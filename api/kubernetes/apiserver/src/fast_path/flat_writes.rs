@@ -8,7 +8,10 @@ use http::{Response, StatusCode};
 use kelson_schema::flat_object::{FlatObject, FlatValue};
 use kelson_wire::kube::{Body, timestamp};
 use kelson_wire::store::Written;
+use serde_json::Value;
 
+use super::{FastPath, managed_fields};
+use crate::admission::{Attributes, Operation, Steps};
 use crate::field_manager::FieldManager;
 use crate::object::new_uid;
 use crate::registry::ObjectType;
@@ -16,7 +19,7 @@ use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::schema::{Field, Type};
 use crate::status::ApiResult;
-use crate::{admission, handlers, validate};
+use crate::{handlers, validate};
 
 /// Largest body, and largest stored Lease, in bytes. The generic handlers drop the entries of too large an object.
 const MAX_TEXT: usize = 8 << 10;
@@ -43,6 +46,14 @@ fn body<'a>(request: &'a ApiRequest<'_>) -> Option<(&'static Type, Cow<'a, str>)
     Some((ty, text))
 }
 
+/// Whether admission accepts a write that changes no labels, owners or status of this object.
+fn is_admitted(request: &ApiRequest<'_>, operation: Operation, name: &str) -> bool {
+    let mut attributes = Attributes::new(request, operation, false);
+    attributes.name = name.into();
+    attributes.old = (operation == Operation::Update).then_some(&Value::Null);
+    Steps::of(&attributes).on_outline(&attributes).is_some_and(|checks| checks.accept(&attributes, &Value::Null))
+}
+
 fn to_text(request: &ApiRequest<'_>, object: &FlatObject<'_>, capacity: usize) -> Option<Bytes> {
     let mut text = String::with_capacity(capacity);
     object.write(&mut text);
@@ -55,9 +66,12 @@ fn to_text(request: &ApiRequest<'_>, object: &FlatObject<'_>, capacity: usize) -
 /// Those of the store.
 pub(crate) async fn create_event(request: &ApiRequest<'_>) -> ApiResult<Option<Response<Body>>> {
     let resource = request.resource();
-    let Some((key, text)) = resource.is("", "events").then(|| new_event(request)).flatten() else { return Ok(None) };
-    let written = request.cluster.put_new(resource, key.into(), text).await?;
-    written.map(|written| handlers::written(request, StatusCode::CREATED, &written.bytes, written.revision)).transpose()
+    let is_event = resource.is("", "events") && request.fast_paths.is_on(FastPath::Event);
+    let Some((key, text)) = is_event.then(|| new_event(request)).flatten() else { return Ok(None) };
+    let Some(written) = request.cluster.put_new(resource, key.into(), text).await? else { return Ok(None) };
+
+    request.fast_paths.count(FastPath::Event);
+    handlers::written(request, StatusCode::CREATED, &written.bytes, written.revision).map(Some)
 }
 
 /// The key and the text to store.
@@ -66,8 +80,12 @@ fn new_event(request: &ApiRequest<'_>) -> Option<(String, Bytes)> {
     let namespace = &request.target.namespace;
     let now = timestamp::now();
     let own = [namespace, &now, &new_uid()].map(|text| ["\"", text, "\""].concat());
-    let event = usual_event(&text, ty, namespace).filter(|_| admission::admits_event(request))?;
-    let entries = FieldManager::of(request).first_entries(&written_fields(&event)?, &now)?;
+    let event = usual_event(&text, ty, namespace)?;
+    if !is_admitted(request, Operation::Create, event.structure("metadata")?.text("name")) {
+        return None;
+    }
+
+    let entries = managed_fields::first_entries(&FieldManager::of(request), &written_fields(&event)?, &now)?;
     let mut event = event;
     event.set("apiVersion", FlatValue::Scalar("\"v1\""))?;
     event.set("kind", FlatValue::Scalar("\"Event\""))?;
@@ -122,16 +140,17 @@ fn written_fields(event: &FlatObject<'_>) -> Option<String> {
 /// # Errors
 /// Those of the store.
 pub(crate) async fn renew_lease(request: &ApiRequest<'_>) -> ApiResult<Option<Response<Body>>> {
-    if !request.resource().is("coordination.k8s.io", "leases") {
+    if !request.resource().is("coordination.k8s.io", "leases") || !request.fast_paths.is_on(FastPath::Lease) {
         return Ok(None);
     }
     let key = request.target.key();
     let Some(entry) = request.cache().get(&key).filter(|entry| entry.size() <= MAX_TEXT) else { return Ok(None) };
     let Some(text) = renewed_text(request, &entry.object_bytes()) else { return Ok(None) };
-    match request.cluster.store.put(key, text.clone(), entry.revision, entry.lease).await? {
-        Written::Done { revision } => handlers::written(request, StatusCode::OK, &text, revision).map(Some),
-        Written::Conflict { .. } => Ok(None),
-    }
+    let written = request.cluster.store.put(key, text.clone(), entry.revision, entry.lease).await?;
+    let Written::Done { revision } = written else { return Ok(None) };
+
+    request.fast_paths.count(FastPath::Lease);
+    handlers::written(request, StatusCode::OK, &text, revision).map(Some)
 }
 
 /// The text to store. `served` is the present Lease with its resource version.
@@ -139,13 +158,13 @@ fn renewed_text(request: &ApiRequest<'_>, served: &[u8]) -> Option<Bytes> {
     let (ty, text) = body(request)?;
     let lease = renewed(std::str::from_utf8(served).ok()?, &text, ty)?;
     let metadata = lease.structure("metadata")?;
-    if metadata.text("name") != request.target.name || !admission::admits_renewal(request) {
+    if metadata.text("name") != request.target.name || !is_admitted(request, Operation::Update, &request.target.name) {
         return None;
     }
     // An object without entries is not tracked.
     let entries = match metadata.get("managedFields") {
         Some(FlatValue::Unread(stored)) => {
-            Some(FieldManager::of(request).update_field(stored, &["spec", "renewTime"])?)
+            Some(managed_fields::update_field(&FieldManager::of(request), stored, &["spec", "renewTime"])?)
         }
         _ => None,
     };
@@ -182,7 +201,7 @@ fn renewed<'a>(present: &'a str, new: &'a str, ty: &'static Type) -> Option<Flat
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
     use crate::{protobuf, schema};

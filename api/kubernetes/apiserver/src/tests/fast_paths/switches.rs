@@ -1,0 +1,254 @@
+//! Each fast path against admission that declares nothing, and against the general path.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::*;
+use crate::admission::{self, Action, Step, Table};
+use crate::cluster::ClusterState;
+use crate::fast_path::{FastPath, FastPaths};
+
+const EVENTS: &str = "/api/v1/namespaces/default/events";
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
+
+impl Cluster {
+    async fn with_paths(config: Config, off: &str, table: fn(&ClusterState) -> Table) -> Cluster {
+        let store = ModelStore::new();
+        let fast_paths = FastPaths::without(off).unwrap();
+        let gateway = Gateway::open(Arc::new(store.clone()), config, fast_paths, table).await.unwrap();
+        Cluster { store, gateway }.settled().await
+    }
+
+    /// The counter of each fast path, by its name.
+    async fn taken(&self) -> BTreeMap<String, u64> {
+        let metrics = String::from_utf8(self.get("/metrics").await.text.to_vec()).unwrap();
+        let series = metrics.lines().filter_map(|line| line.strip_prefix("kelson_fast_path_writes_total{path=\""));
+        let samples = series.filter_map(|line| line.split_once("\"} "));
+        samples.map(|(name, count)| (name.into(), count.parse().unwrap())).collect()
+    }
+
+    /// Sends a write after a consistent read of its collection, which waits for the cache.
+    async fn write(&self, write: &Write) -> Reply {
+        self.get(write.collection).await.ok();
+        let is_patch = write.method == Method::PATCH;
+        let media = if is_patch { "application/merge-patch+json" } else { "application/json" };
+        let path = format!("{}{}", write.collection, write.rest);
+        self.send_as(&write.user, write.method.clone(), &path, media, &write.body.to_string()).await
+    }
+}
+
+#[derive(Debug)]
+struct Write {
+    user: User,
+    method: Method,
+    collection: &'static str,
+    rest: String,
+    body: Value,
+}
+
+fn write(method: Method, collection: &'static str, rest: impl Into<String>, body: Value) -> Write {
+    Write { user: admin(), method, collection, rest: rest.into(), body }
+}
+
+fn owned_pod(image: &str) -> Value {
+    let mut body = generated();
+    body["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "K", "name": "o", "uid": "1"}]);
+    body["spec"]["containers"][0]["image"] = image.into();
+    body
+}
+
+fn binding(pod: &str, node: &str) -> Write {
+    let body = json!({"metadata": {"name": pod}, "target": {"name": node}});
+    write(Method::POST, PODS, format!("/{pod}/binding"), body)
+}
+
+fn event(name: &str, count: u32) -> Write {
+    let about = json!({"kind": "Pod", "name": "p", "namespace": "default"});
+    write(Method::POST, EVENTS, "", json!({"metadata": {"name": name}, "involvedObject": about, "count": count}))
+}
+
+fn new_lease(name: &str) -> Value {
+    json!({"metadata": {"name": name}, "spec": {"holderIdentity": "a", "renewTime": "2026-01-01T00:00:00.000000Z"}})
+}
+
+async fn renewal(cluster: &Cluster, name: &str, microsecond: u32) -> Write {
+    let present = cluster.get(&format!("{LEASES}/{name}")).await;
+    let mut lease = if present.code == 200 { present.body } else { new_lease(name) };
+    lease["spec"]["renewTime"] = format!("2026-01-01T00:00:00.{microsecond:06}Z").into();
+    write(Method::PUT, LEASES, format!("/{name}"), lease)
+}
+
+/// Creates what a path needs, and returns a write that takes it.
+async fn prepare(cluster: &Cluster, path: FastPath) -> Write {
+    let name = format!("{path:?}").to_lowercase();
+    cluster.post(PODS, pod(&name)).await.ok();
+    match path {
+        FastPath::RepeatedPod => {
+            cluster.post(PODS, owned_pod("nginx")).await.ok();
+            write(Method::POST, PODS, "", owned_pod("nginx"))
+        }
+        FastPath::Binding => binding(&name, "n"),
+        FastPath::Status => write(Method::PATCH, PODS, format!("/{name}/status"), json!({"status": {"reason": "R"}})),
+        FastPath::Deletion => write(Method::DELETE, PODS, format!("/{name}"), json!({})),
+        FastPath::Event => event(&name, 1),
+        FastPath::Lease => {
+            cluster.post(LEASES, new_lease(&name)).await.ok();
+            renewal(cluster, &name, 1).await
+        }
+        FastPath::ManagedFields => write(Method::POST, MAPS, "", config_map(&name)),
+    }
+}
+
+/// The plugin refuses only while this is set. Before, it admits the objects that a fast path begins with.
+static IS_REFUSING: AtomicBool = AtomicBool::new(false);
+
+/// The built-in plugins, and one without declarations in a phase.
+fn with_refusal<const PHASE: usize>(cluster: &ClusterState) -> Table {
+    let refuse = Action::Check(|attributes, object| match IS_REFUSING.load(Ordering::Relaxed) {
+        true => Err(attributes.forbidden(object, "the new plugin refuses")),
+        false => Ok(()),
+    });
+    let mut table = admission::table(cluster);
+    table[PHASE].push(Step::when(true, refuse));
+    table
+}
+
+#[tokio::test]
+async fn no_fast_path_gets_past_a_plugin_that_refuses_everything() {
+    let usual = Cluster::with_paths(Config::without_controllers(), "", admission::table).await;
+    for (path, name) in FastPath::ALL {
+        let write = prepare(&usual, path).await;
+        let before = usual.taken().await[name];
+        usual.write(&write).await.ok();
+        assert!(usual.taken().await[name] > before, "{name}");
+    }
+
+    let tables: [fn(&ClusterState) -> Table; 3] = [with_refusal::<0>, with_refusal::<1>, with_refusal::<2>];
+    for table in tables {
+        let guarded = Cluster::with_paths(Config::without_controllers(), "", table).await;
+        for (path, name) in FastPath::ALL {
+            let write = prepare(&guarded, path).await;
+            IS_REFUSING.store(true, Ordering::Relaxed);
+            let reply = guarded.write(&write).await;
+            IS_REFUSING.store(false, Ordering::Relaxed);
+
+            assert_eq!((name, guarded.taken().await[name]), (name, 0));
+            reply.fails_with(403, "the new plugin refuses");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_switch_turns_off_the_paths_that_it_names() {
+    let cluster = Cluster::with_paths(Config::without_controllers(), "lease, binding", admission::table).await;
+    for (path, name) in FastPath::ALL {
+        cluster.write(&prepare(&cluster, path).await).await.ok();
+        assert_eq!(cluster.taken().await[name] == 0, matches!(name, "lease" | "binding"), "{name}");
+    }
+
+    let refusal = FastPaths::without("status,leases").err().unwrap();
+    assert!(refusal.starts_with("KELSON_FAST_PATHS_OFF: the fast path \"leases\" is unknown"), "{refusal}");
+}
+
+/// A write to one of a few objects, so that many meet an object in a state that refuses them.
+async fn random_write(cluster: &Cluster, random: &mut StdRng) -> Write {
+    let name = format!("o{}", random.random_range(0..4));
+    let node = format!("n{}", random.random_range(0..2));
+    let number: u32 = random.random_range(0..3);
+    let mut chosen = match random.random_range(0..12) {
+        0 => write(Method::POST, PODS, "", owned_pod(&format!("image-{number}"))),
+        1 | 2 => write(Method::POST, PODS, "", pod(&name)),
+        3 | 4 => binding(&name, &node),
+        5 | 6 => {
+            let statuses = [
+                json!({"phase": "Running", "podIP": format!("10.0.0.{number}")}),
+                json!({"conditions": [{"type": "Ready", "status": "True", "reason": node}]}),
+                json!({"conditions": null, "message": node}),
+                json!({"phase": "Succeeded"}),
+                json!({"qosClass": "Guaranteed"}),
+                json!({"colour": "red"}),
+            ];
+            write(Method::PATCH, PODS, format!("/{name}/status"), json!({"status": statuses.choose(random)}))
+        }
+        7 => {
+            let changes =
+                [json!({"labels": {"a": node}}), json!({"finalizers": ["a.io/b"]}), json!({"finalizers": null})];
+            write(
+                Method::PATCH,
+                PODS,
+                format!("/{name}?fieldManager=m{number}"),
+                json!({"metadata": changes.choose(random)}),
+            )
+        }
+        8 => {
+            let options = [json!({}), json!({"gracePeriodSeconds": 0}), json!({"preconditions": {"uid": "other"}})];
+            let collection = if number == 0 { EVENTS } else { PODS };
+            write(Method::DELETE, collection, format!("/{name}"), json!(options.choose(random)))
+        }
+        9 => event(&name, number),
+        _ => renewal(cluster, &name, number).await,
+    };
+    if random.random_ratio(1, 5) {
+        chosen.user = User::new(&format!("system:node:{node}"), &["system:nodes", "system:masters"]);
+    }
+    chosen
+}
+
+/// What clients and the store see of each write of a seed, without times and random values.
+async fn transcript(cluster: &Cluster, seed: u64) -> Vec<String> {
+    let varying = r#"[0-9-]{10}T[0-9:]{8}Z|[0-9a-f-]{36}|(web|access)-[a-z0-9]{5}|resourceVersion[\\":]+[0-9]+"#;
+    let varying = regex::Regex::new(varying).unwrap();
+    let plain = |mut object: Value| {
+        // Times decide about the order of entries.
+        if let Some(Value::Array(entries)) = object.pointer_mut("/metadata/managedFields") {
+            entries.sort_by_key(|entry| ["manager", "subresource"].map(|name| entry[name].to_string()));
+        }
+        varying.replace_all(&object.to_string(), "").into_owned()
+    };
+
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut seen = Vec::new();
+    for _ in 0..250 {
+        let write = random_write(cluster, &mut random).await;
+        let reply = cluster.write(&write).await;
+        let named = write.rest.split(['/', '?']).nth(1).or(reply.body["metadata"]["name"].as_str());
+        let resource = write.collection.rsplit('/').next().unwrap();
+        let stored = cluster.stored(&format!("/registry/{resource}/default/{}", named.unwrap_or_default())).await;
+
+        let request = format!("{} {resource}{} by {}", write.method, write.rest, write.user.name);
+        let response = format!("{} {:?} {}", reply.code, warnings(&reply.headers), plain(reply.body));
+        seen.push(format!("{request}: {response}, stored {}", plain(stored.unwrap_or_default())));
+    }
+    seen
+}
+
+#[tokio::test]
+async fn random_writes_end_alike_with_and_without_the_fast_paths() {
+    let plugins = ["NodeRestriction", "NamespaceExists", "OwnerReferencesPermissionEnforcement"].map(String::from);
+    for seed in 0..=plugins.len() {
+        let mut transcripts = Vec::new();
+        for off in ["", "all"] {
+            let config = Config { enabled_admission_plugins: plugins[..seed].to_vec(), ..Config::default() };
+            let cluster = Cluster::with_paths(config, off, admission::table).await;
+            let zoned = json!({"metadata": {"name": "n0", "labels": {"topology.kubernetes.io/zone": "z"}}});
+            cluster.post("/api/v1/nodes", zoned).await.ok();
+            cluster.get("/api/v1/nodes").await.ok();
+            let account = json!({"metadata": {"name": "default"}});
+            cluster.post("/api/v1/namespaces/default/serviceaccounts", account).await.ok();
+            transcripts.push(transcript(&cluster, seed as u64).await);
+
+            for (name, count) in cluster.taken().await {
+                // The last plugin asks for the rights of the user for each pod.
+                let is_taken = off.is_empty() && !(name == "repeated_pod" && seed == plugins.len());
+                assert_eq!(count > 0, is_taken, "seed {seed}, {name}");
+            }
+        }
+        for (fast, general) in transcripts[0].iter().zip(&transcripts[1]) {
+            assert_eq!(fast, general, "seed {seed}");
+        }
+    }
+}

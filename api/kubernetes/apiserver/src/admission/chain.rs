@@ -197,6 +197,7 @@ fn slot(subresource: Option<Subresource>) -> usize {
 }
 
 /// Some steps of a chain, in their order.
+#[derive(Clone)]
 pub struct Steps<'a> {
     chain: &'a Chain,
     set: StepSet,
@@ -282,12 +283,11 @@ impl<'a> Steps<'a> {
     /// The checks that remain for a write without whole objects. `None` if a step needs more than their outlines.
     pub fn on_outline(&self, attributes: &Attributes<'_>) -> Option<Steps<'a>> {
         let active = self.retained(|step| !(step.is_idle)(attributes));
-        active.within(active.set).all(|step| (step.needs_only_outline)(attributes)).then_some(active)
+        active.clone().all(|step| (step.needs_only_outline)(attributes)).then_some(active)
     }
 
     /// Whether the checks of [`Steps::on_outline`] accept a write. The general path words a refusal.
     pub fn accept(&self, attributes: &Attributes<'_>, outline: &Value) -> bool {
-        self.within(self.set)
-            .all(|step| matches!(step.action, Action::Check(check) if check(attributes, outline).is_ok()))
+        self.clone().all(|step| matches!(step.action, Action::Check(check) if check(attributes, outline).is_ok()))
     }
 }

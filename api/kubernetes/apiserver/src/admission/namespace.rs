@@ -49,7 +49,8 @@ pub fn not_found(attributes: &Attributes<'_>) -> StatusError {
 /// Whether NamespaceLifecycle accepts a new object. Objects that have outlived their namespace can still be updated, so
 /// that their finalizers can be removed.
 pub fn takes_content(attributes: &Attributes<'_>) -> bool {
-    !is_content(attributes) || !(is_missing(attributes) || is_terminating(attributes.namespace_text()))
+    let is_active = |text: &[u8]| !text.is_empty() && !is_terminating(text);
+    !is_content(attributes) || is_active(attributes.namespace_text())
 }
 
 /// NamespaceLifecycle for a new object, unless its namespace [`takes_content`].

@@ -2,8 +2,8 @@
 //!
 //! It runs after all other checks, because it writes. Each write is harmless if the request fails after it.
 
-use std::collections::BTreeMap;
-
+use kelson_objects::certificates::CertificateSigningRequest;
+use kelson_objects::{List, Object};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -74,8 +74,9 @@ async fn tie_to_node(cluster: &ClusterState, node: &Value) -> ApiResult<()> {
 async fn enroll(attributes: &Attributes<'_>, request: &Value) -> ApiResult<()> {
     let cluster = attributes.request.cluster;
     let Some(Source::JoinToken(token)) = Source::of(attributes.request.user) else { return Ok(()) };
-    let subject = signing::common_name(request["spec"]["request"].as_str().unwrap_or_default()).unwrap_or_default();
-    let Some(name) = node_name(&subject).filter(|_| request["spec"]["signerName"] == KUBELET_CLIENT) else {
+    let spec = CertificateSigningRequest::of(request).spec();
+    let subject = signing::common_name(spec.request()).unwrap_or_default();
+    let Some(name) = node_name(&subject).filter(|_| spec.signer_name() == KUBELET_CLIENT) else {
         return Ok(());
     };
 
@@ -120,27 +121,22 @@ async fn write(cluster: &ClusterState, node: &str, record: &Enrollment) -> ApiRe
     cluster.change(secrets, NAMESPACE, &name, |stored| stored.clone_from(&secret)).await
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Requester {
-    username: String,
-    uid: String,
-    groups: Vec<String>,
-    extra: BTreeMap<String, Vec<String>>,
-}
-
 /// A certificate request is neither approved nor signed after the credential that made it has ended.
 async fn check_requester(attributes: &Attributes<'_>, request: &Value) -> ApiResult<()> {
     let progress = |request: &Value| {
-        let mut conditions = request["status"]["conditions"].as_array().into_iter().flatten();
-        (conditions.any(|condition| condition["type"] == "Approved"), request["status"]["certificate"].is_string())
+        let status = CertificateSigningRequest::of(request).status();
+        let is_approved = status.conditions().iter().any(|condition| condition.r#type() == "Approved");
+        (is_approved, !status.certificate().is_empty())
     };
     if attributes.old.is_none_or(|old| progress(old) == progress(request)) {
         return Ok(());
     }
 
-    let Requester { username, uid, groups, extra } = Requester::deserialize(&request["spec"]).unwrap_or_default();
-    let requester = User { name: username, uid, groups, extra };
+    let spec = CertificateSigningRequest::of(request).spec();
+    let strings = |list: &List<String>| list.iter().map(String::from).collect::<Vec<_>>();
+    let extra = spec.extra().iter().map(|(key, values)| (key.into(), strings(values))).collect();
+    let requester =
+        User { name: spec.username().into(), uid: spec.uid().into(), groups: strings(spec.groups()), extra };
     match Source::of(&requester) {
         Some(source) if source.has_ended(attributes.request.cluster).await? => {
             let why = format!("the credential of {} has ended; deny or delete the request", requester.name);

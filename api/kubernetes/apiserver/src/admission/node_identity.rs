@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use kelson_common::cidr;
+use kelson_objects::Object;
+use kelson_objects::core::Node;
 use serde_json::Value;
 
 use super::Attributes;
@@ -69,8 +71,8 @@ fn check_own_fields(old: &Value, new: &Value) -> Result<(), String> {
         return Err(format!("node {name:?} is not allowed to choose its podCIDRs"));
     }
 
-    let label = &new["metadata"]["labels"][HOST_NAME];
-    if label.is_string() && *label != name && *label != old["metadata"]["labels"][HOST_NAME] {
+    let [label, before] = [new, old].map(|node| Node::of(node).metadata().labels().get(HOST_NAME));
+    if label.is_some_and(|label| label != name) && label != before {
         return Err(format!("node {name:?} is not allowed to set the label {HOST_NAME} to another name than its own"));
     }
     Ok(())
@@ -108,8 +110,8 @@ fn check_unused(added: &BTreeSet<String>, other: &Value) -> Result<(), String> {
 }
 
 fn pod_ranges(node: &Value) -> BTreeSet<&str> {
-    let ranges = node["spec"]["podCIDRs"].as_array().into_iter().flatten().chain([&node["spec"]["podCIDR"]]);
-    ranges.filter_map(Value::as_str).filter(|range| !range.is_empty()).collect()
+    let spec = Node::of(node).spec();
+    spec.pod_cidrs().iter().chain([spec.pod_cidr()]).filter(|range| !range.is_empty()).collect()
 }
 
 /// The one spelling of an address or a host name. Go's programs read `192.0.02.1` as an address.
@@ -127,7 +129,7 @@ fn reported(node: &Value) -> BTreeSet<String> {
 }
 
 fn annotated(node: &Value, name: &str) -> Option<String> {
-    node["metadata"]["annotations"][name].as_str().map(canonical)
+    Node::of(node).metadata().annotations().get(name).map(canonical)
 }
 
 #[cfg(test)]

@@ -3,8 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use kelson_objects::Object;
+use kelson_objects::authentication::TokenRequest;
+use kelson_objects::certificates::CertificateSigningRequest;
+use kelson_objects::core::{Node, Pod};
+use kelson_objects::resource::ResourceSlice;
 use kelson_schema::features::{self, Feature};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::attributes::plain_error;
 use super::{Attributes, Operation, token_audiences};
@@ -49,8 +54,8 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     }
     let resource = attributes.resource();
     let answer = match (resource.group.as_str(), resource.plural.as_str(), attributes.subresource) {
-        ("", "pods", None) => pod(attributes, node, object)?,
-        ("", "pods", Some(Subresource::Status)) => pod_status(attributes, node, object),
+        ("", "pods", None) => pod(attributes, node, Pod::of(object))?,
+        ("", "pods", Some(Subresource::Status)) => pod_status(attributes, node, Pod::of(object)),
         ("", "pods", Some(Subresource::Eviction)) => eviction(attributes, node)?,
         ("", "pods", Some(other)) => {
             Err(format!("unexpected pod subresource {:?}, only 'status' and 'eviction' are allowed", other.name()))
@@ -58,7 +63,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         ("", "nodes", _) => own_node(attributes, node, object),
         ("", "persistentvolumeclaims", Some(Subresource::Status)) => claim_status(attributes, node, object),
         ("", "persistentvolumeclaims", _) => Err("may only update PVC status".into()),
-        ("", "serviceaccounts", Some(Subresource::Token)) => token(attributes, node, object)?,
+        ("", "serviceaccounts", Some(Subresource::Token)) => token(attributes, node, TokenRequest::of(object))?,
         ("coordination.k8s.io", "leases", _) if attributes.namespace != "kube-node-lease" => {
             Err("can only access leases in the \"kube-node-lease\" system namespace".into())
         }
@@ -68,8 +73,10 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         ("storage.k8s.io", "csinodes", _) if name(attributes, object) != node => {
             Err("can only access CSINode with the same name as the requesting node".into())
         }
-        ("resource.k8s.io", "resourceslices", _) => slice(attributes, node, object),
-        ("certificates.k8s.io", "certificatesigningrequests", None) => signing_request(attributes, node, object),
+        ("resource.k8s.io", "resourceslices", _) => slice(attributes, node, ResourceSlice::of(object)),
+        ("certificates.k8s.io", "certificatesigningrequests", None) => {
+            signing_request(attributes, node, CertificateSigningRequest::of(object))
+        }
         ("certificates.k8s.io", "podcertificaterequests", _) => pod_certificate(attributes, node, &object["spec"])?,
         _ => Ok(()),
     };
@@ -105,8 +112,8 @@ fn cached(served: &Served, namespace: &str, name: &str) -> ApiResult<Value> {
 }
 
 /// Kubelets create mirror pods of their static pods, and delete pods that have ended.
-fn pod(attributes: &Attributes<'_>, node: &str, pod: &Value) -> ApiResult<Answer> {
-    let on_node = pod["spec"]["nodeName"] == node;
+fn pod(attributes: &Attributes<'_>, node: &str, pod: &Pod) -> ApiResult<Answer> {
+    let on_node = pod.spec().node_name() == node;
     match attributes.operation {
         Operation::Delete if on_node => Ok(Ok(())),
         Operation::Delete => Ok(Err(format!("node {node:?} can only delete pods with spec.nodeName set to itself"))),
@@ -118,15 +125,14 @@ fn pod(attributes: &Attributes<'_>, node: &str, pod: &Value) -> ApiResult<Answer
     }
 }
 
-fn mirror_pod(attributes: &Attributes<'_>, node: &str, pod: &Value, on_node: bool) -> ApiResult<Answer> {
-    if pod["metadata"]["annotations"].get(MIRROR).is_none() {
+fn mirror_pod(attributes: &Attributes<'_>, node: &str, pod: &Pod, on_node: bool) -> ApiResult<Answer> {
+    if !pod.metadata().annotations().contains_key(MIRROR) {
         return Ok(Err(format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods")));
     }
     if !on_node {
         return Ok(Err(format!("node {node:?} can only create pods with spec.nodeName set to itself")));
     }
-    let owners = pod["metadata"]["ownerReferences"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let owner = match owners {
+    let owner = match pod.metadata().owner_references().as_slice() {
         [owner] => owner,
         [] => return Ok(Err(format!("node {node:?} can only create pods with an owner reference set to itself"))),
         _ => {
@@ -134,59 +140,60 @@ fn mirror_pod(attributes: &Attributes<'_>, node: &str, pod: &Value, on_node: boo
             return Ok(Err(why));
         }
     };
-    if owner["apiVersion"] != "v1" || owner["kind"] != "Node" || owner["name"] != node {
+    if owner.api_version() != "v1" || owner.kind() != "Node" || owner.name() != node {
         return Ok(Err(format!("node {node:?} can only create pods with an owner reference set to itself")));
     }
-    if owner["controller"] != true {
+    if owner.controller() != Some(true) {
         return Ok(Err(format!("node {node:?} can only create pods with a controller owner reference set to itself")));
     }
-    if owner["blockOwnerDeletion"] == true {
+    if owner.block_owner_deletion() == Some(true) {
         return Ok(Err(format!("node {node:?} must not set blockOwnerDeletion on an owner reference")));
     }
     let current = cached(&attributes.request.cluster.core.nodes, "", node)?;
-    let (uid, given) = (metadata_text(&current, "uid"), owner["uid"].as_str().unwrap_or(""));
+    let uid = metadata_text(&current, "uid");
+    let given = owner.uid();
     if uid != given {
         return Ok(Err(format!("node {node} UID mismatch: expected {given} got {uid}")));
     }
-    Ok(match refers_to_anything(pod) {
+    Ok(match refers_to_anything(pod.json()) {
         Some(kind) => Err(format!("node {node:?} can not create pods that reference {kind}")),
         None => Ok(()),
     })
 }
 
-fn pod_status(attributes: &Attributes<'_>, node: &str, pod: &Value) -> Answer {
-    let Some(old) = attributes.old else {
+fn pod_status(attributes: &Attributes<'_>, node: &str, pod: &Pod) -> Answer {
+    let Some(old) = attributes.old.map(Pod::of) else {
         return Err(format!("unexpected operation {:?}", attributes.operation.name()));
     };
-    if old["spec"]["nodeName"] != node {
+    if old.spec().node_name() != node {
         return Err(format!("node {node:?} can only update pod status for pods with spec.nodeName set to itself"));
     }
-    if !same(&old["metadata"]["labels"], &pod["metadata"]["labels"]) {
+    if !same(old.metadata().labels(), pod.metadata().labels()) {
         return Err(format!("node {node:?} cannot update labels through pod status"));
     }
-    if !same(&old["status"]["resourceClaimStatuses"], &pod["status"]["resourceClaimStatuses"]) {
+    if !same(old.status().resource_claim_statuses(), pod.status().resource_claim_statuses()) {
         return Err(format!("node {node:?} cannot update resource claim statues"));
     }
-    if !same(&old["status"]["extendedResourceClaimStatus"], &pod["status"]["extendedResourceClaimStatus"]) {
+    if !same(old.status().extended_resource_claim_status(), pod.status().extended_resource_claim_status()) {
         return Err(format!("node {node:?} cannot update extended resource claim status"));
     }
     Ok(())
 }
 
 /// Whether two members are equal; absent, null and empty ones are the same.
-fn same(one: &Value, other: &Value) -> bool {
+fn same<T: Object>(one: &T, other: &T) -> bool {
     let is_empty = |value: &Value| match value {
         Value::Null => true,
         Value::Array(list) => list.is_empty(),
         Value::Object(map) => map.is_empty(),
         _ => false,
     };
-    one == other || (is_empty(one) && is_empty(other))
+    one.json() == other.json() || (is_empty(one.json()) && is_empty(other.json()))
 }
 
 fn eviction(attributes: &Attributes<'_>, node: &str) -> ApiResult<Answer> {
-    let pod = cached(&attributes.request.cluster.core.pods, &attributes.namespace, &attributes.name)?;
-    let on_node = pod["spec"]["nodeName"] == node;
+    let pod = Pod::from(cached(&attributes.request.cluster.core.pods, &attributes.namespace, &attributes.name)?);
+    let on_node = pod.spec().node_name() == node;
     let why = || format!("node {node} can only evict pods with spec.nodeName set to itself");
     Ok(if on_node { Ok(()) } else { Err(why()) })
 }
@@ -196,32 +203,31 @@ fn own_node(attributes: &Attributes<'_>, node: &str, object: &Value) -> Answer {
     if requested != node {
         return Err(format!("node {node:?} is not allowed to modify node {requested:?}"));
     }
-    let none = Map::new();
-    let labels = |object: &'_ Value| object["metadata"]["labels"].as_object().cloned().unwrap_or_default();
-    match (attributes.operation, attributes.old) {
+    let new = Node::of(object);
+    let source = new.spec().config_source();
+    match (attributes.operation, attributes.old.map(Node::of)) {
         (Operation::Create, _) => {
-            if !object["spec"]["configSource"].is_null() {
+            if source.is_present() {
                 return Err(format!("node {node:?} is not allowed to create pods with a non-nil configSource"));
             }
-            let forbidden = forbidden_labels(&labels(object), &none);
+            let forbidden = forbidden_labels(new, &Node::default());
             if !forbidden.is_empty() {
                 return Err(format!("node {node:?} is not allowed to set the following labels: {forbidden}"));
             }
         }
         (Operation::Update, Some(old)) => {
-            let source = &object["spec"]["configSource"];
-            if !source.is_null() && *source != old["spec"]["configSource"] {
+            if source.is_present() && source != old.spec().config_source() {
                 return Err(format!(
                     "node {node:?} is not allowed to update configSource to a new non-nil configSource"
                 ));
             }
-            if !same(&object["spec"]["taints"], &old["spec"]["taints"]) {
+            if !same(new.spec().taints(), old.spec().taints()) {
                 return Err(format!("node {node:?} is not allowed to modify taints"));
             }
-            if !same(&object["metadata"]["ownerReferences"], &old["metadata"]["ownerReferences"]) {
+            if !same(new.metadata().owner_references(), old.metadata().owner_references()) {
                 return Err(format!("node {node:?} is not allowed to modify ownerReferences"));
             }
-            let forbidden = forbidden_labels(&labels(object), &labels(old));
+            let forbidden = forbidden_labels(new, old);
             if !forbidden.is_empty() {
                 return Err(format!("is not allowed to modify labels: {forbidden}"));
             }
@@ -232,11 +238,12 @@ fn own_node(attributes: &Attributes<'_>, node: &str, object: &Value) -> Answer {
 }
 
 /// The changed labels that a kubelet may not change: with them it could draw pods to its node.
-fn forbidden_labels(new: &Map<String, Value>, old: &Map<String, Value>) -> String {
-    let changed: BTreeSet<&String> =
-        new.keys().chain(old.keys()).filter(|label| new.get(*label) != old.get(*label)).collect();
-    let forbidden: Vec<&str> = changed.into_iter().map(String::as_str).filter(|label| is_forbidden(label)).collect();
-    forbidden.join(", ")
+fn forbidden_labels(new: &Node, old: &Node) -> String {
+    let new = new.metadata().labels();
+    let old = old.metadata().labels();
+    let changed = new.keys().chain(old.keys()).filter(|label| new.get(label) != old.get(label));
+    let forbidden: BTreeSet<&str> = changed.filter(|label| is_forbidden(label)).collect();
+    Vec::from_iter(forbidden).join(", ")
 }
 
 fn is_forbidden(label: &str) -> bool {
@@ -299,14 +306,14 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
         Ok(found)
     };
     find(&core.nodes, node, text("nodeUID"))?;
-    let pod = find(&core.pods, text("podName"), text("podUID"))?;
-    if pod["spec"]["nodeName"] != node {
+    let pod = Pod::from(find(&core.pods, text("podName"), text("podUID"))?);
+    if pod.spec().node_name() != node {
         return Ok(Err(format!("pod {path:?} is not running on node {node:?} named in the PodCertificateRequest")));
     }
-    if pod["metadata"]["annotations"].get(MIRROR).is_some() {
+    if pod.metadata().annotations().contains_key(MIRROR) {
         return Ok(Err(format!("pod {path:?} is a mirror pod")));
     }
-    let actual = pod["spec"]["serviceAccountName"].as_str().unwrap_or_default();
+    let actual = pod.spec().service_account_name();
     if actual != account {
         return Ok(Err(format!(
             "PodCertificateRequest for pod {path:?} contains serviceAccountName ({account:?}) that differs from running \
@@ -318,29 +325,28 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
 
 /// A kubelet gets tokens for the pods of its node only. Kelson's nodes also get one for kube-proxy, which the handler
 /// binds to the node.
-fn token(attributes: &Attributes<'_>, node: &str, request: &Value) -> ApiResult<Answer> {
-    let reference = &request["spec"]["boundObjectRef"];
+fn token(attributes: &Attributes<'_>, node: &str, request: &TokenRequest) -> ApiResult<Answer> {
+    let reference = request.spec().bound_object_ref();
     let is_for_proxy = enrollment::is_proxy_account(&attributes.namespace, &attributes.request.target.name);
-    if is_for_proxy && reference.is_null() && enrollment::is_enabled(attributes.request.cluster) {
+    if is_for_proxy && !reference.is_present() && enrollment::is_enabled(attributes.request.cluster) {
         return Ok(Ok(()));
     }
 
-    let text = |field: &str| reference[field].as_str().unwrap_or("");
-    if text("apiVersion") != "v1" || text("kind") != "Pod" || text("name").is_empty() {
+    if reference.api_version() != "v1" || reference.kind() != "Pod" || reference.name().is_empty() {
         return Ok(Err("node requested token not bound to a pod".into()));
     }
-    let given = text("uid");
+    let given = reference.uid();
     if given.is_empty() {
         return Ok(Err("node requested token with a pod binding without a uid".into()));
     }
-    let pod = cached(&attributes.request.cluster.core.pods, &attributes.namespace, text("name"))?;
-    if metadata_text(&pod, "uid") != given {
+    let pod = Pod::from(cached(&attributes.request.cluster.core.pods, &attributes.namespace, reference.name())?);
+    if pod.metadata().uid() != given {
         return Ok(Err(format!(
             "the UID in the bound object reference ({given}) does not match the UID in record. The object might have \
              been deleted and then recreated"
         )));
     }
-    if pod["spec"]["nodeName"] != node {
+    if pod.spec().node_name() != node {
         return Ok(Err("node requested token bound to a pod scheduled on a different node".into()));
     }
     let is_restricted = features::enabled(Feature::ServiceAccountNodeAudienceRestriction);
@@ -348,14 +354,13 @@ fn token(attributes: &Attributes<'_>, node: &str, request: &Value) -> ApiResult<
 }
 
 /// The audience of a token must be one that the pod asks for, unless the node has a right of its own.
-fn audience(attributes: &Attributes<'_>, pod: &Value, request: &Value) -> Answer {
-    let audiences = request["spec"]["audiences"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let audience = match audiences {
-        [] => "",
-        [one] => one.as_str().unwrap_or(""),
-        _ => return Err("node may only request 0 or 1 audiences".into()),
-    };
-    let is_used = token_audiences::pod_uses(attributes.request.cluster, pod, audience);
+fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> Answer {
+    let audiences = request.spec().audiences();
+    if audiences.len() > 1 {
+        return Err("node may only request 0 or 1 audiences".into());
+    }
+    let audience = audiences.first().unwrap_or_default();
+    let is_used = token_audiences::pod_uses(attributes.request.cluster, pod.json(), audience);
     if is_used.map_err(|why| format!("error validating audience {audience:?}: {why}"))? {
         return Ok(());
     }
@@ -378,24 +383,24 @@ fn audience(attributes: &Attributes<'_>, pod: &Value, request: &Value) -> Answer
     ))
 }
 
-fn slice(attributes: &Attributes<'_>, node: &str, slice: &Value) -> Answer {
+fn slice(attributes: &Attributes<'_>, node: &str, slice: &ResourceSlice) -> Answer {
     let verb = match attributes.operation {
         Operation::Create => "create",
         Operation::Delete => "delete",
         _ => return Ok(()),
     };
-    if slice["spec"]["nodeName"] == node {
+    if slice.spec().node_name() == Some(node) {
         return Ok(());
     }
     Err(format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
 }
 
-fn signing_request(attributes: &Attributes<'_>, node: &str, request: &Value) -> Answer {
-    let signer = request["spec"]["signerName"].as_str().unwrap_or("");
+fn signing_request(attributes: &Attributes<'_>, node: &str, request: &CertificateSigningRequest) -> Answer {
+    let signer = request.spec().signer_name();
     if attributes.operation != Operation::Create || !NODE_SIGNERS.contains(&signer) {
         return Ok(());
     }
-    let name = super::signing::common_name(request["spec"]["request"].as_str().unwrap_or(""));
+    let name = super::signing::common_name(request.spec().request());
     let name = name.map_err(|error| format!("unable to parse csr: {error}"))?;
     if name == format!("system:node:{node}") {
         return Ok(());

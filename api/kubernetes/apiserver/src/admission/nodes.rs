@@ -3,14 +3,14 @@
 use std::fmt::Write;
 
 use kelson_objects::Object;
-use kelson_objects::core::Node;
+use kelson_objects::core::{Binding, Node, Pod, ResourceRequirements};
+use kelson_objects::meta::ObjectMeta;
 use kelson_wire::kube::quota::{ResourceList, pod_requests, resource_list};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::Attributes;
 use crate::cluster::ClusterState;
 use crate::json_scan;
-use crate::object::metadata_mut;
 use crate::status::ApiResult;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
@@ -40,41 +40,33 @@ pub fn topology_labels(cluster: &ClusterState, node: &str) -> Vec<(&'static str,
 
 /// Gives a pod that has a node the node's zone and region.
 pub fn label_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    match pod["spec"]["nodeName"].as_str().filter(|node| !node.is_empty()) {
-        Some(node) => {
-            let labels = topology_labels(attributes.request.cluster, node);
-            add_labels(pod, labels)
-        }
-        None => Ok(()),
-    }
-}
-
-/// Gives a binding to a node the node's zone and region, which it passes on to the pod.
-pub fn label_binding(attributes: &Attributes<'_>, binding: &mut Value) -> ApiResult<()> {
-    let target = &binding["target"];
-    if !matches!(target["kind"].as_str(), None | Some("" | "Node")) {
-        return Ok(());
-    }
-    let labels = topology_labels(attributes.request.cluster, target["name"].as_str().unwrap_or_default());
-    add_labels(binding, labels)
-}
-
-fn add_labels(object: &mut Value, labels: Vec<(&'static str, String)>) -> ApiResult<()> {
-    if labels.is_empty() {
-        return Ok(());
-    }
-    let present = metadata_mut(object)?.entry("labels").or_insert_with(|| json!({}));
-    if !present.is_object() {
-        *present = Value::Object(Map::new());
-    }
-    if let Some(present) = present.as_object_mut() {
-        present.extend(labels.into_iter().map(|(name, value)| (name.to_string(), value.into())));
+    let pod = Pod::of_mut(pod);
+    let node = pod.spec().node_name();
+    if !node.is_empty() {
+        let labels = topology_labels(attributes.request.cluster, node);
+        add_labels(pod.metadata_mut(), labels);
     }
     Ok(())
 }
 
+/// Gives a binding to a node the node's zone and region, which it passes on to the pod.
+pub fn label_binding(attributes: &Attributes<'_>, binding: &mut Value) -> ApiResult<()> {
+    let binding = Binding::of_mut(binding);
+    if matches!(binding.target().kind(), "" | "Node") {
+        let labels = topology_labels(attributes.request.cluster, binding.target().name());
+        add_labels(binding.metadata_mut(), labels);
+    }
+    Ok(())
+}
+
+fn add_labels(metadata: &mut ObjectMeta, labels: Vec<(&'static str, String)>) {
+    for (name, value) in labels {
+        metadata.labels_mut().insert(name, value);
+    }
+}
+
 /// The node of a pod, as the cache has it.
-fn node(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiResult<Value> {
+fn node(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiResult<Node> {
     let nodes = &attributes.request.cluster.core.nodes.storage;
     let entry = nodes.cache.get(nodes.resource.key("", name).as_bytes());
     let entry = entry.ok_or_else(|| attributes.forbidden(pod, format!("node {name:?} not found")))?;
@@ -86,17 +78,18 @@ fn node(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiResult<Value
 /// # Errors
 /// 403 with the missing features.
 pub fn check_features(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let name = pod["spec"]["nodeName"].as_str().unwrap_or_default();
+    let new = Pod::of(pod);
+    let name = new.spec().node_name();
     let is_checked = !name.is_empty() && attributes.request.cluster.config.version.1 >= 36;
-    let Some(old) = attributes.old.filter(|_| is_checked) else { return Ok(()) };
-    let size = |owner: &Value| ["requests", "limits"].map(|field| resource_list(owner["resources"].get(field)));
-    let init_sizes = |pod: &Value| -> Vec<_> {
-        let containers = pod["spec"]["initContainers"].as_array().into_iter().flatten();
-        containers.filter(|container| container["restartPolicy"] != "Always").map(size).collect()
+    let Some(old) = attributes.old.filter(|_| is_checked).map(Pod::of) else { return Ok(()) };
+    let size = |of: &ResourceRequirements| [of.requests(), of.limits()].map(|list| resource_list(Some(list.json())));
+    let init_sizes = |pod: &Pod| -> Vec<_> {
+        let containers = pod.spec().init_containers().iter();
+        containers.filter(|one| one.restart_policy() != Some("Always")).map(|one| size(one.resources())).collect()
     };
     let features = [
-        ("InPlacePodLevelResourcesVerticalScaling", size(&pod["spec"]) != size(&old["spec"])),
-        ("InPlacePodVerticalScalingInitContainers", init_sizes(pod) != init_sizes(old)),
+        ("InPlacePodLevelResourcesVerticalScaling", size(new.spec().resources()) != size(old.spec().resources())),
+        ("InPlacePodVerticalScalingInitContainers", init_sizes(new) != init_sizes(old)),
     ];
     let mut needed: Vec<&str> =
         features.into_iter().filter_map(|(name, is_needed)| is_needed.then_some(name)).collect();
@@ -104,8 +97,7 @@ pub fn check_features(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()>
         return Ok(());
     }
     let node = node(attributes, pod, name)?;
-    let declared = node["status"]["declaredFeatures"].as_array().map(Vec::as_slice).unwrap_or_default();
-    needed.retain(|feature| declared.iter().all(|declared| declared != feature));
+    needed.retain(|feature| !node.status().declared_features().contains(feature));
     if needed.is_empty() {
         return Ok(());
     }
@@ -118,19 +110,20 @@ pub fn check_features(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()>
 /// # Errors
 /// 403 with the reason.
 pub fn check_resize(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let name = pod["spec"]["nodeName"].as_str().unwrap_or_default();
-    if name.is_empty() || attributes.old.and_then(|old| old.get("spec")) == pod.get("spec") {
+    let spec = Pod::of(pod).spec();
+    let name = spec.node_name();
+    if name.is_empty() || attributes.old.is_some_and(|old| Pod::of(old).spec() == spec) {
         return Ok(());
     }
     let node = node(attributes, pod, name)?;
-    let system = node.pointer("/metadata/labels/kubernetes.io~1os").and_then(Value::as_str).unwrap_or("linux");
+    let system = node.metadata().labels().get("kubernetes.io/os").unwrap_or("linux");
     if system != "linux" {
         let why = format!("pod resize is only supported on linux nodes, node {name:?} is {system:?}");
         return Err(attributes.forbidden(pod, why).with_cause("UnsupportedPlatform", "", ""));
     }
     // Only the new size counts, not what the containers have at the moment.
-    let wanted = pod_requests(&json!({"spec": pod["spec"]}));
-    let allocatable = resource_list(node["status"].get("allocatable"));
+    let wanted = pod_requests(&json!({"spec": spec}));
+    let allocatable = resource_list(Some(node.status().allocatable().json()));
     let mut why = String::new();
     for (name, in_millis) in [("cpu", true), ("memory", false)] {
         let size = |list: &ResourceList| {

@@ -3,21 +3,20 @@
 
 use std::collections::HashSet;
 
+use kelson_objects::Object;
+use kelson_objects::meta::OwnerReference;
 use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
 
 use super::Attributes;
 use crate::auth::{self, Authorizer, Decision, ResourceAttributes};
+use crate::object::PartialObjectMetadata;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
 
-fn owners(object: &Value) -> &[Value] {
-    object["metadata"]["ownerReferences"].as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field].as_str().unwrap_or_default()
+fn owners(object: &Value) -> &[OwnerReference] {
+    PartialObjectMetadata::of(object).metadata().owner_references().as_slice()
 }
 
 /// Checks the owner references of a new or changed object.
@@ -46,9 +45,9 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
             return Err(attributes.forbidden(object, why));
         }
     }
-    let blocks = |owner: &&Value| owner["blockOwnerDeletion"] == true;
-    let blocked: HashSet<&str> = old.iter().filter(blocks).map(|owner| text(owner, "uid")).collect();
-    let mut added = new.iter().filter(blocks).filter(|owner| !blocked.contains(text(owner, "uid"))).peekable();
+    let blocks = |owner: &&OwnerReference| owner.block_owner_deletion() == Some(true);
+    let blocked: HashSet<&str> = old.iter().filter(blocks).map(OwnerReference::uid).collect();
+    let mut added = new.iter().filter(blocks).filter(|owner| !blocked.contains(owner.uid())).peekable();
     let anything = finalizers(("*", "*", "*"), "", "*");
     if added.peek().is_none() || authorize(attributes, "update", anything) == Decision::Allow {
         return Ok(());
@@ -57,9 +56,9 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
 }
 
 /// Checks that the user may set the finalizers of an owner.
-fn check_blocking(attributes: &Attributes<'_>, owner: &Value) -> Result<(), String> {
-    let api_version = text(owner, "apiVersion");
-    let kind = text(owner, "kind");
+fn check_blocking(attributes: &Attributes<'_>, owner: &OwnerReference) -> Result<(), String> {
+    let api_version = owner.api_version();
+    let kind = owner.kind();
     let GroupVersion { group, version } = GroupVersion::parse(api_version);
     let resources = resources_of(attributes.request, group, version, kind);
     if resources.is_empty() {
@@ -70,7 +69,7 @@ fn check_blocking(attributes: &Attributes<'_>, owner: &Value) -> Result<(), Stri
     }
     for (plural, is_namespaced) in resources {
         let namespace = if is_namespaced { &*attributes.namespace } else { "" };
-        let asked = finalizers((group, version, &plural), namespace, text(owner, "name"));
+        let asked = finalizers((group, version, &plural), namespace, owner.name());
         if let Decision::Deny(reason) = authorize(attributes, "update", asked) {
             return Err(format!(
                 "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on: \

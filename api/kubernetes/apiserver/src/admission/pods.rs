@@ -1,6 +1,10 @@
 //! Plugins that read nothing but the pod: DefaultTolerationSeconds, ExtendedResourceToleration and
 //! LimitPodHardAntiAffinityTopology.
 
+use std::collections::BTreeSet;
+
+use kelson_objects::Object;
+use kelson_objects::core::{Pod, Toleration};
 use serde_json::{Value, json};
 
 use super::Attributes;
@@ -19,24 +23,12 @@ pub fn tolerate_resources(_: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> 
     Ok(())
 }
 
-/// The list in a field of the specification, made if it is absent.
-fn list<'a>(pod: &'a mut Value, field: &str) -> Option<&'a mut Vec<Value>> {
-    let list = pod.get_mut("spec")?.as_object_mut()?.entry(field).or_insert_with(|| json!([]));
-    if list.is_null() {
-        *list = json!([]);
-    }
-    list.as_array_mut()
-}
-
 fn add_tolerations(pod: &mut Value, not_ready: i64, unreachable: i64) {
-    let Some(tolerations) = list(pod, "tolerations") else { return };
+    let tolerations = Pod::of_mut(pod).spec_mut().tolerations_mut();
     for (key, seconds) in [("node.kubernetes.io/not-ready", not_ready), ("node.kubernetes.io/unreachable", unreachable)]
     {
-        let covered = tolerations.iter().any(|toleration| {
-            let text = |field| toleration.get(field).and_then(Value::as_str).unwrap_or("");
-            (text("key") == key || text("key").is_empty()) && matches!(text("effect"), "NoExecute" | "")
-        });
-        if !covered {
+        let covers = |one: &Toleration| ["", key].contains(&one.key()) && matches!(one.effect(), "NoExecute" | "");
+        if !tolerations.iter().any(covers) {
             let toleration =
                 json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds});
             tolerations.push(toleration);
@@ -45,37 +37,32 @@ fn add_tolerations(pod: &mut Value, not_ready: i64, unreachable: i64) {
 }
 
 fn tolerate_extended_resources(pod: &mut Value) {
-    let mut names = std::collections::BTreeSet::new();
-    for field in ["initContainers", "containers"] {
-        for container in pod["spec"][field].as_array().into_iter().flatten() {
-            let requests = container["resources"]["requests"].as_object().into_iter().flatten();
-            names.extend(requests.map(|(name, _)| name.clone()));
-        }
+    let spec = Pod::of_mut(pod).spec_mut();
+    let containers = spec.init_containers().iter().chain(spec.containers());
+    let requested = containers.flat_map(|container| container.resources().requests().keys());
+    let extended = requested.filter(|name| name.contains('/') && !name.contains("kubernetes.io/"));
+    let mut names: BTreeSet<String> = extended.map(String::from).collect();
+
+    for added in spec.tolerations().iter().filter(|one| one.operator() == "Exists" && one.effect() == "NoSchedule") {
+        names.remove(added.key());
     }
-    names.retain(|name| name.contains('/') && !name.contains("kubernetes.io/"));
-    let Some(tolerations) = list(pod, "tolerations").filter(|_| !names.is_empty()) else { return };
-    let is_added = |one: &&Value| one["operator"] == "Exists" && one["effect"] == "NoSchedule";
-    for key in tolerations.iter().filter(is_added).filter_map(|toleration| toleration["key"].as_str()) {
-        names.remove(key);
+    for name in names {
+        spec.tolerations_mut().push(json!({"key": name, "operator": "Exists", "effect": "NoSchedule"}));
     }
-    tolerations
-        .extend(names.into_iter().map(|name| json!({"key": name, "operator": "Exists", "effect": "NoSchedule"})));
 }
 
 /// LimitPodHardAntiAffinityTopology: pods keep others away from a node only, not from a zone.
 pub fn check_affinity(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let mut keys = terms.as_array().into_iter().flatten().filter_map(|term| term["topologyKey"].as_str());
-    match keys.find(|key| *key != "kubernetes.io/hostname") {
-        None => Ok(()),
-        Some(key) => {
-            let why = format!(
-                "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key \
-                 kubernetes.io/hostname is allowed"
-            );
-            Err(attributes.forbidden(pod, why))
-        }
-    }
+    let anti_affinity = Pod::of(pod).spec().affinity().pod_anti_affinity();
+    let terms = anti_affinity.required_during_scheduling_ignored_during_execution();
+    let mut keys = terms.iter().map(|term| term.topology_key());
+    let Some(key) = keys.find(|key| *key != "kubernetes.io/hostname") else { return Ok(()) };
+
+    let why = format!(
+        "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {key} but only key kubernetes.io/hostname \
+         is allowed"
+    );
+    Err(attributes.forbidden(pod, why))
 }
 
 #[cfg(test)]

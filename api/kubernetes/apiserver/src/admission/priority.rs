@@ -1,6 +1,9 @@
 //! Priority: the priority of a pod comes from its PriorityClass.
 
-use serde_json::{Value, json};
+use kelson_objects::Object;
+use kelson_objects::core::Pod;
+use kelson_objects::scheduling::PriorityClass;
+use serde_json::Value;
 
 use super::state::priority_classes::PriorityClasses;
 use super::{Attributes, Operation};
@@ -19,12 +22,17 @@ fn classes<R>(request: &ApiRequest<'_>, look: impl FnOnce(&PriorityClasses) -> R
 /// # Errors
 /// 403 for an unknown class, and for values other than those of the class.
 pub fn admit_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    if attributes.operation == Operation::Update {
-        keep(attributes.old, pod);
+    let spec = Pod::of_mut(pod).spec_mut();
+    if let Some(old) = attributes.old.map(|old| Pod::of(old).spec()) {
+        // An update that leaves the two fields out keeps them.
+        spec.set_priority(spec.priority().or(old.priority()));
+        if spec.preemption_policy().is_none() {
+            spec.set_preemption_policy(old.preemption_policy());
+        }
         return Ok(());
     }
-    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
-    let name = spec.get("priorityClassName").and_then(Value::as_str).unwrap_or_default();
+
+    let name = spec.priority_class_name();
     let found = classes(attributes.request, |classes| {
         let name = if name.is_empty() { classes.default.as_deref() } else { Some(name) };
         match name {
@@ -39,8 +47,7 @@ pub fn admit_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> 
         let why = format!("no PriorityClass with name {name} was found");
         return Err(attributes.forbidden(pod, why));
     };
-    let given = spec.get("priority").and_then(Value::as_i64);
-    if let Some(given) = given.filter(|given| *given != priority) {
+    if let Some(given) = spec.priority().filter(|given| *given != priority) {
         let why = format!(
             "the integer value of priority ({given}) must not be provided in pod spec; priority admission controller \
              computed {priority} from the given PriorityClass name"
@@ -48,31 +55,20 @@ pub fn admit_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> 
         return Err(attributes.forbidden(pod, why));
     }
     if let Some(policy) = policy {
-        let given = spec.get("preemptionPolicy").and_then(Value::as_str);
-        if let Some(given) = given.filter(|given| *given != policy) {
+        if let Some(given) = spec.preemption_policy().filter(|given| *given != policy) {
             let why = format!(
                 "the string value of PreemptionPolicy ({given}) must not be provided in pod spec; priority admission \
                  controller computed {policy} from the given PriorityClass name"
             );
             return Err(attributes.forbidden(pod, why));
         }
-        spec.insert("preemptionPolicy".into(), policy.into());
+        spec.set_preemption_policy(policy);
     }
     if !name.is_empty() {
-        spec.insert("priorityClassName".into(), name.into());
+        spec.set_priority_class_name(name);
     }
-    spec.insert("priority".into(), json!(priority));
+    spec.set_priority(priority);
     Ok(())
-}
-
-/// An update that leaves the two fields out keeps them.
-fn keep(old: Option<&Value>, pod: &mut Value) {
-    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return };
-    for field in ["priority", "preemptionPolicy"] {
-        if let Some(value) = old.and_then(|old| old.get("spec")?.get(field)).filter(|_| !spec.contains_key(field)) {
-            spec.insert(field.into(), value.clone());
-        }
-    }
 }
 
 /// Checks that at most one class is the global default.
@@ -80,7 +76,7 @@ fn keep(old: Option<&Value>, pod: &mut Value) {
 /// # Errors
 /// 403 for a second one.
 pub fn check_class(attributes: &Attributes<'_>, class: &Value) -> ApiResult<()> {
-    if class["globalDefault"] != true {
+    if !PriorityClass::of(class).global_default() {
         return Ok(());
     }
     let default = classes(attributes.request, |classes| classes.default.clone());

@@ -1,19 +1,28 @@
 //! RuntimeClass: overhead and scheduling of pods that name a runtime.
 
+use kelson_objects::core::Pod;
+use kelson_objects::node::RuntimeClass;
+use kelson_objects::{Map, Object};
 use kelson_wire::kube::quota::resource_list;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Attributes, tolerations};
 use crate::status::{ApiResult, StatusError};
 
-/// The RuntimeClass of a pod; `None` if it names none.
-async fn class(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Option<Value>> {
-    let Some(name) = pod["spec"]["runtimeClassName"].as_str() else { return Ok(None) };
+const OTHER_OVERHEAD: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
+
+/// The RuntimeClass of a pod; an empty one if it names none.
+async fn class(attributes: &Attributes<'_>, pod: &Pod) -> ApiResult<RuntimeClass> {
+    let Some(name) = pod.spec().runtime_class_name() else { return Ok(RuntimeClass::default()) };
     let cluster = attributes.request.cluster;
     match cluster.read(&cluster.core.runtime_classes, "", name).await? {
-        Some(text) => serde_json::from_slice(&text).map(Some).map_err(StatusError::internal),
-        None => Err(attributes.forbidden(pod, format!("pod rejected: RuntimeClass {name:?} not found"))),
+        Some(text) => serde_json::from_slice(&text).map_err(StatusError::internal),
+        None => Err(attributes.forbidden(pod.json(), format!("pod rejected: RuntimeClass {name:?} not found"))),
     }
+}
+
+fn has_overhead(pod: &Pod, overhead: &Map<String>) -> bool {
+    resource_list(Some(pod.spec().overhead().json())) == resource_list(Some(overhead.json()))
 }
 
 /// Gives a new pod the overhead, node selector and tolerations of its class.
@@ -21,33 +30,29 @@ async fn class(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Option<Val
 /// # Errors
 /// 403 if the class does not exist or the pod contradicts it.
 pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    let Some(class) = class(attributes, pod).await? else { return Ok(()) };
-    if let Some(overhead) = class["overhead"].get("podFixed") {
-        let given = pod["spec"].get("overhead").filter(|given| given.as_object().is_some_and(|map| !map.is_empty()));
-        if given.is_some() && resource_list(given) != resource_list(Some(overhead)) {
-            let why = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
-            return Err(attributes.forbidden(pod, why));
+    let pod = Pod::of_mut(pod);
+    let class = class(attributes, pod).await?;
+    if let Some(overhead) = class.overhead().pod_fixed().present() {
+        if !pod.spec().overhead().is_empty() && !has_overhead(pod, overhead) {
+            return Err(attributes.forbidden(pod.json(), OTHER_OVERHEAD));
         }
-        pod["spec"]["overhead"] = overhead.clone();
+        *pod.spec_mut().overhead_mut() = overhead.clone();
     }
-    for (key, value) in class["scheduling"]["nodeSelector"].as_object().into_iter().flatten() {
-        let given = &pod["spec"]["nodeSelector"][key];
-        if !given.is_null() && given != value {
-            let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
+
+    for (key, value) in class.scheduling().node_selector().iter() {
+        if let Some(given) = pod.spec().node_selector().get(key).filter(|given| *given != value) {
             let why = format!(
-                "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {}; pod.spec.nodeSelector[{key}] = {}",
-                text(value),
-                text(given)
+                "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; pod.spec.nodeSelector[{key}] = \
+                 {given}"
             );
-            return Err(attributes.forbidden(pod, why));
+            return Err(attributes.forbidden(pod.json(), why));
         }
-        if !pod["spec"]["nodeSelector"].is_object() {
-            pod["spec"]["nodeSelector"] = json!({});
-        }
-        pod["spec"]["nodeSelector"][key] = value.clone();
+        pod.spec_mut().node_selector_mut().insert(key, value);
     }
-    if let Some(added) = class["scheduling"]["tolerations"].as_array() {
-        pod["spec"]["tolerations"] = tolerations::merge(tolerations::of(pod), added).into();
+
+    if let Some(added) = class.scheduling().tolerations().json().as_array() {
+        let merged = tolerations::merge(tolerations::of(pod.json()), added);
+        *pod.spec_mut().tolerations_mut() = merged.into_iter().collect();
     }
     Ok(())
 }
@@ -57,17 +62,14 @@ pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()
 /// # Errors
 /// 403 if it is not that of the class.
 pub async fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let given = pod["spec"].get("overhead");
-    if given.is_none() && pod["spec"].get("runtimeClassName").is_none() {
-        return Ok(());
-    }
+    let pod = Pod::of(pod);
     let class = class(attributes, pod).await?;
-    let why = match class.as_ref().and_then(|class| class["overhead"].get("podFixed")) {
-        Some(overhead) if resource_list(given) != resource_list(Some(overhead)) => {
-            "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
+    let why = match class.overhead().pod_fixed().present() {
+        Some(overhead) if !has_overhead(pod, overhead) => OTHER_OVERHEAD,
+        None if pod.spec().overhead().is_present() => {
+            "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
         }
-        None if given.is_some() => "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead",
         _ => return Ok(()),
     };
-    Err(attributes.forbidden(pod, why))
+    Err(attributes.forbidden(pod.json(), why))
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use kelson_objects::core::{Container, Pod, PodSpec};
+use kelson_objects::{List, Object};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{Attributes, Operation};
 use crate::auth::node::refers_to_anything;
@@ -41,15 +43,8 @@ struct Reference {
     name: String,
 }
 
-impl Account {
-    fn enforces_secrets(&self) -> bool {
-        let value = self.metadata.annotations.get("kubernetes.io/enforce-mountable-secrets");
-        matches!(value.map(String::as_str), Some("1" | "t" | "T" | "true" | "TRUE" | "True"))
-    }
-}
-
-fn is_mirror(pod: &Value) -> bool {
-    pod["metadata"].get("annotations").is_some_and(|annotations| annotations.get(MIRROR).is_some())
+fn is_mirror(pod: &Pod) -> bool {
+    pod.metadata().annotations().contains_key(MIRROR)
 }
 
 /// Completes a new pod with what its account has.
@@ -57,26 +52,26 @@ fn is_mirror(pod: &Value) -> bool {
 /// # Errors
 /// 403 if the account does not exist.
 pub async fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
+    let pod = Pod::of_mut(pod);
     if is_mirror(pod) {
         return check_mirror(attributes, pod);
     }
-    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
-    let name = spec.get("serviceAccountName").and_then(Value::as_str).filter(|name| !name.is_empty());
-    let name = name.unwrap_or(DEFAULT_ACCOUNT).to_string();
-    spec.insert("serviceAccount".into(), name.as_str().into());
-    spec.insert("serviceAccountName".into(), name.as_str().into());
-    let account = account(attributes, pod, &name).await?;
-    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
-    let automount = spec.get("automountServiceAccountToken").and_then(Value::as_bool);
-    if automount.or(account.automount_service_account_token).unwrap_or(true) {
+
+    let given = pod.spec().service_account_name();
+    let name = if given.is_empty() { DEFAULT_ACCOUNT } else { given }.to_string();
+    let account = account(attributes, pod.json(), &name).await?;
+    let spec = pod.spec_mut();
+    spec.set_service_account(&name);
+    spec.set_service_account_name(name);
+    if spec.automount_service_account_token().or(account.automount_service_account_token).unwrap_or(true) {
         mount_token(spec);
     }
-    let has_secrets = spec.get("imagePullSecrets").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
-    if !has_secrets && !account.image_pull_secrets.is_empty() {
-        let secrets = account.image_pull_secrets.iter().map(|secret| json!({"name": secret.name})).collect();
-        spec.insert("imagePullSecrets".into(), secrets);
+    if spec.image_pull_secrets().is_empty() {
+        for secret in &account.image_pull_secrets {
+            spec.image_pull_secrets_mut().push(json!({"name": secret.name}));
+        }
     }
-    if account.enforces_secrets() { check_secrets(attributes, pod, &name, &account, &LISTS[..2]) } else { Ok(()) }
+    check_secrets(attributes, pod, &account)
 }
 
 /// Whether [`admit`] has checked all that a write of a pod or of its ephemeral containers changes.
@@ -89,18 +84,17 @@ pub fn is_checked(attributes: &Attributes<'_>) -> bool {
 /// # Errors
 /// 403 if it has no account, or uses secrets that the account does not allow.
 pub async fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let lists = match attributes.subresource {
-        Some(_) => &LISTS[2..],
-        None if is_mirror(pod) => return check_mirror(attributes, pod),
-        None => &LISTS[..2],
-    };
-    let name = pod["spec"]["serviceAccountName"].as_str().unwrap_or_default();
+    let pod = Pod::of(pod);
+    if attributes.subresource.is_none() && is_mirror(pod) {
+        return check_mirror(attributes, pod);
+    }
+
+    let name = pod.spec().service_account_name();
     if name.is_empty() {
         let why = format!("no service account specified for pod {}/{}", attributes.namespace, attributes.name);
-        return Err(attributes.forbidden(pod, why));
+        return Err(attributes.forbidden(pod.json(), why));
     }
-    let account = account(attributes, pod, name).await?;
-    if account.enforces_secrets() { check_secrets(attributes, pod, name, &account, lists) } else { Ok(()) }
+    check_secrets(attributes, pod, &account(attributes, pod.json(), name).await?)
 }
 
 async fn account(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiResult<Account> {
@@ -137,58 +131,42 @@ async fn account(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiRes
 }
 
 /// Pods that a kubelet runs from files have no account and nothing that needs one.
-fn check_mirror(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let spec = &pod["spec"];
-    let why = if spec["serviceAccountName"].as_str().is_some_and(|name| !name.is_empty()) {
+fn check_mirror(attributes: &Attributes<'_>, pod: &Pod) -> ApiResult<()> {
+    let mut sources = pod.spec().volumes().iter().flat_map(|volume| volume.projected().sources());
+    let why = if !pod.spec().service_account_name().is_empty() {
         "a mirror pod may not reference service accounts"
-    } else if refers_to_anything(pod) == Some("secrets") {
+    } else if refers_to_anything(pod.json()) == Some("secrets") {
         "a mirror pod may not reference secrets"
-    } else if projects_token(spec) {
+    } else if sources.any(|source| source.service_account_token().is_present()) {
         "a mirror pod may not use ServiceAccountToken volume projections"
     } else {
         return Ok(());
     };
-    Err(attributes.forbidden(pod, why))
-}
-
-fn entries<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> {
-    value[field].as_array().into_iter().flatten()
-}
-
-fn projects_token(spec: &Value) -> bool {
-    let mut sources = entries(spec, "volumes").flat_map(|volume| entries(&volume["projected"], "sources"));
-    sources.any(|source| !source["serviceAccountToken"].is_null())
+    Err(attributes.forbidden(pod.json(), why))
 }
 
 /// Mounts a token in every container that has nothing else in its place.
-fn mount_token(spec: &mut Map<String, Value>) {
-    let volumes = spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
-    let mut names = volumes.filter_map(|volume| volume["name"].as_str());
+fn mount_token(spec: &mut PodSpec) {
+    let mut names = spec.volumes().iter().map(|volume| volume.name());
     let existing = names.find(|name| name.starts_with(VOLUME_PREFIX)).map(String::from);
     let name = existing.clone().unwrap_or_else(|| generate_name(VOLUME_PREFIX));
+
     let mut is_used = false;
-    for list in ["initContainers", "containers"] {
-        for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            let Some(container) = container.as_object_mut() else { continue };
-            let mounts = container.entry("volumeMounts").or_insert_with(|| json!([]));
-            if mounts.is_null() {
-                *mounts = json!([]);
-            }
-            let Some(mounts) = mounts.as_array_mut() else { continue };
-            if !mounts.iter().any(|mount| mount["mountPath"] == TOKEN_PATH) {
-                mounts.push(json!({"name": name, "readOnly": true, "mountPath": TOKEN_PATH}));
-                is_used = true;
-            }
+    let mut mount = |container: &mut Container| {
+        if !container.volume_mounts().iter().any(|mount| mount.mount_path() == TOKEN_PATH) {
+            container.volume_mounts_mut().push(json!({"name": name, "readOnly": true, "mountPath": TOKEN_PATH}));
+            is_used = true;
         }
+    };
+    // A mutable reference would add an absent list.
+    if !spec.init_containers().is_empty() {
+        spec.init_containers_mut().iter_mut().for_each(&mut mount);
+    }
+    if !spec.containers().is_empty() {
+        spec.containers_mut().iter_mut().for_each(mount);
     }
     if existing.is_none() && is_used {
-        let volumes = spec.entry("volumes").or_insert_with(|| json!([]));
-        if volumes.is_null() {
-            *volumes = json!([]);
-        }
-        if let Some(volumes) = volumes.as_array_mut() {
-            volumes.push(token_volume(&name));
-        }
+        spec.volumes_mut().push(token_volume(&name));
     }
 }
 
@@ -202,63 +180,51 @@ fn token_volume(name: &str) -> Value {
     ]}})
 }
 
-/// Lists of containers and how messages call their members.
-const LISTS: [(&str, &str); 3] =
-    [("initContainers", "init container"), ("containers", "container"), ("ephemeralContainers", "ephemeral container")];
+/// Refuses secrets that the account does not list, if it asks for that. A subresource adds only ephemeral containers.
+fn check_secrets(attributes: &Attributes<'_>, pod: &Pod, account: &Account) -> ApiResult<()> {
+    let enforces = account.metadata.annotations.get("kubernetes.io/enforce-mountable-secrets").map(String::as_str);
+    if !matches!(enforces, Some("1" | "t" | "T" | "true" | "TRUE" | "True")) {
+        return Ok(());
+    }
 
-/// Refuses secrets that the account does not list.
-fn check_secrets(
-    attributes: &Attributes<'_>,
-    pod: &Value,
-    account_name: &str,
-    account: &Account,
-    lists: &[(&str, &str)],
-) -> ApiResult<()> {
-    let spec = &pod["spec"];
-    let is_listed = |list: &[Reference], name: &Value| list.iter().any(|secret| *name == secret.name.as_str());
-    let refuse = |what: String| {
-        let why =
-            format!("{what} is not allowed because service account {account_name} does not reference that secret");
-        Err(attributes.forbidden(pod, why))
+    let spec = pod.spec();
+    let is_listed = |name: &str| account.secrets.iter().any(|secret| secret.name == name);
+    let refuse = |what: String, kind: &str| {
+        let account = spec.service_account_name();
+        let why = format!("{what} is not allowed because service account {account} does not reference that {kind}");
+        Err(attributes.forbidden(pod.json(), why))
     };
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    let whole_pod = lists.len() == 2;
-    for volume in entries(spec, "volumes").filter(|volume| whole_pod && volume["secret"].is_object()) {
-        let name = &volume["secret"]["secretName"];
-        if !is_listed(&account.secrets, name) {
-            return refuse(format!("volume with secret.secretName={:?}", text(name)));
-        }
+    let is_whole_pod = attributes.subresource.is_none();
+    let mounted = spec.volumes().iter().filter_map(|volume| volume.secret().present()).filter(|_| is_whole_pod);
+    if let Some(name) = mounted.map(|secret| secret.secret_name()).find(|name| !is_listed(name)) {
+        return refuse(format!("volume with secret.secretName={name:?}"), "secret");
     }
-    for (list, called) in lists {
-        for container in entries(spec, list) {
-            let owner = text(&container["name"]);
-            for variable in entries(container, "env") {
-                let reference = &variable["valueFrom"]["secretKeyRef"];
-                if reference.is_object() && !is_listed(&account.secrets, &reference["name"]) {
-                    let variable = text(&variable["name"]);
-                    let name = text(&reference["name"]);
-                    return refuse(format!(
-                        "{called} {owner} with envVar {variable} referencing secret.secretName={name:?}"
-                    ));
-                }
-            }
-            for source in entries(container, "envFrom") {
-                let reference = &source["secretRef"];
-                if reference.is_object() && !is_listed(&account.secrets, &reference["name"]) {
-                    let name = text(&reference["name"]);
-                    return refuse(format!("{called} {owner} with envFrom referencing secret.secretName={name:?}"));
-                }
+
+    let lists = match is_whole_pod {
+        true => vec![(spec.init_containers(), "init container"), (spec.containers(), "container")],
+        false => vec![(List::<Container>::of(spec.ephemeral_containers().json()), "ephemeral container")],
+    };
+    for (containers, called) in lists {
+        for container in containers {
+            let variables = container.env().iter().filter_map(|variable| {
+                let secret = variable.value_from().secret_key_ref().present()?;
+                Some((format!("envVar {}", variable.name()), secret.name()))
+            });
+            let sources = container.env_from().iter().filter_map(|source| source.secret_ref().present());
+            let mut used = variables.chain(sources.map(|secret| ("envFrom".into(), secret.name())));
+            if let Some((place, name)) = used.find(|(_, name)| !is_listed(name)) {
+                let owner = container.name();
+                return refuse(
+                    format!("{called} {owner} with {place} referencing secret.secretName={name:?}"),
+                    "secret",
+                );
             }
         }
     }
-    for (at, secret) in entries(spec, "imagePullSecrets").enumerate().filter(|_| whole_pod) {
-        if !is_listed(&account.image_pull_secrets, &secret["name"]) {
-            let why = format!(
-                "imagePullSecrets[{at}].name={:?} is not allowed because service account {account_name} does not \
-                 reference that imagePullSecret",
-                text(&secret["name"])
-            );
-            return Err(attributes.forbidden(pod, why));
+
+    for (at, secret) in spec.image_pull_secrets().iter().enumerate().filter(|_| is_whole_pod) {
+        if account.image_pull_secrets.iter().all(|listed| listed.name != secret.name()) {
+            return refuse(format!("imagePullSecrets[{at}].name={:?}", secret.name()), "imagePullSecret");
         }
     }
     Ok(())
@@ -272,7 +238,7 @@ mod tests {
     fn each_container_gets_the_token_once() {
         let taken = json!({"name": "own", "volumeMounts": [{"name": "x", "mountPath": TOKEN_PATH}]});
         let mut pod = json!({"containers": [{"name": "c"}, taken], "initContainers": [{"name": "i"}]});
-        let spec = pod.as_object_mut().unwrap();
+        let spec = PodSpec::of_mut(&mut pod);
         mount_token(spec);
         mount_token(spec);
         let volume = pod["volumes"][0]["name"].as_str().unwrap().to_string();

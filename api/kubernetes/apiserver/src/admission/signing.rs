@@ -3,6 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kelson_common::tls::{CertificateRequest, Subject};
+use kelson_objects::Object;
+use kelson_objects::certificates::CertificateSigningRequest;
 use serde_json::Value;
 
 use super::Attributes;
@@ -14,8 +16,9 @@ use crate::status::ApiResult;
 
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 
+/// The signer of a request or of a trust bundle.
 fn signer(request: Option<&Value>) -> &str {
-    request.and_then(|request| request.pointer("/spec/signerName")).and_then(Value::as_str).unwrap_or_default()
+    request.map_or("", |request| CertificateSigningRequest::of(request).spec().signer_name())
 }
 
 /// CertificateApproval.
@@ -35,12 +38,11 @@ pub fn check_approval(attributes: &Attributes<'_>, object: &Value) -> ApiResult<
 /// # Errors
 /// 403 if the user may not sign for the signer.
 pub fn check_signing(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    let changed = |field: &str| {
-        let old = attributes.old.and_then(|old| old.get("status")?.get(field));
-        old != object.get("status").and_then(|status| status.get(field))
-    };
+    let old = CertificateSigningRequest::of(attributes.old.unwrap_or(&Value::Null)).status();
+    let new = CertificateSigningRequest::of(object).status();
+    let is_unchanged = old.certificate() == new.certificate() && old.conditions() == new.conditions();
     let signer = signer(attributes.old);
-    if !changed("certificate") && !changed("conditions") || may_use_signer(attributes.request, "sign", signer) {
+    if is_unchanged || may_use_signer(attributes.request, "sign", signer) {
         return Ok(());
     }
     Err(attributes.forbidden(object, format!("user not permitted to sign requests with signerName {signer:?}")))
@@ -69,7 +71,7 @@ pub fn check_subject(attributes: &Attributes<'_>, object: &Value) -> ApiResult<(
     if signer(Some(object)) != CLIENT_SIGNER {
         return Ok(());
     }
-    let subject = match subject(object["spec"]["request"].as_str().unwrap_or_default()) {
+    let subject = match subject(CertificateSigningRequest::of(object).spec().request()) {
         Ok(subject) => subject,
         Err(error) => return Err(attributes.forbidden(object, format!("failed to parse CSR: {error}"))),
     };

@@ -4,6 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kelson_common::tls::{CertificateContents, pem_blocks};
 use kelson_generic::metrics::Metric;
+use kelson_objects::Object;
+use kelson_objects::certificates::CertificateSigningRequest;
 use serde_json::Value;
 
 use super::hooks::KindHooks;
@@ -29,11 +31,13 @@ static HONORED: Metric = Metric::counter(
 
 /// Counts a certificate that was just issued. It may differ from the request by 5 minutes and 5 %.
 fn count_duration(request: &ApiRequest<'_>, new: &Value, old: &Value) {
-    let Some(wanted) = old["spec"]["expirationSeconds"].as_i64() else { return };
-    let issued = new["status"]["certificate"].as_str().filter(|_| old["status"]["certificate"].is_null());
-    let Some(chain) = issued.and_then(|text| STANDARD.decode(text).ok()) else { return };
-    let signer =
-        old["spec"]["signerName"].as_str().filter(|name| name.starts_with("kubernetes.io/")).unwrap_or("other");
+    let old = CertificateSigningRequest::of(old);
+    let issued = CertificateSigningRequest::of(new).status().certificate();
+    let is_new = !issued.is_empty() && old.status().certificate().is_empty();
+    let Some(wanted) = old.spec().expiration_seconds().filter(|_| is_new) else { return };
+    let Ok(chain) = STANDARD.decode(issued) else { return };
+
+    let signer = Some(old.spec().signer_name()).filter(|name| name.starts_with("kubernetes.io/")).unwrap_or("other");
     request.cluster.registry.increment(&REQUESTED, &[signer]);
     let leaf = pem_blocks(&chain).first().and_then(|block| CertificateContents::parse(&block.der).ok());
     if leaf.is_some_and(|leaf| (leaf.not_after - leaf.not_before - wanted).abs() < 300 + wanted / 20) {

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kelson_objects::Object;
 use kelson_schema::custom::status;
 use kelson_wire::kube::timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::hooks::{DeletionStep, KindHooks};
-use crate::object::{has_finalizers, metadata_mut};
+use crate::object::{PartialObjectMetadata, has_finalizers};
 use crate::request::ApiRequest;
-use crate::status::ApiResult;
 
 pub(super) const HOOKS: KindHooks =
-    KindHooks { delete: Some(|_, value| delete(value).map(Some)), wait_applied: Some(wait_served), ..KindHooks::NONE };
+    KindHooks { delete: Some(|_, value| Ok(Some(delete(value)))), wait_applied: Some(wait_served), ..KindHooks::NONE };
 
 /// Keeps a definition until its objects are gone.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
@@ -21,20 +21,19 @@ pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A definition stays until its objects are deleted, which removes its finalizer.
-fn delete(value: &Value) -> ApiResult<DeletionStep> {
-    if value.pointer("/metadata/deletionTimestamp").is_some() {
-        return Ok(if has_finalizers(value) { DeletionStep::Leave } else { DeletionStep::Remove });
+fn delete(value: &Value) -> DeletionStep {
+    if PartialObjectMetadata::of(value).metadata().deletion_timestamp().is_some() {
+        return if has_finalizers(value) { DeletionStep::Leave } else { DeletionStep::Remove };
     }
     let mut marked = value.clone();
-    let metadata = metadata_mut(&mut marked)?;
-    metadata.insert("deletionTimestamp".into(), timestamp::now().into());
-    let finalizers = metadata.entry("finalizers").or_insert_with(|| json!([]));
-    if let Some(finalizers) = finalizers.as_array_mut().filter(|list| !list.iter().any(|one| one == CLEANUP)) {
-        finalizers.push(CLEANUP.into());
+    let metadata = PartialObjectMetadata::of_mut(&mut marked).metadata_mut();
+    metadata.set_deletion_timestamp(timestamp::now());
+    if !metadata.finalizers().contains(CLEANUP) {
+        metadata.finalizers_mut().push(CLEANUP);
     }
     let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
     status::set_condition(&mut marked, "Terminating", true, "InstanceDeletionPending", message);
-    Ok(DeletionStep::Mark(marked))
+    DeletionStep::Mark(marked)
 }
 
 /// Waits until a write of a definition has changed what is served.

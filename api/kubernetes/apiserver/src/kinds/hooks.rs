@@ -1,8 +1,11 @@
 //! The points at which handlers let a kind take part.
 
 use futures_util::future::BoxFuture;
+use kelson_objects::Object;
+use kelson_objects::core::Pod;
 use serde_json::Value;
 
+use crate::object::PartialObjectMetadata;
 use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::ApiResult;
 
@@ -50,7 +53,7 @@ impl KindHooks {
         is_deletion_pending: |_| false,
         orphan_warning: None,
         grace_period: |_, _| 0,
-        can_go: |_, old| old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0) == 0,
+        can_go: |_, old| PartialObjectMetadata::of(old).metadata().deletion_grace_period_seconds().unwrap_or(0) == 0,
         wait_applied: None,
     };
 }
@@ -66,10 +69,11 @@ pub(crate) struct GraceInputs<'a> {
 
 impl GraceInputs<'_> {
     pub fn of(object: &Value) -> GraceInputs<'_> {
+        let pod = Pod::of(object);
         GraceInputs {
-            has_node: object["spec"]["nodeName"].as_str().is_some_and(|name| !name.is_empty()),
-            own_grace: object["spec"]["terminationGracePeriodSeconds"].as_i64(),
-            phase: object["status"]["phase"].as_str().unwrap_or_default(),
+            has_node: !pod.spec().node_name().is_empty(),
+            own_grace: pod.spec().termination_grace_period_seconds(),
+            phase: pod.status().phase(),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Namespace: its deletion waits for the finalizers in its spec.
 
+use kelson_objects::Object;
+use kelson_objects::core::Namespace;
 use kelson_wire::kube::timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::hooks::{DeletionStep, KindHooks};
 use crate::object::{FOREGROUND, ORPHAN, metadata_mut, set_collector_finalizer};
@@ -16,11 +18,11 @@ pub(super) const HOOKS: KindHooks = KindHooks {
 };
 
 fn is_terminating(namespace: &Value) -> bool {
-    namespace.pointer("/metadata/deletionTimestamp").is_some()
+    Namespace::of(namespace).metadata().deletion_timestamp().is_some()
 }
 
 fn has_spec_finalizers(namespace: &Value) -> bool {
-    namespace.pointer("/spec/finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty())
+    !Namespace::of(namespace).spec().finalizers().is_empty()
 }
 
 /// A namespace stays until its controller has emptied it and taken its finalizer away.
@@ -29,7 +31,7 @@ fn delete(options: &DeleteOptions, value: &Value) -> ApiResult<Option<DeletionSt
         return Ok(has_spec_finalizers(value).then_some(DeletionStep::Leave));
     }
     let mut marked = value.clone();
-    marked["status"]["phase"] = json!("Terminating");
+    Namespace::of_mut(&mut marked).status_mut().set_phase("Terminating");
     let metadata = metadata_mut(&mut marked)?;
     metadata.insert("deletionTimestamp".into(), timestamp::now().into());
     // Unlike for other kinds, `orphanDependents: false` asks for a deletion in the foreground.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -204,6 +205,9 @@ impl ApiError {
     }
 }
 
+/// A request in flight. Boxed, so that it is not compiled again for each caller and each type of response.
+type Fetch<'a> = BoxFuture<'a, Result<Bytes, ApiError>>;
+
 /// A client: one transport, shared by its clones.
 #[derive(Clone)]
 pub struct Client {
@@ -245,13 +249,13 @@ impl Client {
 
     /// Reads one object.
     pub async fn get<T: DeserializeOwned>(&self, gvr: &Gvr, namespace: &str, name: &str) -> Result<T, ApiError> {
-        self.json(Method::GET, gvr.path(namespace, name, ""), "", Bytes::new()).await
+        decode(&self.fetch(Method::GET, gvr.path(namespace, name, ""), "", Bytes::new()).await?)
     }
 
     /// Reads a path that belongs to no resource, such as one of a metrics API. Values of the query are escaped.
     pub async fn get_path<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, ApiError> {
         let path = with_query(path.to_string(), &ListParams::default(), query);
-        self.json(Method::GET, path, "", Bytes::new()).await
+        decode(&self.fetch(Method::GET, path, "", Bytes::new()).await?)
     }
 
     /// Lists a collection; an empty namespace means all of them.
@@ -262,7 +266,7 @@ impl Client {
         params: &ListParams,
     ) -> Result<List<T>, ApiError> {
         let path = with_query(gvr.path(namespace, "", ""), params, &[]);
-        self.json(Method::GET, path, "", Bytes::new()).await
+        decode(&self.fetch(Method::GET, path, "", Bytes::new()).await?)
     }
 
     /// Lists a collection as a `Table`, and returns the bytes.
@@ -274,9 +278,7 @@ impl Client {
     pub async fn table_page(&self, gvr: &Gvr, namespace: &str, params: &ListParams) -> Result<Bytes, ApiError> {
         let accept = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
         let path = with_query(gvr.path(namespace, "", ""), params, &[]);
-        let (status, body) = self.send(Method::GET, path, accept, "", Bytes::new()).await?;
-        let body = collect(body).await?;
-        if status.is_success() { Ok(body) } else { Err(failure(status, &body)) }
+        self.fetch_as(Method::GET, path, accept, "", Bytes::new()).await
     }
 
     /// Creates an object; `apiVersion` and `kind` must be in the body.
@@ -287,15 +289,13 @@ impl Client {
         object: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        self.json(Method::POST, gvr.path(namespace, "", ""), JSON, body).await
+        decode(&self.fetch(Method::POST, gvr.path(namespace, "", ""), JSON, body).await?)
     }
 
     /// Like [`Client::create`], but returns only the name, for objects with `generateName`.
     pub async fn create_named(&self, gvr: &Gvr, namespace: &str, object: &impl Serialize) -> Result<String, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        let (status, body) = self.send(Method::POST, gvr.path(namespace, "", ""), JSON, JSON, body).await?;
-        let body = collect(body).await?;
-        if status.is_success() { Ok(name_of(&body)?) } else { Err(failure(status, &body)) }
+        Ok(name_of(&self.fetch(Method::POST, gvr.path(namespace, "", ""), JSON, body).await?)?)
     }
 
     /// Posts to a subresource (`binding`, `eviction`).
@@ -308,7 +308,7 @@ impl Client {
         object: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        self.json(Method::POST, gvr.path(namespace, name, subresource), JSON, body).await
+        decode(&self.fetch(Method::POST, gvr.path(namespace, name, subresource), JSON, body).await?)
     }
 
     /// Replaces an object, or its subresource if that is not empty (`status`).
@@ -321,7 +321,7 @@ impl Client {
         object: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        self.json(Method::PUT, gvr.path(namespace, name, subresource), JSON, body).await
+        decode(&self.fetch(Method::PUT, gvr.path(namespace, name, subresource), JSON, body).await?)
     }
 
     /// Patches an object, or its subresource if that is not empty.
@@ -335,14 +335,15 @@ impl Client {
         patch: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(patch)?.into();
-        self.json(Method::PATCH, gvr.path(namespace, name, subresource), kind.media_type(), body).await
+        decode(&self.fetch(Method::PATCH, gvr.path(namespace, name, subresource), kind.media_type(), body).await?)
     }
 
     /// Server-side apply to the object or subresource at a [`Gvr::path`]. The response is not read.
     pub async fn apply(&self, path: &str, options: ApplyOptions<'_>, object: &impl Serialize) -> Result<(), ApiError> {
         let query = [("fieldManager", options.manager), ("force", "true")];
         let path = with_query(path.into(), &ListParams::default(), &query[..=usize::from(options.force)]);
-        self.done(Method::PATCH, path, "application/apply-patch+yaml", serde_json::to_vec(object)?.into()).await
+        let body = serde_json::to_vec(object)?.into();
+        self.fetch(Method::PATCH, path, "application/apply-patch+yaml", body).await.map(drop)
     }
 
     /// Patches the status of an object. The response is not read.
@@ -355,7 +356,7 @@ impl Client {
         patch: &impl Serialize,
     ) -> Result<(), ApiError> {
         let body = serde_json::to_vec(patch)?.into();
-        self.done(Method::PATCH, gvr.path(namespace, name, "status"), kind.media_type(), body).await
+        self.fetch(Method::PATCH, gvr.path(namespace, name, "status"), kind.media_type(), body).await.map(drop)
     }
 
     /// Returns what an object would be after a patch, without changing it.
@@ -369,7 +370,7 @@ impl Client {
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(patch)?.into();
         let path = format!("{}?dryRun=All", gvr.path(namespace, name, ""));
-        self.json(Method::PATCH, path, kind.media_type(), body).await
+        decode(&self.fetch(Method::PATCH, path, kind.media_type(), body).await?)
     }
 
     /// Deletes an object with `DeleteOptions` (`serde_json::json!({})` for none).
@@ -381,7 +382,7 @@ impl Client {
         options: &serde_json::Value,
     ) -> Result<(), ApiError> {
         let body = serde_json::to_vec(options)?.into();
-        self.done(Method::DELETE, gvr.path(namespace, name, ""), JSON, body).await
+        self.fetch(Method::DELETE, gvr.path(namespace, name, ""), JSON, body).await.map(drop)
     }
 
     /// Opens a watch; the body carries one JSON event a line.
@@ -406,11 +407,39 @@ impl Client {
         self.open_watch(with_query(gvr.path("", "", ""), params, extra), accept).await
     }
 
-    async fn open_watch(&self, path: String, accept: &'static str) -> Result<Body, ApiError> {
-        let mut request = self.request(Method::GET, path, accept, "", Bytes::new())?;
-        if self.omits_managed_fields {
-            request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
-        }
+    #[inline(never)]
+    fn open_watch(&self, path: String, accept: &'static str) -> BoxFuture<'_, Result<Body, ApiError>> {
+        Box::pin(async move {
+            let mut request = self.request(Method::GET, path, accept, "", Bytes::new())?;
+            if self.omits_managed_fields {
+                request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
+            }
+            self.send(request).await
+        })
+    }
+
+    /// Sends a request, and returns the JSON of a successful response.
+    fn fetch(&self, method: Method, path: String, media_type: &'static str, body: Bytes) -> Fetch<'_> {
+        self.fetch_as(method, path, JSON, media_type, body)
+    }
+
+    #[inline(never)]
+    fn fetch_as(
+        &self,
+        method: Method,
+        path: String,
+        accept: &'static str,
+        media_type: &'static str,
+        body: Bytes,
+    ) -> Fetch<'_> {
+        Box::pin(async move {
+            let request = self.request(method, path, accept, media_type, body)?;
+            collect(self.send(request).await?).await
+        })
+    }
+
+    /// Returns the body of a successful response.
+    async fn send(&self, request: Request<Bytes>) -> Result<Body, ApiError> {
         let response = self.transport.call(request).await.map_err(ApiError::Transport)?;
         let status = response.status();
         let body = response.into_body();
@@ -418,38 +447,6 @@ impl Client {
             return Ok(body);
         }
         Err(failure(status, &collect(body).await?))
-    }
-
-    async fn json<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: String,
-        media_type: &'static str,
-        body: Bytes,
-    ) -> Result<T, ApiError> {
-        let (status, body) = self.send(method, path, JSON, media_type, body).await?;
-        let body = collect(body).await?;
-        if status.is_success() { Ok(decode(&body)?) } else { Err(failure(status, &body)) }
-    }
-
-    /// Sends a request of which only the outcome matters.
-    async fn done(&self, method: Method, path: String, media_type: &'static str, body: Bytes) -> Result<(), ApiError> {
-        let (status, body) = self.send(method, path, JSON, media_type, body).await?;
-        let body = collect(body).await?;
-        if status.is_success() { Ok(()) } else { Err(failure(status, &body)) }
-    }
-
-    async fn send(
-        &self,
-        method: Method,
-        path: String,
-        accept: &'static str,
-        media_type: &'static str,
-        body: Bytes,
-    ) -> Result<(StatusCode, Body), ApiError> {
-        let request = self.request(method, path, accept, media_type, body)?;
-        let response = self.transport.call(request).await.map_err(ApiError::Transport)?;
-        Ok((response.status(), response.into_body()))
     }
 
     fn request(
@@ -494,14 +491,21 @@ async fn collect(mut body: Body) -> Result<Bytes, ApiError> {
 }
 
 /// A type without content, such as `IgnoredAny`, does not need the members of an object.
-fn decode<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     if size_of::<T>() == 0
         && body.starts_with(b"{")
         && let Ok(nothing) = serde_json::from_str("{}")
     {
         return Ok(nothing);
     }
-    serde_json::from_slice(body)
+    // Watches decode from `str`. With `from_slice` here, the parser of each view would be compiled twice.
+    Ok(serde_json::from_str(utf8(body)?)?)
+}
+
+/// Returns a response as text, or else the error of a JSON parser for it.
+fn utf8(body: &[u8]) -> serde_json::Result<&str> {
+    let malformed = || serde_json::from_slice::<serde_json::Value>(body).err();
+    std::str::from_utf8(body).map_err(|error| malformed().unwrap_or_else(|| serde::de::Error::custom(error)))
 }
 
 /// Returns the name of an object. Compact text is read only up to there.
@@ -519,7 +523,7 @@ fn name_of(body: &[u8]) -> serde_json::Result<String> {
     };
     match scan() {
         Some(name) => Ok(name.to_string()),
-        None => Ok(serde_json::from_slice::<Named>(body)?.metadata.name.to_string()),
+        None => Ok(serde_json::from_str::<Named>(utf8(body)?)?.metadata.name.to_string()),
     }
 }
 

@@ -5,6 +5,7 @@
 //! runs on the gateway without a socket ([`Transport`] implemented by the gateway); in another it runs on HTTPS.
 
 pub mod amount;
+mod cache;
 mod client;
 mod credential_plugin;
 pub mod election;
@@ -27,6 +28,7 @@ mod transport;
 mod undecodable;
 pub mod work_queue;
 
+pub use cache::{Cache, Delta, Keyed};
 pub use client::{ApiError, ApplyOptions, Client, Gvr, ListMeta, ListParams, OMIT_MANAGED_FIELDS, PatchKind};
 pub use credential_plugin::CredentialPlugin;
 pub use https::Https;
@@ -37,7 +39,7 @@ pub use meta::{LabelSelector, ObjectMeta, OwnerReference};
 pub use node_affinity::{Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Toleration};
 pub use pod_text::{DecodedTexts, PodText};
 pub use recorder::{ObjectReference, Recorder, flush_events};
-pub use reflector::{Cache, Delta, Keyed, Reflector};
+pub use reflector::Reflector;
 pub use rest_config::RestConfig;
 pub use transport::{Body, BoxError, Transport, full};
 pub use undecodable::write_undecodable_objects;

@@ -1,20 +1,17 @@
 //! Keeps a local copy of a collection: streaming list, then watch, resumed and re-listed as the API requires.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
-use parking_lot::RwLock;
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use tokio::sync::watch;
 
+use super::cache::{self, AnyCache, AnyDelta, Cache, Decode, Delta, Keyed, Listed};
 use super::client::{ApiError, Client, Gvr, ListParams};
-use super::meta::ObjectMeta;
 use super::transport::Body;
-use super::undecodable::Decoder;
+use super::undecodable::{Decoder, Stub};
 
 /// Pause after the first failure; doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -27,155 +24,8 @@ const MAX_EVENT: usize = 16 << 20;
 /// Objects per page where the server does not stream lists.
 const PAGE: usize = 500;
 
-/// A view that carries object metadata.
-pub trait Keyed: DeserializeOwned + Send + Sync + 'static {
-    /// The object's metadata.
-    fn meta(&self) -> &ObjectMeta;
-
-    /// Decodes an object of a list or watch. A view may have a faster way to the result of its `Deserialize`.
-    fn decode(text: &str) -> serde_json::Result<Self> {
-        serde_json::from_str(text)
-    }
-}
-
-/// One change of the local copy. Both sides set: an update. At least one is set.
-#[derive(Debug)]
-pub struct Delta<T> {
-    pub old: Option<Arc<T>>,
-    pub new: Option<Arc<T>>,
-}
-
-impl<T> Delta<T> {
-    /// The newest known state: the new one, or the last one of a deleted object.
-    pub fn latest(&self) -> &Arc<T> {
-        match (&self.new, &self.old) {
-            (Some(new), _) => new,
-            (None, Some(old)) => old,
-            (None, None) => unreachable!("a delta has a side"),
-        }
-    }
-}
-
-/// The local copy, keyed by `namespace/name`. Readers never wait for the network.
-pub struct Cache<T> {
-    objects: RwLock<HashMap<Arc<str>, Arc<T>>>,
-    synced: watch::Sender<bool>,
-}
-
-impl<T: Keyed> Cache<T> {
-    /// An empty copy, not yet synced.
-    pub fn new() -> Arc<Cache<T>> {
-        Arc::new(Cache { objects: RwLock::default(), synced: watch::Sender::new(false) })
-    }
-
-    /// The object with this key (`namespace/name`, or `name`).
-    pub fn get(&self, key: &str) -> Option<Arc<T>> {
-        self.objects.read().get(key).cloned()
-    }
-
-    /// Every object, in no particular order.
-    pub fn all(&self) -> Vec<Arc<T>> {
-        self.objects.read().values().cloned().collect()
-    }
-
-    /// Number of objects.
-    pub fn len(&self) -> usize {
-        self.objects.read().len()
-    }
-
-    /// Whether there is no object.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Returns once the first list is complete.
-    pub async fn wait_synced(&self) {
-        // The sender lives in `self`, so the wait can only end with the value.
-        let _ = self.synced.subscribe().wait_for(|synced| *synced).await;
-    }
-
-    fn apply(&self, object: T, deltas: &mut Vec<Delta<T>>) {
-        let key = object.meta().key();
-        let new = Arc::new(object);
-        let mut objects = self.objects.write();
-        let old = match objects.get_mut(key.as_str()) {
-            // After a resumed watch the same change may come again: never go back in time.
-            Some(old) if old.meta().revision() >= new.meta().revision() => return,
-            Some(old) => Some(std::mem::replace(old, new.clone())),
-            None => objects.insert(key.into(), new.clone()),
-        };
-        deltas.push(Delta { old, new: Some(new) });
-    }
-
-    fn remove(&self, object: T, deltas: &mut Vec<Delta<T>>) {
-        if self.objects.write().remove(object.meta().key().as_str()).is_some() {
-            // The event carries the last state, with the deletion's resource version.
-            deltas.push(Delta { old: Some(Arc::new(object)), new: None });
-        }
-    }
-
-    /// Applies an object that cannot be decoded. Its last decodable state stays in the cache, because removing it
-    /// would look like a deletion. It is removed if it is `deleted` or if another object has its name now.
-    fn skip(&self, meta: &ObjectMeta, deleted: bool, deltas: &mut Vec<Delta<T>>) {
-        let mut objects = self.objects.write();
-        let key = meta.key();
-        if objects.get(key.as_str()).is_some_and(|old| deleted || old.meta().uid != meta.uid) {
-            deltas.push(Delta { old: objects.remove(key.as_str()), new: None });
-        }
-    }
-
-    fn replace(&self, listed: Listed<T>) -> Vec<Delta<T>> {
-        let mut deltas = Vec::new();
-        let mut objects = self.objects.write();
-        let mut before = std::mem::take(&mut *objects);
-        objects.reserve(listed.objects.len());
-        for meta in listed.undecodable {
-            // As in `skip`: the last decodable state stays.
-            if let Some((key, old)) = before.remove_entry(meta.key().as_str()) {
-                if old.meta().uid == meta.uid {
-                    objects.insert(key, old);
-                } else {
-                    deltas.push(Delta { old: Some(old), new: None });
-                }
-            }
-        }
-        for object in listed.objects {
-            let key: Arc<str> = object.meta().key().into();
-            let old = before.remove(&key);
-            let unchanged =
-                old.as_ref().is_some_and(|old| old.meta().resource_version == object.meta().resource_version);
-            if let (true, Some(old)) = (unchanged, &old) {
-                objects.insert(key, old.clone());
-                continue;
-            }
-            let new = Arc::new(object);
-            objects.insert(key, new.clone());
-            deltas.push(Delta { old, new: Some(new) });
-        }
-        deltas.extend(before.into_values().map(|old| Delta { old: Some(old), new: None }));
-        deltas
-    }
-}
-
-/// A collection as it was listed.
-struct Listed<T> {
-    objects: Vec<T>,
-    /// Metadata of the objects that the view does not accept.
-    undecodable: Vec<ObjectMeta>,
-}
-
-impl<T> Listed<T> {
-    fn new() -> Listed<T> {
-        Listed { objects: Vec::new(), undecodable: Vec::new() }
-    }
-
-    fn push(&mut self, object: Result<T, Box<ObjectMeta>>) {
-        match object {
-            Ok(object) => self.objects.push(object),
-            Err(meta) => self.undecodable.push(*meta),
-        }
-    }
-}
+/// Receives each batch of changes.
+type Changed<'a> = dyn FnMut(Vec<AnyDelta>) + Send + 'a;
 
 /// What to reflect.
 pub struct Reflector {
@@ -218,11 +68,6 @@ impl<'a> Event<'a> {
     }
 }
 
-#[derive(serde::Deserialize)]
-struct Bookmark {
-    metadata: ObjectMeta,
-}
-
 /// How one watch ended.
 enum End {
     /// The connection closed: go on from the last resource version.
@@ -243,7 +88,29 @@ impl Reflector {
     ///
     /// An object that `T` does not accept is left out, logged once and counted: it must not stop the others.
     pub async fn run<T: Keyed>(self, cache: Arc<Cache<T>>, mut changed: impl FnMut(Vec<Delta<T>>) + Send) {
-        let mut decoder = Decoder::new(self.client.name(), self.gvr.resource);
+        let mut typed = |deltas: Vec<AnyDelta>| {
+            let mut typed = Vec::with_capacity(deltas.len());
+            for delta in deltas {
+                typed.push(delta.downcast());
+            }
+            changed(typed);
+        };
+        self.run_any(&cache.objects, cache::decode::<T>, &mut typed).await;
+    }
+
+    /// Like [`Reflector::run`], for any view. Boxed, so that only this crate compiles it.
+    #[inline(never)]
+    pub(super) fn run_any<'a>(
+        self,
+        cache: &'a AnyCache,
+        decode: Decode,
+        changed: &'a mut Changed<'a>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(self.reflect(cache, decode, changed))
+    }
+
+    async fn reflect(self, cache: &AnyCache, decode: Decode, changed: &mut Changed<'_>) {
+        let mut decoder = Decoder::new(decode, self.client.name(), self.gvr.resource);
         let mut resource_version = String::new();
         let mut streams_lists = true;
         let mut backoff = MIN_BACKOFF;
@@ -252,12 +119,12 @@ impl Reflector {
             let began = tokio::time::Instant::now();
             let before = resource_version.clone();
             let outcome = if listing && !streams_lists {
-                self.page(&cache, &mut decoder, &mut changed).await.map(|listed| {
+                self.page(cache, &mut decoder, changed).await.map(|listed| {
                     resource_version = listed;
                     End::Resume
                 })
             } else {
-                self.stream(&cache, &mut decoder, &mut changed, &mut resource_version).await
+                self.stream(cache, &mut decoder, changed, &mut resource_version).await
             };
             let has_stalled = resource_version == before && began.elapsed() < SHORT_WATCH;
             match outcome {
@@ -288,20 +155,20 @@ impl Reflector {
     }
 
     /// Lists page by page and returns the list's resource version.
-    async fn page<T: Keyed>(
+    async fn page(
         &self,
-        cache: &Cache<T>,
+        cache: &AnyCache,
         decoder: &mut Decoder,
-        changed: &mut (impl FnMut(Vec<Delta<T>>) + Send),
+        changed: &mut Changed<'_>,
     ) -> Result<String, ApiError> {
         let mut params = ListParams { limit: PAGE, ..self.params.clone() };
-        let mut listed = Listed::new();
+        let mut listed = Listed::default();
         loop {
             let page = self.client.list::<Box<RawValue>>(&self.gvr, &self.namespace, &params).await?;
             page.items.iter().for_each(|item| listed.push(decoder.decode(item.get())));
             if page.metadata.continue_token.is_empty() {
                 changed(cache.replace(listed));
-                cache.synced.send_replace(true);
+                cache.set_synced();
                 return Ok(page.metadata.resource_version);
             }
             params.continue_token = page.metadata.continue_token;
@@ -309,14 +176,14 @@ impl Reflector {
     }
 
     /// Watches; with an empty resource version the watch begins with the whole collection.
-    async fn stream<T: Keyed>(
+    async fn stream(
         &self,
-        cache: &Cache<T>,
+        cache: &AnyCache,
         decoder: &mut Decoder,
-        changed: &mut (impl FnMut(Vec<Delta<T>>) + Send),
+        changed: &mut Changed<'_>,
         resource_version: &mut String,
     ) -> Result<End, ApiError> {
-        let mut initial = resource_version.is_empty().then(Listed::new);
+        let mut initial = resource_version.is_empty().then(Listed::default);
         let mut extra = vec![("watch", "true"), ("allowWatchBookmarks", "true")];
         if initial.is_some() {
             extra.extend([("sendInitialEvents", "true"), ("resourceVersionMatch", "NotOlderThan")]);
@@ -331,7 +198,7 @@ impl Reflector {
                 let event = Event::parse(&line)?;
                 match event.kind {
                     "ADDED" | "MODIFIED" | "DELETED" => {
-                        let object = decoder.decode::<T>(event.object);
+                        let object = decoder.decode(event.object);
                         if object.is_err() {
                             // Malformed text is no object that the view does not accept.
                             serde_json::from_str::<serde::de::IgnoredAny>(event.object)?;
@@ -340,7 +207,7 @@ impl Reflector {
                             listed.push(object);
                             continue;
                         }
-                        let meta = object.as_ref().map_or_else(|meta| &**meta, Keyed::meta);
+                        let meta = object.as_ref().map_or_else(|meta| &**meta, |object| object.metadata());
                         if !meta.resource_version.is_empty() {
                             resource_version.clear();
                             resource_version.push_str(&meta.resource_version);
@@ -353,11 +220,11 @@ impl Reflector {
                         }
                     }
                     "BOOKMARK" => {
-                        let bookmark: Bookmark = serde_json::from_str(event.object)?;
+                        let bookmark: Stub = serde_json::from_str(event.object)?;
                         let ends_list = bookmark.metadata.annotations.contains_key("k8s.io/initial-events-end");
                         if let Some(listed) = initial.take_if(|_| ends_list) {
                             changed(cache.replace(listed));
-                            cache.synced.send_replace(true);
+                            cache.set_synced();
                         }
                         if initial.is_none() {
                             *resource_version = bookmark.metadata.resource_version.to_string();
@@ -430,7 +297,7 @@ impl Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::{BoxError, Transport, full};
+    use crate::kube::{BoxError, ObjectMeta, Transport, full};
 
     #[test]
     fn events_are_taken_apart_in_any_form() {

@@ -6,8 +6,8 @@ use kelson_common::prometheus::{Kind, TextWriter};
 use parking_lot::Mutex;
 use serde::Deserialize;
 
+use super::cache::{AnyObject, Decode};
 use super::meta::ObjectMeta;
-use super::reflector::Keyed;
 use crate::panics;
 
 /// Undecodable objects that one reflector remembers, so that it logs each once. Objects beyond it are only counted.
@@ -21,6 +21,7 @@ static COUNTS: Mutex<BTreeMap<(String, &'static str), u64>> = Mutex::new(BTreeMa
 
 /// Decodes the objects of one reflector, and reports those that its view does not accept.
 pub(super) struct Decoder {
+    decode: Decode,
     component: String,
     resource: &'static str,
     /// Keys of the objects that were logged and have not been decodable since.
@@ -28,18 +29,18 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub fn new(component: &str, resource: &'static str) -> Decoder {
-        Decoder { component: component.to_string(), resource, logged: HashSet::new() }
+    pub fn new(decode: Decode, component: &str, resource: &'static str) -> Decoder {
+        Decoder { decode, component: component.to_string(), resource, logged: HashSet::new() }
     }
 
     /// The object, or the metadata of one that cannot be decoded. The metadata is empty if it is malformed, too.
-    pub fn decode<T: Keyed>(&mut self, text: &str) -> Result<T, Box<ObjectMeta>> {
+    pub fn decode(&mut self, text: &str) -> Result<AnyObject, Box<ObjectMeta>> {
         // Views compute while they are decoded, with numbers that users choose.
-        let decoded = panics::catch("reflector", || T::decode(text));
+        let decoded = panics::catch("reflector", || (self.decode)(text));
         match decoded.unwrap_or_else(|panic| Err(serde::de::Error::custom(panic))) {
             Ok(object) => {
                 if !self.logged.is_empty() {
-                    self.logged.remove(&object.meta().key());
+                    self.logged.remove(&object.metadata().key());
                 }
                 Ok(object)
             }
@@ -62,11 +63,13 @@ impl Decoder {
     }
 }
 
+/// The metadata of any object.
+#[derive(Deserialize)]
+pub(super) struct Stub {
+    pub metadata: ObjectMeta,
+}
+
 fn metadata(text: &str) -> ObjectMeta {
-    #[derive(Deserialize)]
-    struct Stub {
-        metadata: ObjectMeta,
-    }
     serde_json::from_str::<Stub>(text).map(|stub| stub.metadata).unwrap_or_default()
 }
 

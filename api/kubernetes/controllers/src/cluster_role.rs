@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::{Value, json};
 
@@ -56,7 +57,7 @@ impl Controller for RoleAggregation {
 /// Returns the rules of an aggregated role: those of the selected roles in the order of their names. `None` if the role
 /// has no aggregation rule.
 fn aggregated(role: &ClusterRole, mut roles: Vec<Arc<ClusterRole>>) -> Option<Vec<Value>> {
-    roles.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    sort::by(&mut roles, |one, other| one.metadata.name.cmp(&other.metadata.name));
     let mut rules: Vec<Value> = Vec::new();
     for selector in &role.aggregation_rule.as_ref()?.cluster_role_selectors {
         let selected = roles.iter().filter(|one| selector.matches(&one.metadata.labels));

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::controller::spawn_supervised;
+use crate::controller::{spawn, spawn_supervised};
 use crate::dependents::DependentIndex;
 use crate::discovery::Discovery;
 use crate::kinds::{
@@ -191,19 +191,17 @@ impl ControllerContext {
     /// Starts the informers and the discovery.
     pub(crate) fn start(&self, tasks: &mut JoinSet<()>, shutdown: &CancellationToken) {
         macro_rules! start {
-            ($run:ident: $($informer:ident)*) => {$({
-                let informer = self.$informer.clone();
-                let client = self.client.clone();
-                let shutdown = shutdown.clone();
-                tasks.spawn(async move {
-                    let _ = shutdown.run_until_cancelled_owned(informer.$run(client)).await;
-                });
-            })*};
+            ($($informer:ident)*) => {
+                $(spawn(tasks, shutdown, Box::pin(self.$informer.clone().run(self.client.clone())));)*
+            };
         }
-        start!(run: pods replica_sets deployments daemon_sets revisions jobs nodes leases namespaces service_accounts);
-        start!(run: config_maps services endpoints slices);
-        start!(run_if_served: stateful_sets replication_controllers cron_jobs volume_claims);
-        start!(run_if_served: disruption_budgets cluster_roles definitions api_services);
+        macro_rules! start_if_served {
+            ($($informer:ident)*) => { $(self.$informer.clone().start(self.client.clone(), tasks, shutdown);)* };
+        }
+        start!(pods replica_sets deployments daemon_sets revisions jobs nodes leases namespaces service_accounts);
+        start!(config_maps services endpoints slices);
+        start_if_served!(stateful_sets replication_controllers cron_jobs volume_claims);
+        start_if_served!(disruption_budgets cluster_roles definitions api_services);
         let discovery = self.discovery.clone();
         spawn_supervised("discovery", tasks, shutdown, move || {
             let discovery = discovery.clone();

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
+use serde::Serialize;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::view::{rfc3339, since_epoch};
+use crate::view::{PartialObject, rfc3339, since_epoch};
 
 /// Label of pods with the revision of their template.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
@@ -98,11 +98,7 @@ pub(crate) async fn release(client: &Client, gvr: &Gvr, object: &ObjectMeta, own
 
 /// Whether an owner may adopt objects. A request to the API checks that it still exists and is not terminating.
 pub(crate) async fn may_adopt(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<bool, Error> {
-    #[derive(Deserialize)]
-    struct Fresh {
-        metadata: ObjectMeta,
-    }
-    match client.get::<Fresh>(gvr, &owner.namespace, &owner.name).await {
+    match client.get::<PartialObject>(gvr, &owner.namespace, &owner.name).await {
         Ok(fresh) => Ok(fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()),
         Err(error) if error.is_not_found() => Ok(false),
         Err(error) => Err(error.into()),

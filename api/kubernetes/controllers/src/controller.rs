@@ -4,13 +4,14 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::kube::work_queue::{Key, QueueStatistics, WorkQueue};
+use futures_util::future::BoxFuture;
+use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::panics;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
-use crate::queue_metrics::{self, Queued};
+use crate::queue_metrics;
 
 /// Control loop with a work queue.
 pub(crate) trait Controller: Send + Sync + 'static {
@@ -25,9 +26,24 @@ pub(crate) trait Controller: Send + Sync + 'static {
     fn sync(&self, key: &Key) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
 }
 
-impl<C: Controller> Queued for C {
-    fn statistics(&self) -> QueueStatistics {
-        self.queue().statistics()
+/// The object-safe form of [`Controller`], so that workers and their tasks are compiled once.
+pub(crate) trait AnyController: Send + Sync {
+    fn name(&self) -> &'static str;
+    fn work_queue(&self) -> &WorkQueue;
+    fn reconcile<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Duration>, Error>>;
+}
+
+impl<C: Controller> AnyController for C {
+    fn name(&self) -> &'static str {
+        C::NAME
+    }
+
+    fn work_queue(&self) -> &WorkQueue {
+        self.queue()
+    }
+
+    fn reconcile<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Duration>, Error>> {
+        Box::pin(self.sync(key))
     }
 }
 
@@ -38,16 +54,30 @@ pub(crate) fn start<C: Controller>(
     tasks: &mut JoinSet<()>,
     shutdown: &CancellationToken,
 ) {
-    queue_metrics::register(C::NAME, Arc::<C>::downgrade(controller));
+    start_any(controller.clone(), workers, tasks, shutdown);
+}
+
+/// Like [`start`], for any controller.
+pub(crate) fn start_any(
+    controller: Arc<dyn AnyController>,
+    workers: usize,
+    tasks: &mut JoinSet<()>,
+    shutdown: &CancellationToken,
+) {
+    queue_metrics::register(&controller);
     for _ in 0..workers {
-        let controller = controller.clone();
-        let shutdown = shutdown.clone();
-        tasks.spawn(async move {
-            // The current run is dropped at its next await. Each write is atomic, and the next process continues from
-            // there.
-            let _ = shutdown.run_until_cancelled(work(&*controller)).await;
-        });
+        // At a shutdown the current run is dropped at its next await. Each write is atomic, and the next process
+        // continues from there.
+        spawn(tasks, shutdown, Box::pin(work(controller.clone())));
     }
+}
+
+/// Starts a task that ends with `shutdown`. Tokio compiles about 70 functions for each type of task, so it is boxed.
+pub(crate) fn spawn(tasks: &mut JoinSet<()>, shutdown: &CancellationToken, task: BoxFuture<'static, ()>) {
+    let shutdown = shutdown.clone();
+    tasks.spawn(async move {
+        let _ = shutdown.run_until_cancelled_owned(task).await;
+    });
 }
 
 /// Starts a task without a work queue. It ends with `shutdown`, and is started again after a panic.
@@ -55,19 +85,18 @@ pub(crate) fn spawn_supervised<F: Future<Output = ()> + Send + 'static>(
     name: &'static str,
     tasks: &mut JoinSet<()>,
     shutdown: &CancellationToken,
-    start: impl FnMut() -> F + Send + 'static,
+    mut start: impl FnMut() -> F + Send + 'static,
 ) {
-    let shutdown = shutdown.clone();
-    tasks.spawn(async move {
-        let _ = shutdown.run_until_cancelled_owned(panics::supervise(name, start)).await;
-    });
+    let start: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send> = Box::new(move || Box::pin(start()));
+    spawn(tasks, shutdown, Box::pin(panics::supervise(name, start)));
 }
 
-async fn work<C: Controller>(controller: &C) {
-    let queue = controller.queue();
+async fn work(controller: Arc<dyn AnyController>) {
+    let name = controller.name();
+    let queue = controller.work_queue();
     loop {
         let key = queue.next().await;
-        match panics::catch_future(C::NAME, controller.sync(&key)).await {
+        match panics::catch_future(name, controller.reconcile(&key)).await {
             Ok(Ok(again)) => {
                 queue.forget(&key);
                 if let Some(delay) = again {
@@ -76,14 +105,14 @@ async fn work<C: Controller>(controller: &C) {
             }
             Err(error) => {
                 let delay = queue.retry_after_panic(&key);
-                tracing::error!(controller = C::NAME, %key, %error, ?delay, "object skipped; please report this fault");
+                tracing::error!(controller = name, %key, %error, ?delay, "object skipped; please report this fault");
             }
             Ok(Err(error)) => {
                 let delay = queue.retry(&key);
                 if error.is_stale() {
-                    tracing::debug!(controller = C::NAME, %key, %error, ?delay, "retrying");
+                    tracing::debug!(controller = name, %key, %error, ?delay, "retrying");
                 } else {
-                    tracing::warn!(controller = C::NAME, %key, %error, ?delay, "retrying");
+                    tracing::warn!(controller = name, %key, %error, ?delay, "retrying");
                 }
             }
         }

@@ -78,7 +78,8 @@ pub(crate) struct RootCaPublisher {
 impl RootCaPublisher {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>, root_ca_pem: &str) -> Arc<RootCaPublisher> {
-        let data: StringMap = [("ca.crt".to_string(), root_ca_pem.to_string())].into();
+        let mut data = StringMap::new();
+        data.insert("ca.crt".to_string(), root_ca_pem.to_string());
         let queue = WorkQueue::new(Duration::ZERO);
         let this = Arc::new(RootCaPublisher { context: context.clone(), queue, digest: digest(&data), data });
         let that = this.clone();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::{Client, Gvr, Keyed, LabelSelector, ObjectMeta};
 
@@ -94,8 +95,9 @@ pub(crate) async fn revisions(
     let Candidates { owned, orphans } = context.revisions_by_owner.candidates(owner);
     let claims = compare(owner, selector, owned, orphans);
     let mut revisions = apply(&context.client, &Gvr::CONTROLLER_REVISIONS, owner_gvr, owner, claims).await?;
-    revisions
-        .sort_by_cached_key(|one| (one.revision, one.metadata.creation_timestamp.clone(), one.metadata.name.clone()));
+    sort::by_key(&mut revisions, |one| {
+        (one.revision, one.metadata.creation_timestamp.clone(), one.metadata.name.clone())
+    });
     Ok(revisions)
 }
 

@@ -1,35 +1,32 @@
 //! The metrics `workqueue_*` of all controllers in the process.
 
 use std::collections::BTreeMap;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use kelson_common::prometheus::{Kind, TextWriter};
 use kelson_wire::kube::work_queue::{Durations, QueueStatistics};
 use parking_lot::Mutex;
 
-/// Something with a work queue.
-pub(crate) trait Queued: Send + Sync {
-    fn statistics(&self) -> QueueStatistics;
-}
+use crate::controller::AnyController;
 
-static QUEUES: Mutex<Vec<(&str, Weak<dyn Queued>)>> = Mutex::new(Vec::new());
+static QUEUES: Mutex<Vec<Weak<dyn AnyController>>> = Mutex::new(Vec::new());
 
 /// Shows a queue for as long as its owner exists.
-pub(crate) fn register(name: &'static str, owner: Weak<dyn Queued>) {
+pub(crate) fn register(owner: &Arc<dyn AnyController>) {
     let mut queues = QUEUES.lock();
-    queues.retain(|(_, owner)| owner.strong_count() > 0);
-    queues.push((name, owner));
+    queues.retain(|owner| owner.strong_count() > 0);
+    queues.push(Arc::downgrade(owner));
 }
 
 pub(crate) fn write(text: &mut String) {
     let owners = QUEUES.lock().clone();
     let mut queues: BTreeMap<String, QueueStatistics> = BTreeMap::new();
-    for (name, owner) in owners.into_iter().filter_map(|(name, owner)| Some((name, owner.upgrade()?))) {
-        let name = name.to_lowercase().replace([' ', '-'], "_");
+    for owner in owners.iter().filter_map(Weak::upgrade) {
+        let name = owner.name().to_lowercase().replace([' ', '-'], "_");
         // Some controllers run several times, each for another resource.
         let mut free = (1..).map(|count| if count == 1 { name.clone() } else { format!("{name}_{count}") });
         let name = free.find(|name| !queues.contains_key(name)).unwrap_or_default();
-        queues.insert(name, owner.statistics());
+        queues.insert(name, owner.work_queue().statistics());
     }
     let mut writer = TextWriter::new(text);
     let mut number = |metric, kind, help, value: fn(&QueueStatistics) -> u64| {

@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 
 use crate::error::Error;
@@ -10,15 +11,28 @@ use crate::error::Error;
 /// Maximum number of concurrent writes of one batch.
 pub(crate) const MAX_IN_FLIGHT: usize = 128;
 
+/// Boxed, so that the rounds are compiled once.
+type Call<'a> = Box<dyn Fn(usize) -> BoxFuture<'a, Result<(), Error>> + Send + 'a>;
+/// The number of successful calls and the first failure.
+type Outcome = (usize, Result<(), Error>);
+
 /// Makes `count` calls in rounds that double from `first` up to [`MAX_IN_FLIGHT`]. No further calls are started after a
 /// failure, so that an exceeded quota or a rejecting admission plugin costs few requests. Calls in flight are awaited,
-/// because they may still take effect. Returns the number of successful calls and the first failure.
+/// because they may still take effect.
 ///
 /// Creations start with 1, as in Kubernetes: quotas and webhooks show which pod is first.
-pub(crate) async fn slow_start<F>(count: usize, first: usize, call: impl Fn(usize) -> F) -> (usize, Result<(), Error>)
+pub(crate) fn slow_start<'a, F>(
+    count: usize,
+    first: usize,
+    call: impl Fn(usize) -> F + Send + 'a,
+) -> BoxFuture<'a, Outcome>
 where
-    F: Future<Output = Result<(), Error>>,
+    F: Future<Output = Result<(), Error>> + Send + 'a,
 {
+    Box::pin(call_in_rounds(count, first, Box::new(move |at| Box::pin(call(at)))))
+}
+
+async fn call_in_rounds(count: usize, first: usize, call: Call<'_>) -> Outcome {
     let mut next = 0;
     let mut succeeded = 0;
     let mut width = first.clamp(1, MAX_IN_FLIGHT);

@@ -18,6 +18,7 @@ use crate::context::ControllerContext;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::{CUSTOM_RESOURCE_DEFINITIONS, STORAGE_MIGRATIONS};
+use crate::view::PartialObject;
 
 /// The name of the controller, and of its field manager.
 pub(crate) const MIGRATOR: &str = "storage-version-migrator-controller";
@@ -52,11 +53,6 @@ impl Migration {
     fn is(&self, kind: &str) -> bool {
         find_condition(&self.status, kind)["status"] == "True"
     }
-}
-
-#[derive(Deserialize)]
-struct Listed {
-    metadata: ObjectMeta,
 }
 
 /// Returns a condition of a status, or null.
@@ -195,8 +191,8 @@ impl StorageMigrator {
         let client = &self.context.client;
         let mut params = ListParams { limit: PAGE, ..ListParams::default() };
         loop {
-            let page = client.list::<Listed>(gvr, "", &params).await?;
-            for Listed { metadata } in page.items {
+            let page = client.list::<PartialObject>(gvr, "", &params).await?;
+            for PartialObject { metadata } in page.items {
                 if metadata.resource_version.parse().is_ok_and(|version: u64| version > newest) {
                     continue;
                 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kelson_common::sort;
 use kelson_sched::{LabelSelector, Labels, Operator, PodTemplate, Requirement, SpreadDefaults};
 use kelson_wire::kube::{Delta, Keyed, ObjectMeta};
 use rustc_hash::FxHashMap;
@@ -156,7 +157,7 @@ impl DefaultSpread {
             requirements.extend(new);
         }
         // Sorted, so that equivalent selectors compare as equal.
-        requirements.sort_unstable_by(|a, b| (&a.key, &a.values).cmp(&(&b.key, &b.values)));
+        sort::by(&mut requirements, |a, b| (&a.key, &a.values).cmp(&(&b.key, &b.values)));
         (!requirements.is_empty()).then_some(LabelSelector { requirements })
     }
 }

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use kelson_sched::DeviceReservation;
 use kelson_wire::kube::{ApiError, Client, Keyed, Recorder};
 use tokio::task::JoinSet;
@@ -193,7 +194,7 @@ impl Driver {
             // A claim is deallocated only if no other pod has a reservation.
             let client = self.client.clone();
             let reserved = self.model.reserved_claims(&cycle.binding);
-            self.bindings.spawn(async move {
+            spawn(&mut self.bindings, async move {
                 let released = devices::prebind::release(&client, reserved, &cycle.binding.view.meta().uid).await;
                 TaskResult::Abandoned(cycle, why, released)
             });
@@ -281,7 +282,7 @@ impl Driver {
         let room = self.config.bindings_in_flight.saturating_sub(self.bindings.len());
         for claim in batch.deallocations.into_iter().take(room) {
             let client = self.client.clone();
-            self.bindings.spawn(async move {
+            spawn(&mut self.bindings, async move {
                 TaskResult::Deallocated(match claim.extended_for() {
                     Some(_) => devices::prebind::delete(&client, &claim).await.map(|()| None),
                     None => devices::prebind::deallocate(&client, &claim).await.map(|claim| Some(Arc::new(claim))),
@@ -306,7 +307,7 @@ impl Driver {
         let confirm_within = u64::try_from(self.config.confirm_within.as_millis()).unwrap_or(u64::MAX);
         for binding in self.model.unconfirmed_bindings(now.saturating_add(confirm_within), now) {
             let client = self.client.clone();
-            self.bindings.spawn(async move {
+            spawn(&mut self.bindings, async move {
                 let outcome = binder::get_pod(&client, &binding).await;
                 TaskResult::Lookup(binding, outcome)
             });
@@ -321,7 +322,7 @@ impl Driver {
                     None => {}
                     Some(Ok(writes)) => {
                         let is_first = self.model.announce(&cycle.binding);
-                        self.bindings.spawn(async move {
+                        spawn(&mut self.bindings, async move {
                             if is_first {
                                 binder::announce(&client, &cycle.binding).await;
                             }
@@ -347,7 +348,7 @@ impl Driver {
                     }
                     Some(Ok((writes, hold))) => {
                         let is_first = self.model.announce(&cycle.binding);
-                        self.bindings.spawn(async move {
+                        spawn(&mut self.bindings, async move {
                             if is_first {
                                 binder::announce(&client, &cycle.binding).await;
                             }
@@ -364,7 +365,7 @@ impl Driver {
                 }
             }
             let reserved = self.model.reserved_claims(&cycle.binding);
-            self.bindings.spawn(async move {
+            spawn(&mut self.bindings, async move {
                 let sent = Instant::now();
                 let outcome = binder::bind(&client, &cycle.binding).await;
                 let took = sent.elapsed();
@@ -522,6 +523,11 @@ impl Driver {
         let at = self.model.next_wake().into_iter().chain(resend).min()?;
         Some(self.started + Duration::from_millis(at))
     }
+}
+
+/// Tokio compiles about 70 functions for each type of task, so the requests are boxed.
+fn spawn(tasks: &mut JoinSet<TaskResult>, request: impl Future<Output = TaskResult> + Send + 'static) {
+    tasks.spawn(request.boxed());
 }
 
 async fn sleep_until(wake: Option<Instant>) {

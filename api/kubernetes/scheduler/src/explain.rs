@@ -1,8 +1,11 @@
 //! Explains the scheduling of one pod, based on the current state of the API.
 
+use futures_util::future::BoxFuture;
+use kelson_common::sort;
 use kelson_sched::{Pod, QueueConfig};
 use kelson_wire::kube::{ApiError, Client, Delta, Gvr, Keyed, ListParams};
 use serde::Serialize;
+use serde_json::value::RawValue;
 use std::sync::Arc;
 
 use crate::configuration::ProfileSettings;
@@ -75,6 +78,20 @@ pub struct Score {
 /// # Errors
 /// Returns the error of the API server. The code is 404 if the pod does not exist.
 pub async fn explain(client: &Client, namespace: &str, name: &str) -> Result<Explanation, ApiError> {
+    boxed_explain(client, namespace, name).await
+}
+
+/// Boxed, so that only this crate compiles it.
+#[inline(never)]
+fn boxed_explain<'a>(
+    client: &'a Client,
+    namespace: &'a str,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Explanation, ApiError>> {
+    Box::pin(load_and_explain(client, namespace, name))
+}
+
+async fn load_and_explain(client: &Client, namespace: &str, name: &str) -> Result<Explanation, ApiError> {
     let pod: PodView = client.get(&Gvr::PODS, namespace, name).await?;
     let mut model = Model::new(vec![ProfileSettings::default()], 1, 0, QueueConfig::default(), Metrics::new(""));
     let no = 0;
@@ -98,16 +115,29 @@ pub async fn explain(client: &Client, namespace: &str, name: &str) -> Result<Exp
 
 /// Lists all objects of a kind as additions. Empty if the API server does not have the kind.
 async fn all<T: Keyed>(client: &Client, gvr: &Gvr) -> Result<Vec<Delta<T>>, ApiError> {
-    let mut params = ListParams { limit: PAGE, ..ListParams::default() };
     let mut listed = Vec::new();
+    let mut add = |text: &str| {
+        listed.push(Delta { old: None, new: Some(Arc::new(T::decode(text)?)) });
+        Ok(())
+    };
+    for_each_object(client, gvr, &mut add).await?;
+    Ok(listed)
+}
+
+async fn for_each_object(
+    client: &Client,
+    gvr: &Gvr,
+    add: &mut (dyn FnMut(&str) -> serde_json::Result<()> + Send),
+) -> Result<(), ApiError> {
+    let mut params = ListParams { limit: PAGE, ..ListParams::default() };
     loop {
-        let page = match client.list::<T>(gvr, "", &params).await {
-            Err(error) if error.is_not_found() => return Ok(listed),
+        let page = match client.list::<Box<RawValue>>(gvr, "", &params).await {
+            Err(error) if error.is_not_found() => return Ok(()),
             page => page?,
         };
-        listed.extend(page.items.into_iter().map(|item| Delta { old: None, new: Some(Arc::new(item)) }));
+        page.items.iter().try_for_each(|item| add(item.get()))?;
         if page.metadata.continue_token.is_empty() {
-            return Ok(listed);
+            return Ok(());
         }
         params.continue_token = page.metadata.continue_token;
     }
@@ -152,7 +182,7 @@ impl Model {
             let scores = lines.into_iter().flatten().map(score).collect();
             nodes.push(NodeVerdict { node, rejected, scores, total });
         }
-        nodes.sort_by(|a, b| (b.total, &a.node).cmp(&(a.total, &b.node)));
+        sort::by(&mut nodes, |a, b| (b.total, &a.node).cmp(&(a.total, &b.node)));
         let feasible = nodes.first().is_some_and(|node| node.total.is_some());
         let meta = pod.meta();
         Explanation {

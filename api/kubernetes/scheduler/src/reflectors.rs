@@ -1,10 +1,10 @@
 //! Reflectors of all resources that the scheduler watches.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use kelson_wire::kube::{ApiError, Cache, Client, Gvr, Keyed, ListParams, Reflector};
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
@@ -20,7 +20,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 const PREFERENCES: [Gvr; 5] = [BUDGETS, Gvr::SERVICES, REPLICATION_CONTROLLERS, Gvr::REPLICA_SETS, STATEFUL_SETS];
 
 /// Ends when a resource is listed.
-type Listed = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Listed = BoxFuture<'static, ()>;
 
 /// Running reflectors. They stop when this is dropped.
 pub struct Reflectors {
@@ -41,12 +41,19 @@ impl Reflectors {
         let cache = Cache::<T>::new();
         let kept = cache.clone();
         let slot = slot.clone();
-        self.reflectors.spawn(async move { reflector.run(kept, move |deltas| slot.push(deltas)).await });
+        // Boxed, so that tokio compiles one type of task for all views.
+        self.reflectors.spawn(reflector.run(kept, move |deltas| slot.push(deltas)).boxed());
         self.synced.push((gvr, Box::pin(async move { cache.wait_synced().await })));
     }
 
     /// Starts a reflector for an optional resource. Does nothing if the API server does not have it or denies access.
     pub async fn follow_if_served<T: Keyed>(&mut self, gvr: Gvr, slot: &Arc<ChangeQueue<T>>) {
+        if self.is_served(gvr).await {
+            self.follow(gvr, slot);
+        }
+    }
+
+    async fn is_served(&mut self, gvr: Gvr) -> bool {
         let page = ListParams { limit: 1, ..ListParams::default() };
         match self.client.list::<IgnoredAny>(&gvr, "", &page).await {
             Err(error) if error.is_not_found() => {
@@ -60,8 +67,9 @@ impl Reflectors {
                 tracing::warn!(resource = gvr.resource, group = gvr.group, %message, "not allowed, so not followed");
             }
             // The reflector retries after all other errors.
-            _ => self.follow(gvr, slot),
+            _ => return true,
         }
+        false
     }
 
     /// Waits until all reflectors have listed their resource.

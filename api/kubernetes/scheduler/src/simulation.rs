@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kelson_sched::{Decision, Pod, PodState, PodTemplate, QueueConfig};
 pub use kelson_sched::{NodeSpec, PodId, Resources, Taint, TaintEffect};
 use kelson_wire::kube::{ApiError, Client};
@@ -111,9 +112,17 @@ impl Simulation {
     /// # Errors
     /// Returns the error of the API server.
     pub async fn load(client: &Client) -> Result<Simulation, ApiError> {
-        let mut simulation = Simulation::default();
-        simulation.model.load_filter_inputs(client).await?;
-        Ok(simulation)
+        Simulation::boxed_load(client).await
+    }
+
+    /// Boxed, so that only this crate compiles the parsers of the views.
+    #[inline(never)]
+    fn boxed_load(client: &Client) -> BoxFuture<'_, Result<Simulation, ApiError>> {
+        Box::pin(async move {
+            let mut simulation = Simulation::default();
+            simulation.model.load_filter_inputs(client).await?;
+            Ok(simulation)
+        })
     }
 
     /// Returns a node.

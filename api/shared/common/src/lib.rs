@@ -14,6 +14,7 @@ pub mod prometheus;
 mod recorded;
 pub mod regexp;
 pub mod shell_words;
+pub mod sort;
 pub mod strconv;
 pub mod tasks;
 pub mod text;

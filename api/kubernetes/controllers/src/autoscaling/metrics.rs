@@ -1,11 +1,10 @@
 //! Reads metrics: `metrics.k8s.io` for CPU and memory, `custom.metrics.k8s.io` and `external.metrics.k8s.io`.
 
-use std::collections::BTreeMap;
-
 use kelson_common::duration::GoDuration;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::pod_requests::is_pod_level_resource;
 use kelson_wire::kube::{Client, Gvr, LabelSelector, quantity, quota};
+use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -186,7 +185,7 @@ pub(super) fn requests(pod: &serde_json::Value, resource: &str, container: &str)
 }
 
 /// Requests by what pods of one template have in common.
-pub(super) type RequestCache = BTreeMap<String, i64>;
+pub(super) type RequestCache = FxHashMap<String, i64>;
 
 #[cfg(test)]
 mod tests {

@@ -196,7 +196,7 @@ impl Autoscalers {
         resource: &str,
         container: &str,
     ) -> Result<BTreeMap<String, i64>, String> {
-        let mut known = RequestCache::new();
+        let mut known = RequestCache::default();
         let mut requested = BTreeMap::new();
         for pod in pods.iter().filter(|pod| pod.deleted == 0) {
             let meta = &pod.metadata;

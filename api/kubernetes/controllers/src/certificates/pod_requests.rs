@@ -5,30 +5,19 @@ use std::time::Duration;
 
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Keyed, ListParams, ObjectMeta, timestamp};
-use serde::Deserialize;
+use kelson_wire::kube::{ListParams, timestamp};
 
 use crate::context::ControllerContext;
 use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::POD_CERTIFICATE_REQUESTS;
-
-#[derive(Debug, Deserialize)]
-struct PodRequest {
-    metadata: ObjectMeta,
-}
-
-impl Keyed for PodRequest {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+use crate::view::PartialObject;
 
 /// The controller.
 pub(crate) struct PodRequestCleaner {
     context: Arc<ControllerContext>,
-    requests: Arc<Informer<PodRequest>>,
+    requests: Arc<Informer<PartialObject>>,
     queue: WorkQueue,
     lifetime: Duration,
 }

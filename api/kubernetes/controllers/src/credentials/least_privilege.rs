@@ -249,7 +249,9 @@ fn respond(status: StatusCode, body: &Value) -> Result<Response<Body>, BoxError>
 fn fields(text: &str) -> serde_json::Result<BTreeMap<String, Cow<'_, RawValue>>> {
     let fields: BTreeMap<String, &RawValue> =
         if text.starts_with('{') { serde_json::from_str(text)? } else { BTreeMap::new() };
-    Ok(fields.into_iter().map(|(name, value)| (name, Cow::Borrowed(value))).collect())
+    let mut borrowed = BTreeMap::new();
+    borrowed.extend(fields.into_iter().map(|(name, value)| (name, Cow::Borrowed(value))));
+    Ok(borrowed)
 }
 
 /// Applies a JSON merge patch (RFC 7386). Only the objects that it changes are parsed. Patches are those of the

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
+use kelson_common::sort;
 
 use crate::view::{CronJob, CronJobStatus, Job, JobReference, Seconds, condition, rfc3339, seconds};
 
@@ -38,7 +39,7 @@ pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds) -> Plan {
         ("Failed", cron.spec.failed_jobs_history_limit, FAILED_LIMIT),
     ] {
         let mut finished: Vec<_> = jobs.iter().filter(|job| is(job, kind) && !job.metadata.is_terminating()).collect();
-        finished.sort_by_key(|job| {
+        sort::by_key(&mut finished, |job| {
             (job.status.start_time.is_none(), seconds(job.status.start_time.as_deref()), job.metadata.name.clone())
         });
         let limit = usize::try_from(limit.unwrap_or(default)).unwrap_or(0);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use rustc_hash::FxHashSet;
 
 use crate::control::REVISION_LABEL;
@@ -26,7 +27,7 @@ pub(super) struct History {
 
 /// Finds the revision of the current template. `revisions` are those of this DaemonSet.
 pub(super) fn plan(set: &DaemonSet, mut revisions: Vec<Arc<ControllerRevision>>, pods: &[Arc<Pod>]) -> History {
-    revisions.sort_by_key(|revision| revision.revision);
+    sort::by_key(&mut revisions, |revision| revision.revision);
     let wanted = set.spec.template.canonical();
     let newest = revisions.last().map_or(0, |revision| revision.revision);
     let current = revisions.iter().rposition(|revision| revision.template() == wanted);

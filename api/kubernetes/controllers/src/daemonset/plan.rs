@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
 use rustc_hash::FxHashMap;
 
 use super::node_requirements::{DaemonDecision, NodeRequirements};
@@ -93,7 +94,7 @@ fn node_daemons(
     }
     let mut node_daemons: Vec<NodeDaemons> = sites.into_iter().map(|(_, site)| site).collect();
     for site in &mut node_daemons {
-        site.pods.sort_by_key(|pod| (pod.node.is_empty(), pod.created, pod.metadata.name.clone()));
+        sort::by_key(&mut site.pods, |pod| (pod.node.is_empty(), pod.created, pod.metadata.name.clone()));
     }
     (node_daemons, without_node)
 }

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
+
 use super::planner::{DESIRED, MAX, NewSet, Planner, ReplicaSetPlan};
 use super::{revision, rolling, scaling, status};
 use crate::view::{Canonical, Deployment, DeploymentStatus, ReplicaSet, Seconds};
@@ -109,7 +111,7 @@ impl Planner<'_> {
         let mut old = self.old();
         old.retain(|at| !self.members[*at].set.metadata.is_terminating());
         let surplus = old.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
-        old.sort_by_key(|at| revision::of(&self.members[*at]));
+        sort::by_key(&mut old, |at| revision::of(&self.members[*at]));
         for at in old.into_iter().take(surplus) {
             let member = &self.members[at];
             let set = &member.set;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use kelson_wire::kube::meta::StringMap;
 
 use crate::view::{Deployment, DeploymentStatus, ReplicaSet, Seconds};
@@ -70,7 +71,7 @@ pub(super) struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     pub(super) fn new(deployment: &'a Deployment, mut sets: Vec<Arc<ReplicaSet>>, now: Seconds) -> Planner<'a> {
-        sets.sort_by(|a, b| {
+        sort::by(&mut sets, |a, b| {
             let age = |set: &Arc<ReplicaSet>| set.metadata.creation_timestamp.clone();
             age(a).cmp(&age(b)).then_with(|| a.metadata.name.cmp(&b.metadata.name))
         });

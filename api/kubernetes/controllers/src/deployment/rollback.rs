@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use serde_json::{Value, json};
 
 use super::revision::{OWN, REVISION, ROLLBACK_TO};
@@ -25,7 +26,7 @@ pub(super) fn requested(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Op
     }
     let numbered = |set| Some((revision_of(set)?, set));
     let mut revisions: Vec<(i64, &Arc<ReplicaSet>)> = sets.iter().filter_map(numbered).collect();
-    revisions.sort_by_key(|(number, _)| std::cmp::Reverse(*number));
+    sort::by_key(&mut revisions, |(number, _)| std::cmp::Reverse(*number));
     let found = if wanted == 0 { revisions.get(1) } else { revisions.iter().find(|(number, _)| *number == wanted) };
     let mut annotations = meta.annotations.clone();
     annotations.remove(ROLLBACK_TO);

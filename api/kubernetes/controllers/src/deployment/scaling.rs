@@ -1,5 +1,7 @@
 //! Scaling of a Deployment. During a rollout all ReplicaSets are scaled in proportion to their size.
 
+use kelson_common::sort;
+
 use super::planner::{DESIRED, MAX, Planner};
 
 /// Whether the Deployment was scaled since its ReplicaSets were scaled.
@@ -55,7 +57,7 @@ fn in_proportion(planner: &mut Planner, mut active: Vec<usize>) {
     let allowed = if wanted > 0 { wanted + surge } else { 0 };
     let change = allowed - planner.total();
     // Largest first. Equal ones: newest first when scaling up, oldest first when scaling down.
-    active.sort_by_key(|at| {
+    sort::by_key(&mut active, |at| {
         let age = i64::try_from(*at).unwrap_or(0);
         (-planner.members[*at].replicas, if change > 0 { -age } else { age })
     });

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use kelson_common::sort;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Client, Gvr};
 use parking_lot::Mutex;
@@ -73,7 +74,7 @@ pub(super) async fn read_all(client: &Client) -> Result<ApiResources, String> {
     let groups = read::<GroupList>(client, "/apis").await?.groups;
     let mut group_versions = Vec::new();
     for Group { name, mut versions, preferred_version } in groups {
-        versions.sort_by_key(|version| *version != preferred_version);
+        sort::by_key(&mut versions, |version| *version != preferred_version);
         group_versions.extend(versions.into_iter().map(|version| (name.clone(), version.version)));
     }
     let requests = group_versions.into_iter().map(|(group, version)| async move {

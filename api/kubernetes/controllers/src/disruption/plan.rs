@@ -37,11 +37,12 @@ pub(super) fn plan(
     };
     let running = || pods.iter().filter(|pod| pod.deleted == 0);
     let timeout = |evicted: &str| seconds(Some(evicted)) + DELETION_TIMEOUT;
-    let disrupted: BTreeMap<String, String> = running()
-        .filter_map(|pod| status.disrupted_pods.get_key_value(&*pod.metadata.name))
-        .filter(|(_, evicted)| timeout(evicted) >= now)
-        .map(|(name, evicted)| (name.clone(), evicted.clone()))
-        .collect();
+    let mut disrupted = BTreeMap::new();
+    for (name, evicted) in running().filter_map(|pod| status.disrupted_pods.get_key_value(&*pod.metadata.name)) {
+        if timeout(evicted) >= now {
+            disrupted.insert(name.clone(), evicted.clone());
+        }
+    }
     let healthy = running().filter(|pod| pod.ready && !disrupted.contains_key(&*pod.metadata.name)).count();
     let recheck = disrupted.values().map(|evicted| timeout(evicted) + 1 - now).min();
     status.observed_generation = budget.metadata.generation.unwrap_or(0);

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ObjectKey, ObjectMeta};
+use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -168,11 +170,11 @@ fn plan(source: &Source, mut existing: Vec<Arc<EndpointSlice>>, limit: usize) ->
     let mut plan = Plan::default();
     let listed = source.subsets.iter().flat_map(|subset| subset.addresses.iter().chain(&subset.not_ready_addresses));
     // The first entry of an address describes it.
-    let addresses: BTreeMap<_, _> = listed.rev().map(|address| (address_key(address), address)).collect();
+    let addresses: FxHashMap<_, _> = listed.rev().map(|address| (address_key(address), address)).collect();
     let mut wanted: BTreeMap<(&'static str, Vec<EndpointPort>), Vec<Endpoint>> = BTreeMap::new();
     for (readiness, ports) in repack(&source.subsets) {
         let mut entries: Vec<_> = readiness.into_iter().collect();
-        entries.sort_by_key(|(_, ready)| !ready);
+        sort::by_key(&mut entries, |(_, ready)| !ready);
         let mut valid: Vec<_> =
             entries.iter().filter_map(|(key, ready)| endpoint_of(addresses.get(key)?, *ready)).collect();
         plan.invalid += entries.len() - valid.len();
@@ -184,7 +186,7 @@ fn plan(source: &Source, mut existing: Vec<Arc<EndpointSlice>>, limit: usize) ->
             }
         }
     }
-    existing.sort_unstable_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    sort::by(&mut existing, |one, other| one.metadata.name.cmp(&other.metadata.name));
     let (labels, annotations) = metadata(&source.metadata);
     for ((family, ports), endpoints) in wanted {
         let is_same = |slice: &Arc<EndpointSlice>| {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use rustc_hash::FxHashMap;
 
 use super::routes::Group;
@@ -55,7 +56,7 @@ pub(super) fn reconcile(
     let mut changes = Changes::default();
     let mut rest = existing;
     // Oldest first, so that each run fills the same slices first.
-    rest.sort_unstable_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
+    sort::by(&mut rest, |a, b| a.metadata.name.cmp(&b.metadata.name));
     let mut served: Vec<&'static str> = Vec::new();
     for group in groups {
         let of_group = |slice: &Arc<EndpointSlice>| {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
 use kelson_wire::kube::{Gvr, PatchKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -134,7 +135,7 @@ fn surplus(mut ended: Vec<Arc<Pod>>, threshold: usize) -> Vec<Arc<Pod>> {
     if threshold == 0 || count == 0 {
         return Vec::new();
     }
-    ended.sort_by_key(|pod| (!pod.is_evicted, pod.created));
+    sort::by_key(&mut ended, |pod| (!pod.is_evicted, pod.created));
     ended.truncate(count);
     ended.retain(|pod| pod.deleted == 0);
     ended

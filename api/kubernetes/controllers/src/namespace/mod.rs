@@ -5,6 +5,7 @@ mod conditions;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_common::sort;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, ListParams, ObjectMeta};
 use serde::de::IgnoredAny;
@@ -120,7 +121,7 @@ impl Namespaces {
         let mut resources: Vec<_> =
             served.iter().filter(|resource| resource.gvr.namespaced && resource.can(&["delete"])).collect();
         // Pods are deleted first, because they use the other objects.
-        resources.sort_by_key(|resource| *resource.gvr != Gvr::PODS);
+        sort::by_key(&mut resources, |resource| *resource.gvr != Gvr::PODS);
         for resource in resources {
             if let Err(error) = self.clear(resource, namespace, remains).await {
                 remains.failed(&error);

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
 use rustc_hash::FxHashMap;
 
 use crate::control::REVISION_LABEL;
@@ -92,7 +93,7 @@ fn plan_pods(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, no
         .filter_map(|pod| Some((set.ordinal(&pod.metadata.name)?, pod)))
         .filter(|(ordinal, _)| !(start..end).contains(ordinal))
         .collect();
-    condemned.sort_by_key(|(ordinal, _)| -ordinal);
+    sort::by_key(&mut condemned, |(ordinal, _)| -ordinal);
     let first_unavailable = condemned.iter().rev().find(|(_, pod)| !is_available(set, pod, now)).map(|(at, _)| *at);
     for (ordinal, pod) in condemned {
         if pod.deleted == 0 {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kelson_common::sort;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, PatchKind};
 use parking_lot::Mutex;
@@ -279,7 +280,7 @@ impl Attachments {
             Some(AttachedVolume { name: volume.spec.csi.as_ref()?.unique_name(), device_path: String::new() })
         };
         let mut volumes: Vec<AttachedVolume> = attached.filter_map(name).chain(others).collect();
-        volumes.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        sort::by(&mut volumes, |one, other| one.name.cmp(&other.name));
         volumes
     }
 

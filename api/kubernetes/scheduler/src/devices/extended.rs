@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use kelson_sched::{Allocation, ContainerRequests, DeviceBackedResource};
 use kelson_wire::kube::ObjectMeta;
 use rand::seq::IndexedRandom;
@@ -140,7 +141,7 @@ impl ExtendedClaim {
                 );
             }
         }
-        requests.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
+        sort::by(&mut requests, |one, other| one["name"].as_str().cmp(&other["name"].as_str()));
         let base = format!("{}-extended-resources-", pod.name);
         let suffix = b"bcdfghjklmnpqrstvwxz2456789".choose_multiple(&mut rand::rng(), 5).map(|byte| char::from(*byte));
         let name: String = base.chars().take(MAX_BASE_NAME).chain(suffix).collect();

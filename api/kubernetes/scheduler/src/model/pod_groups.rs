@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use kelson_sched::{Decision, Diagnosis, FilterSet, Pod, PodId};
 use kelson_wire::kube::{Delta, Keyed};
 
@@ -54,7 +55,7 @@ impl Model {
             return;
         }
         let mut pods: Vec<Pod> = waiting.iter().filter_map(|pod| self.attempt(*pod, None)).collect();
-        pods.sort_by_key(|pod| std::cmp::Reverse(pod.priority));
+        sort::by_key(&mut pods, |pod| std::cmp::Reverse(pod.priority));
         let decisions = self.cluster.schedule_gang(&pods, minimum.saturating_sub(placed));
         for (pod, decision) in pods.iter().zip(decisions) {
             match decision {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kelson_common::sort;
+
 use super::{BURST, NewPod, Planner, index_failures, is_indexed, limit, only_replaces_failed};
 use crate::job::backoff::finished_time;
 use crate::job::policy::{FailureAction, failure_action};
@@ -33,7 +35,7 @@ impl Planner<'_> {
         };
         if count > wanted {
             let surplus = usize::try_from(count - wanted.max(0)).unwrap_or(0).min(BURST);
-            active.sort_by_key(|pod| worth(pod));
+            sort::by_key(&mut active, |pod| worth(pod));
             self.plan.retire.extend(active.into_iter().take(surplus));
             return;
         }
@@ -69,7 +71,7 @@ impl Planner<'_> {
 
     /// Deletes pods without a valid index, and all but the best pod of each index.
     fn drop_duplicates(&mut self, active: &mut Vec<Arc<Pod>>) {
-        active.sort_by_key(|pod| (pod.completion_index, std::cmp::Reverse(worth(pod))));
+        sort::by_key(active, |pod| (pod.completion_index, std::cmp::Reverse(worth(pod))));
         let limit = limit(self.job);
         let mut last = None;
         let superfluous = |pod: &mut Arc<Pod>| {

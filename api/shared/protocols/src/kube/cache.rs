@@ -6,6 +6,7 @@
 use std::any::Any;
 use std::collections::HashMap;
 use std::marker::PhantomData;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -99,6 +100,9 @@ pub struct Cache<T> {
     pub(super) objects: AnyCache,
     view: PhantomData<Arc<T>>,
 }
+
+// The compiler cannot see that all objects are of the type `T`.
+impl<T: RefUnwindSafe> UnwindSafe for Cache<T> {}
 
 impl<T: Keyed> Cache<T> {
     /// An empty copy, not yet synced.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{Object, json_object};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
@@ -35,6 +36,27 @@ pub struct CredentialPlugin {
     /// `spec.cluster` of the request to the plugin.
     #[serde(skip)]
     cluster: Option<Value>,
+}
+
+/// The request to a plugin, and its response.
+#[json_object]
+struct ExecCredential {
+    api_version: Option<String>,
+    spec: ExecCredentialSpec,
+    status: ExecCredentialStatus,
+}
+
+#[json_object]
+struct ExecCredentialSpec {
+    cluster: Value,
+}
+
+#[json_object]
+struct ExecCredentialStatus {
+    token: String,
+    client_certificate_data: String,
+    client_key_data: String,
+    expiration_timestamp: String,
 }
 
 #[derive(Clone, Deserialize)]
@@ -83,10 +105,10 @@ impl CredentialPlugin {
     }
 
     async fn output(&self) -> Result<Vec<u8>, String> {
-        let mut request = json!({"apiVersion": self.api_version, "kind": "ExecCredential"});
-        request["spec"]["interactive"] = json!(false);
+        let mut request =
+            json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
         if let Some(cluster) = &self.cluster {
-            request["spec"]["cluster"] = cluster.clone();
+            *ExecCredential::of_mut(&mut request).spec_mut().cluster_mut() = cluster.clone();
         }
         let mut child = tokio::process::Command::new(&self.command)
             .args(&self.args)
@@ -112,20 +134,21 @@ impl CredentialPlugin {
         let response: Value = serde_json::from_slice(output)
             .or_else(|_| kelson_common::yaml::decode(output))
             .map_err(|_| "printed no ExecCredential".to_string())?;
-        if response["apiVersion"] != self.api_version.as_str() {
+        let response = ExecCredential::of(&response);
+        if response.api_version() != Some(&self.api_version) {
             return Err(format!("printed no ExecCredential of the version {}", self.api_version));
         }
-        let text = |field: &str| response["status"][field].as_str().unwrap_or_default();
-        let token = text("token");
-        let certificate = text("clientCertificateData");
-        let key = text("clientKeyData");
+        let status = response.status();
+        let token = status.token();
+        let certificate = status.client_certificate_data();
+        let key = status.client_key_data();
         if certificate.is_empty() != key.is_empty() {
             return Err("returned only certificate or key, not both".into());
         }
         if token.is_empty() && certificate.is_empty() {
             return Err("didn't return a token or cert/key pair".into());
         }
-        let expires = timestamp::parse(text("expirationTimestamp"));
+        let expires = timestamp::parse(status.expiration_timestamp());
         Ok(Credential { token: token.into(), certificate: certificate.into(), key: key.into(), expires })
     }
 }

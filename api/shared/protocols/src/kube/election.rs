@@ -7,8 +7,9 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::coordination::{Lease, LeaseSpec};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -144,7 +145,7 @@ impl<E: From<LeaseLost>> LeaderElector<E> {
     /// Takes or renews the lease. Returns the holder if another candidate has a valid lease.
     async fn attempt(&self, observed: &mut Observed) -> Result<Option<String>, ApiError> {
         let now = timestamp::format_micro(SystemTime::now());
-        let mut lease: Value = match self.client.get(&Gvr::LEASES, &self.namespace, &self.name).await {
+        let mut lease: Lease = match self.client.get(&Gvr::LEASES, &self.namespace, &self.name).await {
             Ok(lease) => lease,
             Err(error) if error.is_not_found() => {
                 let lease = json!({
@@ -157,42 +158,43 @@ impl<E: From<LeaseLost>> LeaderElector<E> {
             }
             Err(error) => return Err(error),
         };
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-        let holder = text(&lease["spec"]["holderIdentity"]);
-        let transitions = lease["spec"]["leaseTransitions"].as_i64().unwrap_or(0);
-        let version = text(&lease["metadata"]["resourceVersion"]);
+        let spec = lease.spec();
+        let holder = spec.holder_identity().unwrap_or_default().to_string();
+        let transitions = spec.lease_transitions().unwrap_or(0);
+        let version = lease.metadata().resource_version().to_string();
         if observed.at.is_none() || observed.resource_version != version {
             *observed = Observed { resource_version: version, at: Some(Instant::now()) };
         }
         let is_ours = holder == self.identity;
-        let seconds = lease["spec"]["leaseDurationSeconds"].as_u64().map_or(self.lease_duration, Duration::from_secs);
-        let expired = observed.at.is_some_and(|at| at.elapsed() > seconds);
+        let seconds = spec.lease_duration_seconds().and_then(|seconds| u64::try_from(seconds).ok());
+        let duration = seconds.map_or(self.lease_duration, Duration::from_secs);
+        let expired = observed.at.is_some_and(|at| at.elapsed() > duration);
         if !is_ours && !holder.is_empty() && !expired {
             return Ok(Some(holder));
         }
-        let acquired = if is_ours { text(&lease["spec"]["acquireTime"]) } else { now.clone() };
-        lease["spec"] = self.spec(&acquired, &now, transitions + i64::from(!is_ours));
+        let acquired = if is_ours { spec.acquire_time().unwrap_or_default() } else { &now };
+        *lease.spec_mut() = self.spec(acquired, &now, transitions + i64::from(!is_ours));
         self.client.update::<IgnoredAny>(&Gvr::LEASES, &self.namespace, &self.name, "", &lease).await?;
         Ok(None)
     }
 
     /// Releases the lease, so that another candidate can take it at once. If this fails, the lease expires.
     async fn release(&self) {
-        let Ok(mut lease) = self.client.get::<Value>(&Gvr::LEASES, &self.namespace, &self.name).await else { return };
-        if lease["spec"]["holderIdentity"] == self.identity.as_str() {
-            lease["spec"]["holderIdentity"] = json!("");
-            lease["spec"]["leaseDurationSeconds"] = json!(1);
+        let Ok(mut lease) = self.client.get::<Lease>(&Gvr::LEASES, &self.namespace, &self.name).await else { return };
+        if lease.spec().holder_identity() == Some(&self.identity) {
+            lease.spec_mut().set_holder_identity("");
+            lease.spec_mut().set_lease_duration_seconds(1);
             let _ = self.client.update::<IgnoredAny>(&Gvr::LEASES, &self.namespace, &self.name, "", &lease).await;
         }
     }
 
-    fn spec(&self, acquired: &str, renewed: &str, transitions: i64) -> Value {
-        json!({
+    fn spec(&self, acquired: &str, renewed: &str, transitions: i64) -> LeaseSpec {
+        LeaseSpec::from(json!({
             "holderIdentity": self.identity,
             "leaseDurationSeconds": self.lease_duration.as_secs().max(1),
             "acquireTime": acquired,
             "renewTime": renewed,
             "leaseTransitions": transitions,
-        })
+        }))
     }
 }

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::borrow::Borrow;
 use std::hash::Hash;
 use std::marker::PhantomData;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -252,6 +253,9 @@ pub struct Index<K, T> {
     groups: RwLock<Groups<K>>,
     view: PhantomData<Arc<T>>,
 }
+
+// The compiler cannot see that all objects are of the type `T`.
+impl<K: UnwindSafe, T: RefUnwindSafe> UnwindSafe for Index<K, T> {}
 
 impl<K: Hash + Eq + Clone, T: Keyed> Index<K, T> {
     fn new() -> Arc<Index<K, T>> {

@@ -4,6 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::core::{
+    Container, ContainerStatus, PersistentVolumeClaim, Pod, PodAffinityTerm, ResourceQuota, ResourceRequirements,
+    Service, WeightedPodAffinityTerm,
+};
+use kelson_objects::resource::ResourceClaim;
+use kelson_objects::{List, Map, Object};
 use serde_json::Value;
 
 use super::amount::Amount;
@@ -97,8 +103,22 @@ fn is_extended_request(name: &str) -> bool {
 
 /// The amounts in a map from names to quantities.
 pub fn resource_list(value: Option<&Value>) -> ResourceList {
-    let entries = value.and_then(Value::as_object).into_iter().flatten();
-    entries.filter_map(|(name, amount)| Some((name.clone(), Amount::parse(amount.as_str()?).ok()?))).collect()
+    value.map(|value| amounts(Map::of(value))).unwrap_or_default()
+}
+
+fn amounts(quantities: &Map<String>) -> ResourceList {
+    let mut list = ResourceList::new();
+    for (name, quantity) in quantities.iter() {
+        if let Ok(amount) = Amount::parse(quantity) {
+            list.insert(name.to_string(), amount);
+        }
+    }
+    list
+}
+
+/// The `requests` or `limits`.
+fn amounts_of(resources: &ResourceRequirements, field: &str) -> ResourceList {
+    resource_list(resources.json().get(field))
 }
 
 /// What one object uses.
@@ -106,13 +126,13 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> ResourceList {
     let mut list = ResourceList::from([(count_name(group, plural), Amount::count(1))]);
     match Counted::of(group, plural) {
         Counted::Pods => {
-            if !is_finished(object) {
+            if !is_finished(Pod::of(object)) {
                 list.extend(compute_usage(&pod_requests(object), &pod_limits(object)));
             }
         }
-        Counted::Services => service_usage(object, &mut list),
-        Counted::Claims => claim_usage(object, &mut list),
-        Counted::DeviceClaims => device_usage(object, &mut list),
+        Counted::Services => service_usage(Service::of(object), &mut list),
+        Counted::Claims => claim_usage(PersistentVolumeClaim::of(object), &mut list),
+        Counted::DeviceClaims => device_usage(ResourceClaim::of(object), &mut list),
         Counted::Objects => {
             if let Some(name) = legacy_name(group, plural) {
                 list.insert(name.to_string(), Amount::count(1));
@@ -123,13 +143,13 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> ResourceList {
 }
 
 /// Whether a pod no longer counts: it has ended, or should have.
-fn is_finished(pod: &Value) -> bool {
-    if matches!(pod.pointer("/status/phase").and_then(Value::as_str), Some("Succeeded" | "Failed")) {
+fn is_finished(pod: &Pod) -> bool {
+    if matches!(pod.status().phase(), "Succeeded" | "Failed") {
         return true;
     }
-    let metadata = &pod["metadata"];
-    let deleted = metadata["deletionTimestamp"].as_str().and_then(timestamp::parse);
-    let grace = metadata["deletionGracePeriodSeconds"].as_u64().map(Duration::from_secs);
+    let deleted = pod.metadata().deletion_timestamp().and_then(timestamp::parse);
+    let grace = pod.metadata().deletion_grace_period_seconds();
+    let grace = grace.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
     let end = deleted.zip(grace).and_then(|(deleted, grace)| deleted.checked_add(grace));
     end.is_some_and(|end| SystemTime::now() > end)
 }
@@ -157,14 +177,14 @@ fn compute_usage(requests: &ResourceList, limits: &ResourceList) -> ResourceList
 /// What a pod requests, with its overhead.
 pub fn pod_requests(pod: &Value) -> ResourceList {
     let mut total = sum_containers(pod, "requests");
-    add(&mut total, &resource_list(pod.pointer("/spec/overhead")));
+    add(&mut total, &amounts(Pod::of(pod).spec().overhead()));
     total
 }
 
 /// The limits of a pod, with its overhead.
 pub fn pod_limits(pod: &Value) -> ResourceList {
     let mut limits = sum_containers(pod, "limits");
-    for (name, amount) in resource_list(pod.pointer("/spec/overhead")) {
+    for (name, amount) in amounts(Pod::of(pod).spec().overhead()) {
         // A container without a limit has none because of the overhead.
         if let Some(limit) = limits.get_mut(&name).filter(|limit| !limit.is_zero()) {
             *limit = *limit + amount;
@@ -176,15 +196,15 @@ pub fn pod_limits(pod: &Value) -> ResourceList {
 /// The `requests` or `limits` of a pod without its overhead, by the rule of [`super::pod_requests`]. A request at pod
 /// level never lowers the result here, because containers in a resize can hold more than their spec says.
 pub fn sum_containers(pod: &Value, field: &str) -> ResourceList {
-    let spec = &pod["spec"];
-    let read = |list: &str, statuses: &str| -> Vec<(ResourceList, bool)> {
-        let containers = spec[list].as_array().into_iter().flatten();
-        containers
-            .map(|one| (container_resources(pod, statuses, one, field), one["restartPolicy"] == "Always"))
-            .collect()
+    let pod = Pod::of(pod);
+    let spec = pod.spec();
+    let read = |containers: &List<Container>, statuses: &List<ContainerStatus>| -> Vec<(ResourceList, bool)> {
+        let one =
+            |one: &Container| (container_resources(pod, statuses, one, field), one.restart_policy() == Some("Always"));
+        containers.iter().map(one).collect()
     };
-    let containers = read("containers", "containerStatuses");
-    let init_containers = read("initContainers", "initContainerStatuses");
+    let containers = read(spec.containers(), pod.status().container_statuses());
+    let init_containers = read(spec.init_containers(), pod.status().init_container_statuses());
     let mut totals = BTreeMap::<&String, ContainerTotal>::new();
     for (name, amount) in containers.iter().flat_map(|(own, _)| own) {
         totals.entry(name).or_default().add_container(Some(*amount));
@@ -196,7 +216,7 @@ pub fn sum_containers(pod: &Value, field: &str) -> ResourceList {
     }
     let mut total: ResourceList =
         totals.into_iter().filter_map(|(name, total)| Some((name.clone(), total.amount()?))).collect();
-    for (name, amount) in resource_list(spec.pointer("/resources").and_then(|resources| resources.get(field))) {
+    for (name, amount) in amounts_of(spec.resources(), field) {
         if is_pod_level_resource(&name) {
             let least = total.get(&name).copied().filter(|_| field == "requests");
             total.insert(name, least.map_or(amount, |least| least.max(amount)));
@@ -207,18 +227,22 @@ pub fn sum_containers(pod: &Value, field: &str) -> ResourceList {
 
 /// The resources of a container: during a resize the larger of what is asked for and what it has. A size that
 /// the node can never provide does not count.
-fn container_resources(pod: &Value, statuses: &str, container: &Value, field: &str) -> ResourceList {
-    let mut own = resource_list(container.pointer("/resources").and_then(|resources| resources.get(field)));
-    let statuses = pod.pointer("/status").and_then(|status| status.get(statuses)).and_then(Value::as_array);
-    let status = statuses.into_iter().flatten().find(|status| status["name"] == container["name"]);
-    if let Some(status) = status.filter(|status| status["resources"].is_object()) {
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        if conditions.any(|one| one["type"] == "PodResizePending" && one["reason"] == "Infeasible") {
+fn container_resources(
+    pod: &Pod,
+    statuses: &List<ContainerStatus>,
+    container: &Container,
+    field: &str,
+) -> ResourceList {
+    let mut own = amounts_of(container.resources(), field);
+    let status = statuses.iter().find(|status| status.name() == container.name());
+    if let Some(status) = status.filter(|status| status.resources().is_present()) {
+        let mut conditions = pod.status().conditions().iter();
+        if conditions.any(|one| one.r#type() == "PodResizePending" && one.reason() == "Infeasible") {
             own.clear();
         }
-        raise(&mut own, &resource_list(status["resources"].get(field)));
+        raise(&mut own, &amounts_of(status.resources(), field));
         if field == "requests" {
-            raise(&mut own, &resource_list(status.get("allocatedResources")));
+            raise(&mut own, &amounts(status.allocated_resources()));
         }
     }
     own
@@ -238,16 +262,16 @@ fn raise(list: &mut ResourceList, other: &ResourceList) {
     }
 }
 
-fn service_usage(service: &Value, list: &mut ResourceList) {
-    let spec = &service["spec"];
-    let ports = spec["ports"].as_array().map(Vec::as_slice).unwrap_or_default();
+fn service_usage(service: &Service, list: &mut ResourceList) {
+    let spec = service.spec();
+    let ports = spec.ports();
     let number = |count: usize| Amount::count(i64::try_from(count).unwrap_or(i64::MAX));
-    let (balancers, node_ports) = match spec["type"].as_str() {
-        Some("NodePort") => (0, ports.len()),
-        Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] == false => {
-            (1, ports.iter().filter(|port| port["nodePort"].as_i64().unwrap_or(0) != 0).count())
+    let (balancers, node_ports) = match spec.r#type() {
+        "NodePort" => (0, ports.len()),
+        "LoadBalancer" if spec.allocate_load_balancer_node_ports() == Some(false) => {
+            (1, ports.iter().filter(|port| port.node_port() != 0).count())
         }
-        Some("LoadBalancer") => (1, ports.len()),
+        "LoadBalancer" => (1, ports.len()),
         _ => (0, 0),
     };
     list.insert("services".into(), Amount::count(1));
@@ -255,9 +279,9 @@ fn service_usage(service: &Value, list: &mut ResourceList) {
     list.insert("services.nodeports".into(), number(node_ports));
 }
 
-fn claim_usage(claim: &Value, list: &mut ResourceList) {
-    let annotated = claim.pointer("/metadata/annotations/volume.beta.kubernetes.io~1storage-class");
-    let class = annotated.or_else(|| claim.pointer("/spec/storageClassName")).and_then(Value::as_str).unwrap_or("");
+fn claim_usage(claim: &PersistentVolumeClaim, list: &mut ResourceList) {
+    let annotated = claim.metadata().annotations().get("volume.beta.kubernetes.io/storage-class");
+    let class = annotated.or(claim.spec().storage_class_name()).unwrap_or("");
     let mut charge = |name: &str, amount: Amount| {
         list.insert(name.to_string(), amount);
         if !class.is_empty() {
@@ -265,29 +289,30 @@ fn claim_usage(claim: &Value, list: &mut ResourceList) {
         }
     };
     charge("persistentvolumeclaims", Amount::count(1));
-    let storage = |pointer: &str| Amount::parse(claim.pointer(pointer)?.as_str()?).ok();
-    if let Some(requested) = storage("/spec/resources/requests/storage") {
-        let allocated = storage("/status/allocatedResources/storage");
+    let storage = |quantities: &Map<String>| Amount::parse(quantities.get("storage")?).ok();
+    if let Some(requested) = storage(claim.spec().resources().requests()) {
+        let allocated = storage(claim.status().allocated_resources());
         charge("requests.storage", allocated.map_or(requested, |allocated| allocated.max(requested)).whole());
     }
 }
 
-fn device_usage(claim: &Value, list: &mut ResourceList) {
-    let devices = |request: &Value| match request["allocationMode"].as_str() {
-        Some("ExactCount") => request["count"].as_i64().unwrap_or(0),
-        Some("All") => ALL_DEVICES,
-        _ => 0,
-    };
-    let class = |request: &Value| format!("{}{CLAIMS_PER_CLASS}", request["deviceClassName"].as_str().unwrap_or(""));
-    for request in claim.pointer("/spec/devices/requests").and_then(Value::as_array).into_iter().flatten() {
+fn device_usage(claim: &ResourceClaim, list: &mut ResourceList) {
+    for request in claim.spec().devices().requests() {
         let mut wanted = ResourceList::new();
-        if let Some(alternatives) = request["firstAvailable"].as_array().filter(|list| !list.is_empty()) {
-            for request in alternatives {
-                raise(&mut wanted, &ResourceList::from([(class(request), Amount::count(devices(request)))]));
-            }
-        } else if request["exactly"].is_object() {
-            let request = &request["exactly"];
-            wanted.insert(class(request), Amount::count(devices(request)));
+        let mut want = |class: &str, mode: &str, count: i64| {
+            let devices = Amount::count(match mode {
+                "ExactCount" => count,
+                "All" => ALL_DEVICES,
+                _ => 0,
+            });
+            let most = wanted.entry(format!("{class}{CLAIMS_PER_CLASS}")).or_insert(devices);
+            *most = (*most).max(devices);
+        };
+        for one in request.first_available() {
+            want(one.device_class_name(), one.allocation_mode(), one.count());
+        }
+        if let Some(exactly) = request.exactly().present().filter(|_| request.first_available().is_empty()) {
+            want(exactly.device_class_name(), exactly.allocation_mode(), exactly.count());
         }
         add(list, &wanted);
     }
@@ -296,23 +321,16 @@ fn device_usage(claim: &Value, list: &mut ResourceList) {
 /// Resources that a quota limits and that containers do not request, with the names of these containers, as part of an
 /// error message.
 pub fn missing_requests(pod: &Value, limited: &[String]) -> Option<String> {
-    let spec = &pod["spec"];
-    let pod_level = |field: &str| {
-        let resources = spec["resources"][field].as_object().into_iter().flatten();
-        resources.map(|(name, _)| name).any(|name| is_pod_level_resource(name))
-    };
-    if pod_level("requests") || pod_level("limits") {
+    let spec = Pod::of(pod).spec();
+    if spec.resources().requests().keys().chain(spec.resources().limits().keys()).any(is_pod_level_resource) {
         return None;
     }
     let mut missing: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for list in ["containers", "initContainers"] {
-        for container in spec[list].as_array().into_iter().flatten() {
-            let resources = &container["resources"];
-            let used =
-                compute_usage(&resource_list(resources.get("requests")), &resource_list(resources.get("limits")));
-            for name in limited.iter().filter(|name| REQUIRED.contains(&name.as_str()) && !used.contains_key(*name)) {
-                missing.entry(name).or_default().push(container["name"].as_str().unwrap_or_default());
-            }
+    for container in spec.containers().iter().chain(spec.init_containers()) {
+        let resources = container.resources();
+        let used = compute_usage(&amounts(resources.requests()), &amounts(resources.limits()));
+        for name in limited.iter().filter(|name| REQUIRED.contains(&name.as_str()) && !used.contains_key(*name)) {
+            missing.entry(name).or_default().push(container.name());
         }
     }
     let listed = missing.into_iter().map(|(resource, mut containers)| {
@@ -326,44 +344,39 @@ pub fn missing_requests(pod: &Value, limited: &[String]) -> Option<String> {
 
 /// Whether an object is in all scopes of a quota.
 pub fn is_in_scope(group: &str, plural: &str, object: &Value, quota: &Value) -> bool {
-    let spec = &quota["spec"];
-    let scopes = spec["scopes"].as_array().into_iter().flatten();
-    let selectors = spec["scopeSelector"]["matchExpressions"].as_array().into_iter().flatten();
-    scopes.filter_map(Value::as_str).all(|scope| matches_scope(group, plural, object, scope, "Exists", &[]))
-        && selectors.into_iter().all(|selector| {
-            let text = |field: &str| selector[field].as_str().unwrap_or_default();
-            let values = selector["values"].as_array().map(Vec::as_slice).unwrap_or_default();
-            matches_scope(group, plural, object, text("scopeName"), text("operator"), values)
-        })
+    let spec = ResourceQuota::of(quota).spec();
+    let counted = Counted::of(group, plural);
+    let mut selectors = spec.scope_selector().match_expressions().iter();
+    spec.scopes().iter().all(|scope| matches_scope(counted, object, scope, "Exists", &List::default()))
+        && selectors.all(|one| matches_scope(counted, object, one.scope_name(), one.operator(), one.values()))
 }
 
-fn matches_scope(group: &str, plural: &str, object: &Value, scope: &str, operator: &str, values: &[Value]) -> bool {
-    let spec = &object["spec"];
+fn matches_scope(counted: Counted, object: &Value, scope: &str, operator: &str, values: &List<String>) -> bool {
     // Whether a label with one of these values, or none, matches.
     let selects = |names: &[&str]| match operator {
-        "In" => names.iter().any(|name| values.iter().any(|value| value == name)),
-        "NotIn" => names.is_empty() || names.iter().any(|name| values.iter().all(|value| value != name)),
+        "In" => names.iter().any(|name| values.contains(name)),
+        "NotIn" => names.is_empty() || names.iter().any(|name| !values.contains(name)),
         "DoesNotExist" => names.is_empty(),
         _ => !names.is_empty(),
     };
-    match (Counted::of(group, plural), scope) {
+    match (counted, scope) {
         (Counted::Pods, "Terminating") => is_terminating(object),
         (Counted::Pods, "NotTerminating") => !is_terminating(object),
         (Counted::Pods, "BestEffort") => is_best_effort(object),
         (Counted::Pods, "NotBestEffort") => !is_best_effort(object),
         (Counted::Pods, "PriorityClass") => {
-            let class = spec["priorityClassName"].as_str().filter(|name| !name.is_empty());
+            let class = Some(Pod::of(object).spec().priority_class_name()).filter(|name| !name.is_empty());
             selects(class.as_slice())
         }
-        (Counted::Pods, "CrossNamespacePodAffinity") => has_cross_namespace_affinity(spec),
+        (Counted::Pods, "CrossNamespacePodAffinity") => has_cross_namespace_affinity(Pod::of(object)),
         (Counted::Claims, "VolumeAttributesClass") => {
-            let status = &object["status"];
+            let claim = PersistentVolumeClaim::of(object);
             let names = [
-                &spec["volumeAttributesClassName"],
-                &status["currentVolumeAttributesClassName"],
-                &status["modifyVolumeStatus"]["targetVolumeAttributesClassName"],
+                claim.spec().volume_attributes_class_name().unwrap_or_default(),
+                claim.status().current_volume_attributes_class_name().unwrap_or_default(),
+                claim.status().modify_volume_status().target_volume_attributes_class_name(),
             ];
-            let names = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty());
+            let names = names.into_iter().filter(|name| !name.is_empty());
             selects(&names.collect::<Vec<_>>())
         }
         _ => false,
@@ -372,33 +385,38 @@ fn matches_scope(group: &str, plural: &str, object: &Value, scope: &str, operato
 
 /// Whether a pod has a deadline.
 pub fn is_terminating(pod: &Value) -> bool {
-    pod.pointer("/spec/activeDeadlineSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds >= 0)
+    Pod::of(pod).spec().active_deadline_seconds().is_some_and(|seconds| seconds >= 0)
 }
 
 /// Whether a pod has neither requests nor limits of CPU and memory.
 pub fn is_best_effort(pod: &Value) -> bool {
-    if let Some(class) = pod.pointer("/status/qosClass").and_then(Value::as_str).filter(|class| !class.is_empty()) {
+    let pod = Pod::of(pod);
+    let class = pod.status().qos_class();
+    if !class.is_empty() {
         return class == "BestEffort";
     }
-    let spec = &pod["spec"];
-    let lists = ["containers", "initContainers"].into_iter().filter_map(|name| spec[name].as_array()).flatten();
-    lists.map(|container| &container["resources"]).chain([&spec["resources"]]).all(|resources| {
-        ["requests", "limits"].into_iter().all(|field| {
-            let list = resource_list(resources.get(field));
-            !list.iter().any(|(name, amount)| matches!(name.as_str(), "cpu" | "memory") && !amount.is_zero())
-        })
-    })
+    let has_none = |quantities: &Map<String>| {
+        !amounts(quantities).iter().any(|(name, amount)| matches!(name.as_str(), "cpu" | "memory") && !amount.is_zero())
+    };
+    let containers = pod.spec().containers().iter().chain(pod.spec().init_containers());
+    let mut all = containers.map(Container::resources).chain([pod.spec().resources()]);
+    all.all(|resources| has_none(resources.requests()) && has_none(resources.limits()))
 }
 
-fn has_cross_namespace_affinity(spec: &Value) -> bool {
-    let crosses = |term: &Value| {
-        term["namespaces"].as_array().is_some_and(|names| !names.is_empty()) || term["namespaceSelector"].is_object()
+fn has_cross_namespace_affinity(pod: &Pod) -> bool {
+    let crosses = |term: &PodAffinityTerm| !term.namespaces().is_empty() || term.namespace_selector().is_present();
+    let any_crosses = |required: &List<PodAffinityTerm>, preferred: &List<WeightedPodAffinityTerm>| {
+        required.iter().any(crosses) || preferred.iter().any(|weighted| crosses(weighted.pod_affinity_term()))
     };
-    ["podAffinity", "podAntiAffinity"].into_iter().map(|kind| &spec["affinity"][kind]).any(|affinity| {
-        let terms = |field: &str| affinity[field].as_array().into_iter().flatten();
-        terms("requiredDuringSchedulingIgnoredDuringExecution").any(crosses)
-            || terms("preferredDuringSchedulingIgnoredDuringExecution").any(|term| crosses(&term["podAffinityTerm"]))
-    })
+    let towards = pod.spec().affinity().pod_affinity();
+    let away = pod.spec().affinity().pod_anti_affinity();
+    any_crosses(
+        towards.required_during_scheduling_ignored_during_execution(),
+        towards.preferred_during_scheduling_ignored_during_execution(),
+    ) || any_crosses(
+        away.required_during_scheduling_ignored_during_execution(),
+        away.preferred_during_scheduling_ignored_during_execution(),
+    )
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
+use kelson_objects::meta::Status;
 use serde_json::value::RawValue;
 
 use super::cache::{self, AnyCache, AnyDelta, Cache, Decode, Delta, Keyed, Listed};
@@ -232,8 +233,8 @@ impl Reflector {
                     }
                     _ => {
                         tracing::debug!(resource = self.gvr.resource, event = event.object, "watch expired");
-                        let status: serde_json::Value = serde_json::from_str(event.object).unwrap_or_default();
-                        let is_refused = initial.is_some() && status["code"] != 410;
+                        let status: Status = serde_json::from_str(event.object).unwrap_or_default();
+                        let is_refused = initial.is_some() && status.code() != 410;
                         if !deltas.is_empty() {
                             changed(deltas);
                         }

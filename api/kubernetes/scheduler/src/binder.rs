@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use kelson_objects::core::{Pod, PodCondition};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -120,22 +121,22 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
 /// Returns the error of the API server. The report is lost then.
 pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiError> {
     let meta = report.view.meta();
-    let mut condition = json!({
+    let mut condition = PodCondition::from(json!({
         "type": "PodScheduled",
         "status": "False",
         "reason": report.reason,
         "message": &*report.message,
-    });
+    }));
     // The transition time changes with the status of the condition, not with its message.
     if report.view.condition.as_ref().is_none_or(|condition| &*condition.status != "False") {
-        condition["lastTransitionTime"] = json!(timestamp::format(SystemTime::now()));
+        condition.set_last_transition_time(timestamp::format(SystemTime::now()));
     }
-    let mut patch = json!({ "metadata": { "uid": &*meta.uid }, "status": {} });
+    let mut patch = Pod::from(json!({ "metadata": { "uid": &*meta.uid }, "status": {} }));
     if report.has_condition() {
-        patch["status"]["conditions"] = json!([condition]);
+        patch.status_mut().conditions_mut().push(condition);
     }
     if let Some(node) = &report.nominated {
-        patch["status"]["nominatedNodeName"] = json!(&**node);
+        patch.status_mut().set_nominated_node_name(&**node);
     }
     let patched: Result<IgnoredAny, ApiError> =
         client.patch(&Gvr::PODS, &meta.namespace, &meta.name, "status", PatchKind::Strategic, &patch).await;

@@ -1,10 +1,32 @@
 //! Conversion of API fields to the types of the scheduler core.
 
-use crate::raw;
+use std::sync::Arc;
+
+use kelson_objects::{List, Object, core, meta};
 use kelson_sched::{
     LabelSelector, Labels, NodeSelectorTerm, Operator, Requirement, TaintEffect, Toleration, TolerationOperator,
 };
 use kelson_wire::kube::ObjectMeta;
+
+use crate::raw;
+
+/// Implements `Keyed` for views with a field `meta`, and `Deserialize` by `From` of the named type.
+macro_rules! keyed {
+    ($($view:ident from $source:ty),* $(,)?) => {$(
+        impl kelson_wire::kube::Keyed for $view {
+            fn meta(&self) -> &kelson_wire::kube::ObjectMeta {
+                &self.meta
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for $view {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<$view, D::Error> {
+                <$source as serde::Deserialize>::deserialize(deserializer).map($view::from)
+            }
+        }
+    )*};
+}
+pub(crate) use keyed;
 
 pub fn meta(raw: &raw::Meta<'_>) -> ObjectMeta {
     ObjectMeta {
@@ -18,33 +40,65 @@ pub fn meta(raw: &raw::Meta<'_>) -> ObjectMeta {
     }
 }
 
-pub fn requirement(raw: &raw::Requirement<'_>) -> Requirement {
-    // An unknown operator matches nothing, like `In` without values.
-    let operator = Operator::parse(&raw.operator);
-    let values = if operator.is_some() { raw.values.as_slice() } else { &[] };
-    Requirement {
-        key: raw.key.as_str().into(),
-        operator: operator.unwrap_or(Operator::In),
-        values: values.iter().map(|value| value.as_str().into()).collect(),
+/// Returns the metadata that the scheduler uses of storage and devices.
+pub fn object_meta(metadata: &meta::ObjectMeta) -> ObjectMeta {
+    ObjectMeta {
+        name: metadata.name().into(),
+        namespace: metadata.namespace().into(),
+        uid: metadata.uid().into(),
+        resource_version: metadata.resource_version().into(),
+        deletion_timestamp: metadata.deletion_timestamp().map(str::to_string),
+        ..ObjectMeta::default()
+    }
+}
+
+/// Returns the uid of the controlling owner.
+pub fn controller_uid(metadata: &meta::ObjectMeta) -> Option<Arc<str>> {
+    let controller = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    Some(controller.uid().into())
+}
+
+/// Copies strings.
+pub fn texts(list: &List<String>) -> Vec<Arc<str>> {
+    list.iter().map(Arc::from).collect()
+}
+
+fn requirement(key: &str, operator: &str, values: Vec<Arc<str>>) -> Requirement {
+    match Operator::parse(operator) {
+        Some(operator) => Requirement { key: key.into(), operator, values },
+        // An unknown operator matches nothing, like `In` without values.
+        None => Requirement { key: key.into(), operator: Operator::In, values: Vec::new() },
     }
 }
 
 pub fn term(raw: &raw::Term<'_>) -> NodeSelectorTerm {
+    let one =
+        |raw: &raw::Requirement<'_>| requirement(&raw.key, &raw.operator, raw.values.iter().map(raw::shared).collect());
     NodeSelectorTerm {
-        expressions: raw.match_expressions.iter().map(requirement).collect(),
-        fields: raw.match_fields.iter().map(requirement).collect(),
+        expressions: raw.match_expressions.iter().map(one).collect(),
+        fields: raw.match_fields.iter().map(one).collect(),
     }
 }
 
+/// Returns the terms of a node selector, unless it is absent.
+pub fn terms(selector: &core::NodeSelector) -> Option<Vec<NodeSelectorTerm>> {
+    let one = |one: &core::NodeSelectorRequirement| requirement(one.key(), one.operator(), texts(one.values()));
+    let term = |term: &core::NodeSelectorTerm| NodeSelectorTerm {
+        expressions: term.match_expressions().iter().map(one).collect(),
+        fields: term.match_fields().iter().map(one).collect(),
+    };
+    Some(selector.present()?.node_selector_terms().iter().map(term).collect())
+}
+
 /// Returns `None` for an unknown effect, which matches no taint.
-pub fn toleration(raw: &raw::Toleration<'_>) -> Option<Toleration> {
-    let effect = if raw.effect.is_empty() { None } else { Some(TaintEffect::parse(&raw.effect)?) };
-    let operator = match raw.operator.as_str() {
+pub fn toleration(key: &str, operator: &str, value: &str, effect: &str) -> Option<Toleration> {
+    let effect = if effect.is_empty() { None } else { Some(TaintEffect::parse(effect)?) };
+    let operator = match operator {
         "" | "Equal" => TolerationOperator::Equal,
         "Exists" => TolerationOperator::Exists,
         _ => TolerationOperator::Unknown,
     };
-    Some(Toleration { key: raw.key.to_string(), operator, value: raw.value.to_string(), effect })
+    Some(Toleration { key: key.to_string(), operator, value: value.to_string(), effect })
 }
 
 /// Converts a string map to pairs, sorted by key.
@@ -54,16 +108,15 @@ pub fn pairs(raw: &raw::StringMap<'_>) -> Labels {
     pairs
 }
 
-/// Converts a label selector. A requirement with an unknown operator matches nothing.
-pub fn selector(raw: &raw::LabelSelector<'_>) -> LabelSelector {
-    let equal = |(key, value): &(raw::Text<'_>, raw::Text<'_>)| Requirement {
-        key: key.as_str().into(),
-        operator: Operator::In,
-        values: vec![value.as_str().into()],
-    };
-    let mut requirements: Vec<Requirement> = raw.match_labels.0.iter().map(equal).collect();
-    // Sorted, so that equivalent selectors compare as equal.
-    requirements.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-    requirements.extend(raw.match_expressions.iter().map(requirement));
-    LabelSelector { requirements }
+/// Converts a label selector, unless it is absent. A requirement with an unknown operator matches nothing.
+pub fn selector(selector: &meta::LabelSelector) -> Option<LabelSelector> {
+    let mut requirements = Vec::new();
+    // The labels come in the order of their keys, so equivalent selectors compare as equal.
+    for (key, value) in selector.present()?.match_labels().iter() {
+        requirements.push(Requirement { key: key.into(), operator: Operator::In, values: vec![value.into()] });
+    }
+    for one in selector.match_expressions() {
+        requirements.push(requirement(one.key(), one.operator(), texts(one.values())));
+    }
+    Some(LabelSelector { requirements })
 }

@@ -9,7 +9,6 @@ use kelson_common::sort;
 use kelson_sched::{LabelSelector, Labels, Operator, PodTemplate, Requirement, SpreadDefaults};
 use kelson_wire::kube::{Delta, Keyed, ObjectMeta};
 use rustc_hash::FxHashMap;
-use serde::{Deserialize, Deserializer};
 
 use crate::view::{OwnerKind, PodView};
 use crate::{convert, raw};
@@ -28,30 +27,18 @@ pub struct SelectorView {
     pub selector: LabelSelector,
 }
 
-impl Keyed for PairsView {
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
+convert::keyed!(PairsView from raw::PairsOwner<'_>, SelectorView from raw::SelectorOwner<'_>);
+
+impl From<raw::PairsOwner<'_>> for PairsView {
+    fn from(raw: raw::PairsOwner<'_>) -> PairsView {
+        PairsView { meta: convert::meta(&raw.metadata), selector: convert::pairs(&raw.spec.selector) }
     }
 }
 
-impl Keyed for SelectorView {
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
-    }
-}
-
-impl<'de> Deserialize<'de> for PairsView {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PairsView, D::Error> {
-        let raw = raw::PairsOwner::deserialize(deserializer)?;
-        Ok(PairsView { meta: convert::meta(&raw.metadata), selector: convert::pairs(&raw.spec.selector) })
-    }
-}
-
-impl<'de> Deserialize<'de> for SelectorView {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SelectorView, D::Error> {
-        let raw = raw::SelectorOwner::deserialize(deserializer)?;
-        let selector = raw.spec.selector.as_ref().map(convert::selector).unwrap_or_default();
-        Ok(SelectorView { meta: convert::meta(&raw.metadata), selector })
+impl From<raw::SelectorOwner<'_>> for SelectorView {
+    fn from(raw: raw::SelectorOwner<'_>) -> SelectorView {
+        let selector = convert::selector(&raw.spec.selector).unwrap_or_default();
+        SelectorView { meta: convert::meta(&raw.metadata), selector }
     }
 }
 

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use kelson_sched::PodId;
 use kelson_wire::kube::{Delta, Keyed, ObjectMeta};
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde::{Deserialize, Deserializer};
 
 use crate::view::PodView;
 use crate::{convert, raw};
@@ -34,17 +33,12 @@ pub struct PodGroupView {
     pub minimum: usize,
 }
 
-impl Keyed for PodGroupView {
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
-    }
-}
+convert::keyed!(PodGroupView from raw::PodGroup<'_>);
 
-impl<'de> Deserialize<'de> for PodGroupView {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PodGroupView, D::Error> {
-        let raw = raw::PodGroup::deserialize(deserializer)?;
+impl From<raw::PodGroup<'_>> for PodGroupView {
+    fn from(raw: raw::PodGroup<'_>) -> PodGroupView {
         let minimum = usize::try_from(raw.spec.min_member).unwrap_or(0);
-        Ok(PodGroupView { meta: convert::meta(&raw.metadata), minimum })
+        PodGroupView { meta: convert::meta(&raw.metadata), minimum }
     }
 }
 

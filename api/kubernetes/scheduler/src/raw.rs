@@ -1,11 +1,13 @@
 //! Fields of pods and nodes that the scheduler reads. Strings are borrowed from the JSON text.
+//!
+//! Each derived parser is costly to compile, so parts that few pods have are read as typed objects.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use kelson_objects::{List, Map, core, meta};
 use kelson_wire::kube::meta::null_default;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -219,10 +221,8 @@ pub struct PodSpec<'a> {
     pub affinity: Option<Affinity<'a>>,
     #[serde(borrow, deserialize_with = "null_default")]
     pub tolerations: Vec<Toleration<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub topology_spread_constraints: Vec<TopologySpread<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub volumes: Vec<Volume<'a>>,
+    pub topology_spread_constraints: List<core::TopologySpreadConstraint>,
+    pub volumes: List<core::Volume>,
     #[serde(borrow, deserialize_with = "null_default")]
     pub resource_claims: Vec<PodClaim<'a>>,
 }
@@ -269,10 +269,9 @@ pub struct Port<'a> {
 pub struct Affinity<'a> {
     #[serde(borrow)]
     pub node_affinity: Option<NodeAffinity<'a>>,
-    #[serde(borrow)]
-    pub pod_affinity: Option<PodAffinity<'a>>,
-    #[serde(borrow)]
-    pub pod_anti_affinity: Option<PodAffinity<'a>>,
+    pub pod_affinity: core::PodAffinity,
+    /// Anti-affinity has the fields of affinity.
+    pub pod_anti_affinity: core::PodAffinity,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -322,50 +321,6 @@ pub struct Requirement<'a> {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct PodAffinity<'a> {
-    #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution", borrow, deserialize_with = "null_default")]
-    pub required: Vec<PodAffinityTerm<'a>>,
-    #[serde(rename = "preferredDuringSchedulingIgnoredDuringExecution", borrow, deserialize_with = "null_default")]
-    pub preferred: Vec<PreferredPods<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct PreferredPods<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub weight: i32,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub pod_affinity_term: PodAffinityTerm<'a>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct PodAffinityTerm<'a> {
-    #[serde(borrow)]
-    pub label_selector: Option<LabelSelector<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub namespaces: Vec<Text<'a>>,
-    #[serde(borrow)]
-    pub namespace_selector: Option<LabelSelector<'a>>,
-    #[serde(borrow)]
-    pub topology_key: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub match_label_keys: Vec<Text<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub mismatch_label_keys: Vec<Text<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct LabelSelector<'a> {
-    #[serde(borrow)]
-    pub match_labels: StringMap<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub match_expressions: Vec<Requirement<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
 pub struct Toleration<'a> {
     #[serde(borrow)]
     pub key: Text<'a>,
@@ -375,102 +330,6 @@ pub struct Toleration<'a> {
     pub value: Text<'a>,
     #[serde(borrow)]
     pub effect: Text<'a>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct TopologySpread<'a> {
-    #[serde(borrow)]
-    pub when_unsatisfiable: Text<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub max_skew: i32,
-    #[serde(borrow)]
-    pub topology_key: Text<'a>,
-    #[serde(borrow)]
-    pub label_selector: Option<LabelSelector<'a>>,
-    pub min_domains: Option<i32>,
-    #[serde(borrow)]
-    pub node_affinity_policy: Text<'a>,
-    #[serde(borrow)]
-    pub node_taints_policy: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub match_label_keys: Vec<Text<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Volume<'a> {
-    #[serde(borrow)]
-    pub name: Text<'a>,
-    #[serde(borrow)]
-    pub persistent_volume_claim: Option<ClaimSource<'a>>,
-    pub ephemeral: Option<IgnoredAny>,
-    #[serde(borrow)]
-    pub gce_persistent_disk: Option<GceDisk<'a>>,
-    #[serde(borrow)]
-    pub aws_elastic_block_store: Option<DiskWithId<'a>>,
-    #[serde(borrow)]
-    pub iscsi: Option<IscsiDisk<'a>>,
-    #[serde(borrow)]
-    pub rbd: Option<RbdDisk<'a>>,
-    #[serde(borrow)]
-    pub azure_disk: Option<AzureDisk<'a>>,
-    #[serde(borrow)]
-    pub cinder: Option<DiskWithId<'a>>,
-    #[serde(borrow)]
-    pub portworx_volume: Option<DiskWithId<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct AzureDisk<'a> {
-    #[serde(rename = "diskURI", borrow)]
-    pub disk_uri: Text<'a>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct GceDisk<'a> {
-    #[serde(borrow)]
-    pub pd_name: Text<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub read_only: bool,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct DiskWithId<'a> {
-    #[serde(rename = "volumeID", borrow)]
-    pub volume_id: Text<'a>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct IscsiDisk<'a> {
-    #[serde(borrow)]
-    pub iqn: Text<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub read_only: bool,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct RbdDisk<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub monitors: Vec<Text<'a>>,
-    #[serde(borrow)]
-    pub pool: Text<'a>,
-    #[serde(borrow)]
-    pub image: Text<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub read_only: bool,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct ClaimSource<'a> {
-    #[serde(borrow)]
-    pub claim_name: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -534,17 +393,16 @@ pub struct Namespace<'a> {
 pub struct DisruptionBudget<'a> {
     #[serde(borrow, deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub spec: BudgetSpec<'a>,
+    #[serde(deserialize_with = "null_default")]
+    pub spec: SelectorSpec,
     #[serde(deserialize_with = "null_default")]
     pub status: BudgetStatus,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct BudgetSpec<'a> {
-    #[serde(borrow)]
-    pub selector: Option<LabelSelector<'a>>,
+#[serde(default)]
+pub struct SelectorSpec {
+    pub selector: meta::LabelSelector,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -552,8 +410,7 @@ pub struct BudgetSpec<'a> {
 pub struct BudgetStatus {
     #[serde(deserialize_with = "null_default")]
     pub disruptions_allowed: i32,
-    #[serde(deserialize_with = "null_default")]
-    pub disrupted_pods: BTreeMap<String, IgnoredAny>,
+    pub disrupted_pods: Map<String>,
 }
 
 /// A Service or ReplicationController.
@@ -579,8 +436,8 @@ pub struct PairsSpec<'a> {
 pub struct SelectorOwner<'a> {
     #[serde(borrow, deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
-    pub spec: BudgetSpec<'a>,
+    #[serde(deserialize_with = "null_default")]
+    pub spec: SelectorSpec,
 }
 
 /// A PodGroup of the coscheduling plugin.

@@ -10,7 +10,7 @@ use kelson_sched::{
 use kelson_wire::kube::{DecodedTexts, Interner, Keyed, ObjectMeta, ObjectReference, PodText, quantity, timestamp};
 use serde::{Deserialize, Deserializer};
 
-use crate::convert::{meta, term, toleration};
+use crate::convert::{keyed, meta, term, toleration};
 use crate::devices::extended::{self, ContainerResource};
 use crate::{convert, devices, pod_constraints, raw, volumes};
 
@@ -165,23 +165,13 @@ impl<'de> Deserialize<'de> for PodView {
     }
 }
 
+keyed!(NodeView from raw::Node<'_>, NamespaceView from raw::Namespace<'_>, BudgetView from raw::DisruptionBudget<'_>);
+
 /// A node.
 #[derive(Debug)]
 pub struct NodeView {
     meta: ObjectMeta,
     pub spec: NodeSpec,
-}
-
-impl Keyed for NodeView {
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
-    }
-}
-
-impl<'de> Deserialize<'de> for NodeView {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<NodeView, D::Error> {
-        Ok(raw::Node::deserialize(deserializer)?.into())
-    }
 }
 
 /// A namespace.
@@ -191,16 +181,9 @@ pub struct NamespaceView {
     pub labels: Labels,
 }
 
-impl Keyed for NamespaceView {
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
-    }
-}
-
-impl<'de> Deserialize<'de> for NamespaceView {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<NamespaceView, D::Error> {
-        let raw = raw::Namespace::deserialize(deserializer)?;
-        Ok(NamespaceView { meta: meta(&raw.metadata), labels: convert::pairs(&raw.metadata.labels) })
+impl From<raw::Namespace<'_>> for NamespaceView {
+    fn from(raw: raw::Namespace<'_>) -> NamespaceView {
+        NamespaceView { meta: meta(&raw.metadata), labels: convert::pairs(&raw.metadata.labels) }
     }
 }
 
@@ -213,22 +196,15 @@ pub struct BudgetView {
     pub disrupted: Vec<String>,
 }
 
-impl Keyed for BudgetView {
-    fn meta(&self) -> &ObjectMeta {
-        &self.meta
-    }
-}
-
-impl<'de> Deserialize<'de> for BudgetView {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<BudgetView, D::Error> {
-        let raw = raw::DisruptionBudget::deserialize(deserializer)?;
+impl From<raw::DisruptionBudget<'_>> for BudgetView {
+    fn from(raw: raw::DisruptionBudget<'_>) -> BudgetView {
         let budget = DisruptionBudget {
             namespace: raw.metadata.namespace.as_str().into(),
-            selector: raw.spec.selector.as_ref().map(convert::selector),
+            selector: convert::selector(&raw.spec.selector),
             allowed: raw.status.disruptions_allowed,
         };
-        let disrupted = raw.status.disrupted_pods.keys().cloned().collect();
-        Ok(BudgetView { meta: meta(&raw.metadata), budget, disrupted })
+        let disrupted = raw.status.disrupted_pods.keys().map(str::to_string).collect();
+        BudgetView { meta: meta(&raw.metadata), budget, disrupted }
     }
 }
 
@@ -316,7 +292,11 @@ fn template(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>, status: &raw::PodStat
         preferred: node_affinity
             .map(|affinity| affinity.preferred.iter().map(|one| (one.weight, term(&one.preference))).collect())
             .unwrap_or_default(),
-        tolerations: spec.tolerations.iter().filter_map(toleration).collect(),
+        tolerations: spec
+            .tolerations
+            .iter()
+            .filter_map(|one| toleration(&one.key, &one.operator, &one.value, &one.effect))
+            .collect(),
         host_ports: host_ports(spec),
         images: spec.init_containers.iter().chain(&spec.containers).map(|one| one.image.as_str().into()).collect(),
         ..pod_constraints::template(meta, spec)

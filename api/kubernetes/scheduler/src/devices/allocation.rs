@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_objects::{List, Object, core, resource};
 use kelson_sched::{Allocation, DeviceRequest, NodeSelectorTerm, Operator, Requirement};
 use serde_json::{Value, json};
 
@@ -11,46 +12,43 @@ use crate::devices::{DeviceObjects, capacity};
 impl DeviceObjects {
     /// Returns `status.allocation` of a claim.
     pub fn allocation(&self, view: &ResourceClaimView, allocation: &Allocation) -> Value {
-        let results: Vec<Value> = allocation
-            .devices
-            .iter()
-            .enumerate()
-            .map(|(at, one)| {
-                let mut result = json!({
-                    "request": &*one.request, "driver": &*one.driver, "pool": &*one.pool, "device": &*one.device,
-                });
-                if one.admin {
-                    result["adminAccess"] = json!(true);
+        let mut object = resource::AllocationResult::from(json!({"devices": {"results": []}}));
+        for (at, one) in allocation.devices.iter().enumerate() {
+            let mut result = resource::DeviceRequestAllocationResult::from(json!({
+                "request": &*one.request, "driver": &*one.driver, "pool": &*one.pool, "device": &*one.device,
+            }));
+            result.set_admin_access(one.admin.then_some(true));
+            if let Some((_, tolerations)) = view.tolerations.iter().find(|(name, _)| *name == one.request) {
+                *result.tolerations_mut() = tolerations.clone();
+            }
+            if let Some(share) = allocation.shares.get(&at) {
+                result.set_share_id(uuid::Uuid::new_v4().to_string());
+                for consumed in share {
+                    result.consumed_capacity_mut().insert(&*consumed.name, capacity::shortest(consumed.amount));
                 }
-                if let Some((_, tolerations)) = view.tolerations.iter().find(|(name, _)| *name == one.request) {
-                    result["tolerations"] = json!(tolerations);
-                }
-                if let Some(share) = allocation.shares.get(&at) {
-                    result["shareID"] = json!(uuid::Uuid::new_v4().to_string());
-                    if !share.is_empty() {
-                        result["consumedCapacity"] = capacity::to_json(share).into();
-                    }
-                }
-                if let Some(binding) = allocation.binding.get(&at) {
-                    result["bindingConditions"] = json!(binding.required);
-                    result["bindingFailureConditions"] = json!(binding.failures);
-                }
-                result
-            })
-            .collect();
-        let mut value = json!({"devices": {"results": results}});
-        let config = self.config(view, allocation);
-        if !config.is_empty() {
-            value["devices"]["config"] = json!(config);
+            }
+            if let Some(binding) = allocation.binding.get(&at) {
+                *result.binding_conditions_mut() = list(&binding.required);
+                *result.binding_failure_conditions_mut() = list(&binding.failures);
+            }
+            object.devices_mut().results_mut().push(result);
+        }
+
+        for config in self.config(view, allocation) {
+            object.devices_mut().config_mut().push(config);
         }
         if let Some(terms) = &allocation.nodes {
-            value["nodeSelector"] = json!({"nodeSelectorTerms": terms.iter().map(selector_term).collect::<Vec<_>>()});
+            *object.node_selector_mut().node_selector_terms_mut() = terms.iter().map(selector_term).collect();
         }
-        value
+        object.into()
     }
 
     /// Returns the device configuration: that of the classes, then that of the claim, for the chosen subrequests.
-    fn config(&self, view: &ResourceClaimView, allocation: &Allocation) -> Vec<Value> {
+    fn config(
+        &self,
+        view: &ResourceClaimView,
+        allocation: &Allocation,
+    ) -> Vec<resource::DeviceAllocationConfiguration> {
         let requests = &view.claim.requests;
         let given = |name: &str| allocation.devices.iter().any(|one| *one.request == *name);
         let chosen = |request: &DeviceRequest| {
@@ -66,29 +64,29 @@ impl DeviceObjects {
         }
         let mut config = Vec::new();
         let mut add = |source: &str, names: &[&str], one: &Value| {
-            let mut entry = one.clone();
-            entry["source"] = json!(source);
+            let mut entry = resource::DeviceAllocationConfiguration::from(one.clone());
+            entry.set_source(source);
             // An empty list applies to all requests.
             if names.is_empty() || names.len() == requests.len() {
-                entry.as_object_mut().map(|entry| entry.remove("requests"));
+                entry.json_mut().as_object_mut().map(|entry| entry.remove("requests"));
             } else {
-                entry["requests"] = json!(names);
+                *entry.requests_mut() = names.iter().copied().collect();
             }
             config.push(entry);
         };
         for (class, names) in &of_classes {
             let names: Vec<&str> = names.iter().map(|name| &**name).collect();
             for one in self.classes.get(class).iter().flat_map(|view| &view.config) {
-                add("FromClass", &names, one);
+                add("FromClass", &names, one.json());
             }
         }
         for one in &view.config {
-            let names: Vec<&str> = one["requests"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+            let names: Vec<&str> = one.requests().iter().collect();
             let concerns = |request: &DeviceRequest| {
                 names.contains(&&*request.name) || chosen(request).is_some_and(|(name, _)| names.contains(&&*name))
             };
             if names.is_empty() || requests.iter().any(concerns) {
-                add("FromClaim", &names, one);
+                add("FromClaim", &names, one.json());
             }
         }
         config
@@ -106,20 +104,21 @@ fn operator(operator: Operator) -> &'static str {
     }
 }
 
-fn selector_term(term: &NodeSelectorTerm) -> Value {
+fn list(texts: &[Arc<str>]) -> List<String> {
+    texts.iter().map(|text| &**text).collect()
+}
+
+fn selector_term(term: &NodeSelectorTerm) -> core::NodeSelectorTerm {
     let requirement = |one: &Requirement| {
-        let values: Vec<&str> = one.values.iter().map(|value| &**value).collect();
-        let mut requirement = json!({"key": &*one.key, "operator": operator(one.operator)});
-        if !values.is_empty() {
-            requirement["values"] = json!(values);
+        let mut requirement =
+            core::NodeSelectorRequirement::from(json!({"key": &*one.key, "operator": operator(one.operator)}));
+        if !one.values.is_empty() {
+            *requirement.values_mut() = list(&one.values);
         }
         requirement
     };
-    let mut value = json!({});
-    for (name, list) in [("matchExpressions", &term.expressions), ("matchFields", &term.fields)] {
-        if !list.is_empty() {
-            value[name] = json!(list.iter().map(requirement).collect::<Vec<_>>());
-        }
-    }
-    value
+    let mut object = core::NodeSelectorTerm::from(json!({}));
+    term.expressions.iter().for_each(|one| object.match_expressions_mut().push(requirement(one)));
+    term.fields.iter().for_each(|one| object.match_fields_mut().push(requirement(one)));
+    object
 }

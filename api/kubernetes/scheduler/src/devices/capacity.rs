@@ -1,44 +1,37 @@
 //! Capacities of devices between the API's quantities and the core's thousandths.
 
+use kelson_objects::{Map, Object, resource};
 use kelson_sched::{CapacityAmount, DeviceCapacity, ValidAmounts};
 use kelson_wire::kube::{amount, quantity};
-use serde_json::{Map, Value};
-
-use crate::devices::raw;
-use crate::raw::{StringMap, Text, shared};
 
 /// An invalid amount counts as more than any device provides.
-pub fn millis(text: &Text<'_>) -> i64 {
+pub fn millis(text: &str) -> i64 {
     quantity::millis(text).unwrap_or(i64::MAX)
 }
 
 /// Reads requested or consumed capacities.
-pub fn amounts(raw: &StringMap<'_>) -> Vec<CapacityAmount> {
-    raw.0.iter().map(|(name, amount)| CapacityAmount { name: shared(name), amount: millis(amount) }).collect()
+pub fn amounts(amounts: &Map<String>) -> Vec<CapacityAmount> {
+    amounts.iter().map(|(name, amount)| CapacityAmount { name: name.into(), amount: millis(amount) }).collect()
 }
 
 /// Reads a capacity of a device.
-pub fn of_device(name: &str, raw: &raw::Capacity<'_>) -> DeviceCapacity {
-    let policy = &raw.request_policy;
-    let valid = match &policy.valid_range {
+pub fn of_device(name: &str, capacity: &resource::DeviceCapacity) -> DeviceCapacity {
+    let policy = capacity.request_policy();
+    let valid = match policy.valid_range().present() {
         Some(range) => ValidAmounts::Range {
-            min: millis(&range.min),
-            max: range.max.as_ref().map(millis),
-            step: range.step.as_ref().map(millis),
+            min: millis(range.min().unwrap_or_default()),
+            max: range.max().map(millis),
+            step: range.step().map(millis),
         },
-        None if policy.valid_values.is_empty() => ValidAmounts::Any,
-        None => ValidAmounts::Values(policy.valid_values.iter().map(millis).collect()),
+        None if policy.valid_values().is_empty() => ValidAmounts::Any,
+        None => ValidAmounts::Values(policy.valid_values().iter().map(millis).collect()),
     };
-    DeviceCapacity { name: name.into(), total: millis(&raw.value), default: policy.default.as_ref().map(millis), valid }
-}
-
-/// Returns `consumedCapacity` of an allocation result.
-pub fn to_json(amounts: &[CapacityAmount]) -> Map<String, Value> {
-    amounts.iter().map(|one| (one.name.to_string(), Value::String(shortest(one.amount)))).collect()
+    let total = millis(capacity.value().unwrap_or_default());
+    DeviceCapacity { name: name.into(), total, default: policy.default().map(millis), valid }
 }
 
 /// Returns the shorter of the decimal and the binary form of an amount.
-fn shortest(millis: i64) -> String {
+pub fn shortest(millis: i64) -> String {
     const KIBI: i64 = 1024 * 1000;
     let canonical = |text: String| amount::canonical(&text).map_or_else(|_| text.clone(), |text| text.into_owned());
     let decimal = canonical(format!("{millis}m"));

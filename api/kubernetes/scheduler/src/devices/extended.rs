@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use kelson_common::sort;
+use kelson_objects::resource::DeviceRequest;
 use kelson_sched::{Allocation, ContainerRequests, DeviceBackedResource};
 use kelson_wire::kube::ObjectMeta;
 use rand::seq::IndexedRandom;
@@ -133,7 +134,7 @@ impl ExtendedClaim {
             for (name, count) in &resource.requests {
                 let exactly =
                     json!({"deviceClassName": &*resource.class, "allocationMode": "ExactCount", "count": count});
-                requests.push(json!({"name": &**name, "exactly": exactly}));
+                requests.push(DeviceRequest::from(json!({"name": &**name, "exactly": exactly})));
             }
             for (container, request) in ResourceRequests::of(containers, &resource.name).mappings {
                 mappings.push(
@@ -141,7 +142,7 @@ impl ExtendedClaim {
                 );
             }
         }
-        sort::by(&mut requests, |one, other| one["name"].as_str().cmp(&other["name"].as_str()));
+        sort::by(&mut requests, |one, other| one.name().cmp(other.name()));
         let base = format!("{}-extended-resources-", pod.name);
         let suffix = b"bcdfghjklmnpqrstvwxz2456789".choose_multiple(&mut rand::rng(), 5).map(|byte| char::from(*byte));
         let name: String = base.chars().take(MAX_BASE_NAME).chain(suffix).collect();

@@ -5,7 +5,6 @@ pub mod capacity;
 pub mod cel;
 pub mod extended;
 pub mod prebind;
-mod raw;
 pub mod readiness;
 pub mod view;
 

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use kelson_objects::Object;
+use kelson_objects::resource::ResourceClaim;
 use kelson_sched::AllocatedDevice;
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
 use serde::de::IgnoredAny;
@@ -100,9 +102,9 @@ async fn write_each(
 
 /// Creates the claim for extended resources.
 async fn create(client: &Client, object: &Value) -> Result<Arc<ResourceClaimView>, String> {
-    let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
-    let namespace = text("namespace");
-    let name = text("name");
+    let metadata = ResourceClaim::of(object).metadata();
+    let namespace = metadata.namespace();
+    let name = metadata.name();
     let created: Result<ResourceClaimView, ApiError> =
         match retry(None, || client.create(&RESOURCE_CLAIMS, namespace, object)).await {
             // Created by a request whose answer was lost.
@@ -113,7 +115,7 @@ async fn create(client: &Client, object: &Value) -> Result<Arc<ResourceClaimView
         };
     let failure = |why: &str| format!("create claim for extended resources {namespace}/{name}: {why}");
     let created = created.map_err(|error| failure(&error_message(error)))?;
-    if created.extended_for().map(|uid| &**uid) != object["metadata"]["ownerReferences"][0]["uid"].as_str() {
+    if created.extended_for().map(|uid| &**uid) != metadata.owner_references().first().map(|pod| pod.uid()) {
         return Err(failure("another pod has a claim of this name"));
     }
     Ok(Arc::new(created))
@@ -204,15 +206,16 @@ async fn attempt(
             retry(None, || client.patch(&RESOURCE_CLAIMS, namespace, name, "", PatchKind::Merge, &patch)).await;
         version = patched.map_err(|error| (true, error))?.meta().resource_version.clone();
     }
-    let consumer = json!({"resource": "pods", "name": &*pod.name, "uid": &*pod.uid});
-    let reserved_for: Vec<&Value> = claim.reserved_for.iter().chain([&consumer]).collect();
-    let mut patch = json!({
+    let mut reserved_for = claim.reserved_for.clone();
+    reserved_for.push(json!({"resource": "pods", "name": &*pod.name, "uid": &*pod.uid}));
+    let mut patch = ResourceClaim::from(json!({
         "metadata": {"uid": &*meta.uid, "resourceVersion": &*version},
         "status": {"reservedFor": reserved_for},
-    });
+    }));
     if let Some(given) = given {
-        patch["status"]["allocation"] = given.allocation.clone();
-        patch["status"]["allocation"]["allocationTimestamp"] = json!(timestamp::now());
+        let allocation = patch.status_mut().allocation_mut();
+        *allocation = given.allocation.clone().into();
+        allocation.set_allocation_timestamp(timestamp::now());
     }
     let patched =
         retry(None, || client.patch(&RESOURCE_CLAIMS, namespace, name, "status", PatchKind::Merge, &patch)).await;

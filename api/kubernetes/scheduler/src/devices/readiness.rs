@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::resource;
 use kelson_wire::kube::timestamp;
-
-use crate::devices::raw;
-use crate::raw::Text;
 
 /// State of the binding conditions of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,21 +19,22 @@ pub enum Readiness {
 
 impl Readiness {
     /// Reads the status of a claim. The first device that is not ready decides.
-    pub fn of(status: &raw::ClaimStatus<'_>) -> Readiness {
-        let Some(allocation) = &status.allocation else { return Readiness::Ready };
-        for result in allocation.devices.results.iter().filter(|result| !result.binding_conditions.is_empty()) {
-            let is_of_device = |one: &&raw::DeviceStatus<'_>| {
-                *one.driver == *result.driver && *one.pool == *result.pool && *one.device == *result.device
+    pub fn of(status: &resource::ResourceClaimStatus) -> Readiness {
+        let allocation = status.allocation();
+        for result in allocation.devices().results().iter().filter(|result| !result.binding_conditions().is_empty()) {
+            let is_of_device = |one: &&resource::AllocatedDeviceStatus| {
+                one.driver() == result.driver() && one.pool() == result.pool() && one.device() == result.device()
             };
-            let conditions = status.devices.iter().find(is_of_device).map_or(&[][..], |one| &one.conditions);
-            let if_true = |kind: &Text<'_>| conditions.iter().find(|one| *one.kind == **kind && one.status == "True");
-            if let Some(failure) = result.binding_failure_conditions.iter().find_map(if_true) {
-                let reason = failure.reason.as_str();
-                let message = failure.message.as_str();
+            let device = status.devices().iter().find(is_of_device);
+            let conditions = device.map_or(&[][..], |device| device.conditions().as_slice());
+            let if_true = |kind: &str| conditions.iter().find(|one| one.r#type() == kind && one.status() == "True");
+            if let Some(failure) = result.binding_failure_conditions().iter().find_map(if_true) {
+                let reason = failure.reason();
+                let message = failure.message();
                 return Readiness::Failed(format!("reason={reason}, message={message:?}").into());
             }
-            if !result.binding_conditions.iter().all(|kind| if_true(kind).is_some()) {
-                return Readiness::Pending(timestamp::parse(&allocation.allocation_timestamp));
+            if !result.binding_conditions().iter().all(|kind| if_true(kind).is_some()) {
+                return Readiness::Pending(allocation.allocation_timestamp().and_then(timestamp::parse));
             }
         }
         Readiness::Ready

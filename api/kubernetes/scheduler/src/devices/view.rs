@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use kelson_objects::{List, Map, Object, core, resource};
 use kelson_sched::{
     AllocatedDevice, Allocation, AllocationMode, BindingConditions, Counter, Device, DeviceAttribute, DeviceClass,
     DeviceConstraint, DeviceRequest, DeviceRule, DeviceSubRequest, NodeSelection, PodResourceClaim, PodTemplate,
     ResourceClaim, ResourceSlice, Taint, TaintEffect,
 };
-use kelson_wire::kube::{Keyed, ObjectMeta, timestamp};
-use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use kelson_wire::kube::{ObjectMeta, timestamp};
 
-use crate::convert::{term, toleration};
+use crate::convert::{self, keyed, terms, texts};
 use crate::devices::readiness::Readiness;
-use crate::devices::{capacity, extended, raw};
-use crate::raw::{Meta, NodeSelector, PodSpec, PodStatus, Taint as RawTaint, Text, shared};
+use crate::devices::{capacity, extended};
+use crate::raw::{Meta, PodSpec, PodStatus, shared};
 
 /// Finalizer of allocated claims. It delays their deletion until the devices are deallocated.
 pub const PROTECTION: &str = "resource.kubernetes.io/delete-protection";
@@ -26,12 +25,11 @@ pub const PROTECTION: &str = "resource.kubernetes.io/delete-protection";
 pub struct ResourceClaimView {
     meta: ObjectMeta,
     pub claim: ResourceClaim,
-    /// Entries of `status.reservedFor`, in JSON form.
-    pub reserved_for: Vec<Value>,
-    /// Entries of `spec.devices.config`, in JSON form.
-    pub config: Vec<Value>,
-    /// Tolerations by full name of the request or subrequest, in JSON form.
-    pub tolerations: Vec<(Arc<str>, Vec<Value>)>,
+    pub reserved_for: List<resource::ResourceClaimConsumerReference>,
+    /// `spec.devices.config`.
+    pub config: List<resource::DeviceClaimConfiguration>,
+    /// Tolerations by full name of the request or subrequest.
+    pub tolerations: Vec<(Arc<str>, List<resource::DeviceToleration>)>,
     pub readiness: Readiness,
     /// A scheduler created the claim for the extended resources of its owner.
     is_extended: bool,
@@ -45,7 +43,7 @@ impl ResourceClaimView {
 
     /// Whether the claim is reserved for a pod.
     pub fn is_reserved_for(&self, pod: &str) -> bool {
-        self.reserved_for.iter().any(|one| one["uid"] == pod)
+        self.reserved_for.iter().any(|one| one.uid() == pod)
     }
 }
 
@@ -54,8 +52,7 @@ impl ResourceClaimView {
 pub struct DeviceClassView {
     meta: ObjectMeta,
     pub class: DeviceClass,
-    /// Entries of `spec.config`, in JSON form.
-    pub config: Vec<Value>,
+    pub config: List<resource::DeviceClassConfiguration>,
     /// `spec.extendedResourceName`.
     pub extended_resource: Option<Arc<str>>,
     pub created: Option<SystemTime>,
@@ -68,217 +65,198 @@ pub struct ResourceSliceView {
     pub slice: ResourceSlice,
 }
 
-macro_rules! keyed {
-    ($($name:ident from $raw:ident),*) => {
-        $(
-            impl Keyed for $name {
-                fn meta(&self) -> &ObjectMeta {
-                    &self.meta
-                }
-            }
-
-            impl<'de> Deserialize<'de> for $name {
-                fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
-                    Ok(raw::$raw::deserialize(deserializer)?.into())
-                }
-            }
-        )*
-    };
-}
-
-keyed!(ResourceClaimView from Claim, DeviceClassView from Class, ResourceSliceView from Slice);
-
-/// Keeps only the metadata that the scheduler uses.
-fn slim(meta: ObjectMeta) -> ObjectMeta {
-    ObjectMeta {
-        name: meta.name,
-        namespace: meta.namespace,
-        uid: meta.uid,
-        resource_version: meta.resource_version,
-        deletion_timestamp: meta.deletion_timestamp,
-        finalizers: meta.finalizers,
-        ..ObjectMeta::default()
-    }
-}
+keyed!(
+    ResourceClaimView from resource::ResourceClaim,
+    DeviceClassView from resource::DeviceClass,
+    ResourceSliceView from resource::ResourceSlice,
+);
 
 /// An unsupported kind of selector becomes an expression that does not compile.
-fn selectors(raw: &[raw::Selector<'_>]) -> Vec<Arc<str>> {
-    raw.iter().map(|one| one.cel.as_ref().map_or_else(|| "".into(), |cel| shared(&cel.expression))).collect()
+fn selectors(selectors: &List<resource::DeviceSelector>) -> Vec<Arc<str>> {
+    selectors.iter().map(|one| one.cel().expression().into()).collect()
+}
+
+/// Returns the alternatives of a request. An exact request has the fields of a subrequest, and no name.
+fn alternatives(request: &resource::DeviceRequest) -> &[resource::DeviceSubRequest] {
+    match request.exactly().present() {
+        Some(exactly) => std::slice::from_ref(resource::DeviceSubRequest::of(exactly.json())),
+        None => request.first_available().as_slice(),
+    }
 }
 
 /// Returns `None` for an unsupported allocation mode.
-fn choice(raw: &raw::Choice<'_>) -> Option<DeviceSubRequest> {
-    let amount = match raw.allocation_mode.as_str() {
-        "" | "ExactCount" => AllocationMode::Exactly(usize::try_from(raw.count.max(1)).ok()?),
+fn choice(choice: &resource::DeviceSubRequest, admin: bool) -> Option<DeviceSubRequest> {
+    let amount = match choice.allocation_mode() {
+        "" | "ExactCount" => AllocationMode::Exactly(usize::try_from(choice.count().max(1)).ok()?),
         "All" => AllocationMode::All,
         _ => return None,
     };
+    let toleration =
+        |one: &resource::DeviceToleration| convert::toleration(one.key(), one.operator(), one.value(), one.effect());
     Some(DeviceSubRequest {
-        name: shared(&raw.name),
-        class: shared(&raw.device_class_name),
-        selectors: selectors(&raw.selectors),
+        name: choice.name().into(),
+        class: choice.device_class_name().into(),
+        selectors: selectors(choice.selectors()),
         amount,
-        admin: raw.admin_access,
-        tolerations: raw.tolerations.iter().filter_map(|one| toleration(&one.toleration)).collect(),
+        admin,
+        tolerations: choice.tolerations().iter().filter_map(toleration).collect(),
     })
 }
 
-fn request(raw: &raw::Request<'_>) -> DeviceRequest {
-    let choices: Option<Vec<DeviceSubRequest>> = match &raw.exactly {
-        Some(exactly) => choice(exactly).map(|choice| vec![choice]),
-        None => raw.first_available.iter().map(choice).collect(),
-    };
-    DeviceRequest { name: shared(&raw.name), choices: choices.unwrap_or_default() }
+fn request(request: &resource::DeviceRequest) -> DeviceRequest {
+    let admin = request.exactly().admin_access() == Some(true);
+    let choices: Option<Vec<DeviceSubRequest>> = alternatives(request).iter().map(|one| choice(one, admin)).collect();
+    DeviceRequest { name: request.name().into(), choices: choices.unwrap_or_default() }
 }
 
-fn constraint(raw: &raw::Constraint<'_>) -> DeviceConstraint {
-    let rule = match (&raw.match_attribute, &raw.distinct_attribute) {
-        (Some(name), _) => DeviceRule::Match(shared(name)),
-        (None, Some(name)) => DeviceRule::Distinct(shared(name)),
+fn constraint(constraint: &resource::DeviceConstraint) -> DeviceConstraint {
+    let rule = match (constraint.match_attribute(), constraint.distinct_attribute()) {
+        (Some(name), _) => DeviceRule::Match(name.into()),
+        (None, Some(name)) => DeviceRule::Distinct(name.into()),
         (None, None) => DeviceRule::Unknown,
     };
-    DeviceConstraint { requests: raw.requests.iter().map(shared).collect(), rule }
+    DeviceConstraint { requests: texts(constraint.requests()), rule }
 }
 
-fn allocation(raw: &raw::Allocation<'_>) -> Allocation {
-    let result = |one: &raw::AllocatedDevice<'_>| AllocatedDevice {
-        request: shared(&one.request),
-        driver: shared(&one.driver),
-        pool: shared(&one.pool),
-        device: shared(&one.device),
-        admin: one.admin_access,
-    };
-    let terms = |selector: &NodeSelector<'_>| selector.node_selector_terms.iter().map(term).collect();
-    let results = &raw.devices.results;
-    let shares = results.iter().enumerate().filter(|(_, one)| one.share_id.is_some());
-    Allocation {
-        devices: results.iter().map(result).collect(),
-        shares: shares.map(|(at, one)| (at, capacity::amounts(&one.consumed_capacity))).collect(),
-        // The conditions of an allocated claim are read as its `Readiness`.
-        binding: BTreeMap::new(),
-        nodes: raw.node_selector.as_ref().map(terms),
+fn allocation(allocation: &resource::AllocationResult) -> Allocation {
+    let mut devices = Vec::new();
+    let mut shares = BTreeMap::new();
+    for result in allocation.devices().results() {
+        if result.share_id().is_some() {
+            shares.insert(devices.len(), capacity::amounts(result.consumed_capacity()));
+        }
+        devices.push(AllocatedDevice {
+            request: result.request().into(),
+            driver: result.driver().into(),
+            pool: result.pool().into(),
+            device: result.device().into(),
+            admin: result.admin_access() == Some(true),
+        });
     }
+    // The conditions of an allocated claim are read as its `Readiness`.
+    Allocation { devices, shares, binding: BTreeMap::new(), nodes: terms(allocation.node_selector()) }
 }
 
-impl From<raw::Claim<'_>> for ResourceClaimView {
-    fn from(raw: raw::Claim<'_>) -> ResourceClaimView {
-        let meta = raw.metadata;
-        let devices = raw.spec.devices;
+impl From<resource::ResourceClaim> for ResourceClaimView {
+    fn from(object: resource::ResourceClaim) -> ResourceClaimView {
+        let metadata = object.metadata();
+        let finalizers = metadata.finalizers().iter().map(str::to_string).collect();
+        let meta = ObjectMeta { finalizers, ..convert::object_meta(metadata) };
+        let devices = object.spec().devices();
+        let status = object.status();
         let mut claim = ResourceClaim {
-            requests: devices.requests.iter().map(request).collect(),
-            constraints: devices.constraints.iter().map(constraint).collect(),
-            allocation: raw.status.allocation.as_ref().map(allocation),
+            requests: devices.requests().iter().map(request).collect(),
+            constraints: devices.constraints().iter().map(constraint).collect(),
+            allocation: status.allocation().present().map(allocation),
             terminating: meta.is_terminating(),
-            owner: meta.controller().map(|owner| owner.uid.as_str().into()),
+            owner: convert::controller_uid(metadata),
             capacities: BTreeMap::new(),
         };
+
         let mut tolerations = Vec::new();
-        for (request, raw) in claim.requests.iter().zip(&devices.requests) {
-            for (choice, raw) in request.choices.iter().zip(raw.exactly.iter().chain(&raw.first_available)) {
-                let values: Vec<Value> = raw.tolerations.iter().map(|one| one.value.clone()).collect();
-                if !values.is_empty() {
-                    tolerations.push((request.full_name(choice), values));
+        for (request, given) in claim.requests.iter().zip(devices.requests()) {
+            for (choice, given) in request.choices.iter().zip(alternatives(given)) {
+                if !given.tolerations().is_empty() {
+                    tolerations.push((request.full_name(choice), given.tolerations().clone()));
                 }
-                if !raw.capacity.requests.0.is_empty() {
-                    claim.capacities.insert(request.full_name(choice), capacity::amounts(&raw.capacity.requests));
+                let capacities = given.capacity().requests();
+                if !capacities.is_empty() {
+                    claim.capacities.insert(request.full_name(choice), capacity::amounts(capacities));
                 }
             }
         }
+
         ResourceClaimView {
             claim,
-            readiness: Readiness::of(&raw.status),
-            reserved_for: raw.status.reserved_for,
-            config: devices.config,
+            readiness: Readiness::of(status),
+            reserved_for: status.reserved_for().clone(),
+            config: devices.config().clone(),
             tolerations,
-            is_extended: meta.annotations.get(extended::ANNOTATION).is_some_and(|value| value.as_str() == "true"),
-            meta: slim(meta),
+            is_extended: metadata.annotations().get(extended::ANNOTATION) == Some("true"),
+            meta,
         }
     }
 }
 
-impl From<raw::Class<'_>> for DeviceClassView {
-    fn from(raw: raw::Class<'_>) -> DeviceClassView {
-        let class = DeviceClass { selectors: selectors(&raw.spec.selectors) };
+impl From<resource::DeviceClass> for DeviceClassView {
+    fn from(class: resource::DeviceClass) -> DeviceClassView {
+        let spec = class.spec();
         DeviceClassView {
-            class,
-            extended_resource: raw.spec.extended_resource_name.as_ref().map(shared),
-            config: raw.spec.config,
-            created: raw.metadata.creation_timestamp.as_deref().and_then(timestamp::parse),
-            meta: slim(raw.metadata),
+            class: DeviceClass { selectors: selectors(spec.selectors()) },
+            extended_resource: spec.extended_resource_name().map(Arc::from),
+            config: spec.config().clone(),
+            created: class.metadata().creation_timestamp().and_then(timestamp::parse),
+            meta: convert::object_meta(class.metadata()),
         }
     }
 }
 
-fn reach(node: &Text<'_>, all: bool, selector: Option<&NodeSelector<'_>>) -> NodeSelection {
-    match selector {
-        _ if !node.is_empty() => NodeSelection::Node(shared(node)),
-        _ if all => NodeSelection::AllNodes,
-        Some(selector) => NodeSelection::Selected(selector.node_selector_terms.iter().map(term).collect()),
-        None => NodeSelection::Nowhere,
+fn reach(node: Option<&str>, all_nodes: Option<bool>, selector: &core::NodeSelector) -> NodeSelection {
+    match node {
+        Some(node) if !node.is_empty() => NodeSelection::Node(node.into()),
+        _ if all_nodes == Some(true) => NodeSelection::AllNodes,
+        _ => terms(selector).map_or(NodeSelection::Nowhere, NodeSelection::Selected),
     }
 }
 
-fn counters(raw: &[raw::CounterSet<'_>], of: impl Fn(&raw::CounterSet<'_>) -> Arc<str>) -> Vec<Counter> {
-    let mut counters = Vec::new();
-    for set in raw {
-        let counter = |(name, value): (&String, &raw::Capacity<'_>)| Counter {
-            set: of(set),
-            name: name.as_str().into(),
-            amount: capacity::millis(&value.value),
-        };
-        counters.extend(set.counters.iter().map(counter));
-    }
-    counters
+fn counters<'a>(set: &'a str, counters: &'a Map<resource::Counter>) -> impl Iterator<Item = Counter> + 'a {
+    counters.iter().map(move |(name, counter)| Counter {
+        set: set.into(),
+        name: name.into(),
+        amount: capacity::millis(counter.value().unwrap_or_default()),
+    })
 }
 
-fn attribute(raw: &raw::DeviceAttribute<'_>) -> Option<DeviceAttribute> {
-    let text = raw.string.as_ref().map(|text| DeviceAttribute::Text(shared(text)));
-    let number = raw.int.map(DeviceAttribute::Int).or(raw.bool.map(DeviceAttribute::Bool));
-    number.or(text).or(raw.version.as_ref().map(|text| DeviceAttribute::Version(shared(text))))
+fn attribute(attribute: &resource::DeviceAttribute) -> Option<DeviceAttribute> {
+    let text = attribute.string().map(|text| DeviceAttribute::Text(text.into()));
+    let number = attribute.int().map(DeviceAttribute::Int).or(attribute.bool().map(DeviceAttribute::Bool));
+    number.or(text).or(attribute.version().map(|text| DeviceAttribute::Version(text.into())))
 }
 
-fn device(raw: &raw::Device<'_>, per_device: bool) -> Device {
-    let taint = |taint: &RawTaint<'_>| {
-        let effect = TaintEffect::parse(&taint.effect).filter(|effect| *effect != TaintEffect::PreferNoSchedule)?;
-        Some(Taint { key: taint.key.to_string(), value: taint.value.to_string(), effect })
+fn device(device: &resource::Device, per_device: bool) -> Device {
+    let taint = |taint: &resource::DeviceTaint| {
+        let effect = TaintEffect::parse(taint.effect()).filter(|effect| *effect != TaintEffect::PreferNoSchedule)?;
+        Some(Taint { key: taint.key().to_string(), value: taint.value().to_string(), effect })
     };
-    let named = |(name, value): (&String, &raw::DeviceAttribute<'_>)| Some((name.as_str().into(), attribute(value)?));
+    let attributes = device.attributes().iter();
+    let capacities = device.capacity();
+    let consumed = device.consumes_counters().iter();
     Device {
-        name: shared(&raw.name),
-        attributes: raw.attributes.iter().filter_map(named).collect(),
-        capacity: raw.capacity.iter().map(|(name, one)| (name.as_str().into(), shared(&one.value))).collect(),
-        taints: raw.taints.iter().filter_map(taint).collect(),
-        reach: per_device.then(|| reach(&raw.node_name, raw.all_nodes, raw.node_selector.as_ref())),
-        counters: counters(&raw.consumes_counters, |set| shared(&set.counter_set)),
-        unsupported: raw.node_allocatable_resource_mappings.is_some(),
-        is_shared: raw.allow_multiple_allocations,
-        consumable: raw.capacity.iter().map(|(name, one)| capacity::of_device(name, one)).collect(),
-        binds_to_node: raw.binds_to_node,
+        name: device.name().into(),
+        attributes: attributes.filter_map(|(name, value)| Some((name.into(), attribute(value)?))).collect(),
+        capacity: capacities.iter().map(|(name, one)| (name.into(), one.value().unwrap_or_default().into())).collect(),
+        taints: device.taints().iter().filter_map(taint).collect(),
+        reach: per_device.then(|| reach(device.node_name(), device.all_nodes(), device.node_selector())),
+        counters: consumed.flat_map(|set| counters(set.counter_set(), set.counters())).collect(),
+        unsupported: device.node_allocatable_resource_mappings().is_present(),
+        is_shared: device.allow_multiple_allocations() == Some(true),
+        consumable: capacities.iter().map(|(name, one)| capacity::of_device(name, one)).collect(),
+        binds_to_node: device.binds_to_node() == Some(true),
         binding: BindingConditions {
-            required: raw.binding_conditions.iter().map(shared).collect(),
-            failures: raw.binding_failure_conditions.iter().map(shared).collect(),
+            required: texts(device.binding_conditions()),
+            failures: texts(device.binding_failure_conditions()),
         },
     }
 }
 
-impl From<raw::Slice<'_>> for ResourceSliceView {
-    fn from(raw: raw::Slice<'_>) -> ResourceSliceView {
-        let spec = raw.spec;
-        let per_device = spec.per_device_node_selection;
+impl From<resource::ResourceSlice> for ResourceSliceView {
+    fn from(object: resource::ResourceSlice) -> ResourceSliceView {
+        let spec = object.spec();
+        let per_device = spec.per_device_node_selection() == Some(true);
         let slice = ResourceSlice {
-            driver: shared(&spec.driver),
-            pool: shared(&spec.pool.name),
-            generation: spec.pool.generation,
-            slices: spec.pool.resource_slice_count,
+            driver: spec.driver().into(),
+            pool: spec.pool().name().into(),
+            generation: spec.pool().generation(),
+            slices: spec.pool().resource_slice_count(),
             reach: if per_device {
                 NodeSelection::PerDevice
             } else {
-                reach(&spec.node_name, spec.all_nodes, spec.node_selector.as_ref())
+                reach(spec.node_name(), spec.all_nodes(), spec.node_selector())
             },
-            devices: spec.devices.iter().map(|one| device(one, per_device)).collect(),
-            counters: counters(&spec.shared_counters, |set| shared(&set.name)),
+            devices: spec.devices().iter().map(|one| device(one, per_device)).collect(),
+            counters: spec.shared_counters().iter().flat_map(|set| counters(set.name(), set.counters())).collect(),
         };
-        ResourceSliceView { slice, meta: slim(raw.metadata) }
+        ResourceSliceView { slice, meta: convert::object_meta(object.metadata()) }
     }
 }
 
@@ -304,6 +282,8 @@ pub fn complete(template: &mut PodTemplate, meta: &Meta<'_>, spec: &PodSpec<'_>,
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
+
     use super::*;
 
     fn read<T: for<'de> Deserialize<'de>>(json: &str) -> T {

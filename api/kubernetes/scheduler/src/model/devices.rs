@@ -261,7 +261,7 @@ impl Model {
         let unused = |view: &&Arc<ResourceClaimView>| {
             let bound = view.claim.allocation.as_ref().is_some_and(|allocation| allocation.nodes.is_some());
             let has_failed = view.readiness.remaining("", timeout).is_err();
-            (bound || has_failed) && view.reserved_for.iter().all(|one| one["uid"] == **uid)
+            (bound || has_failed) && view.reserved_for.iter().all(|one| *one.uid() == **uid)
         };
         let names = template.claims.iter().filter_map(name_of);
         let found = names

@@ -6,5 +6,4 @@
 
 pub mod binder;
 pub mod prebind;
-mod raw;
 pub mod view;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kelson_objects::Object;
+use kelson_objects::core::PersistentVolume;
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -83,7 +85,7 @@ async fn bind(client: &Client, volume: &VolumeView, claim: &ClaimView) -> Result
     // The annotation marks references that the scheduler created. They are removed with the claim, unlike those of
     // users.
     if volume.volume.claim.is_none() && !volume.by_controller {
-        patch["metadata"]["annotations"] = json!({ BOUND_BY_CONTROLLER: "yes" });
+        PersistentVolume::of_mut(&mut patch).metadata_mut().annotations_mut().insert(BOUND_BY_CONTROLLER, "yes");
     }
     guarded(client, &VOLUMES, meta, &patch, is_for).await
 }
@@ -95,13 +97,14 @@ async fn select(client: &Client, claim: &ClaimView, node: &str) -> Result<i64, A
     if is_there(claim) {
         return Ok(meta.revision());
     }
-    let mut patch = json!({ "metadata": guard(meta) });
-    patch["metadata"]["annotations"] = json!({ SELECTED_NODE: node });
+    let mut metadata = guard(meta);
+    metadata.annotations_mut().insert(SELECTED_NODE, node);
+    let patch = json!({ "metadata": metadata });
     guarded(client, &CLAIMS, meta, &patch, is_there).await
 }
 
-fn guard(meta: &ObjectMeta) -> Value {
-    json!({ "uid": &*meta.uid, "resourceVersion": &*meta.resource_version })
+fn guard(meta: &ObjectMeta) -> kelson_objects::meta::ObjectMeta {
+    json!({ "uid": &*meta.uid, "resourceVersion": &*meta.resource_version }).into()
 }
 
 /// Patches an object if it has not changed. Returns its new version. An object that already has the result needs no

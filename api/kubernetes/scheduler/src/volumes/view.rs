@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
+use kelson_objects::{List, Map, Object, core, meta, storage};
 use kelson_sched::{
     AccessModes, ClaimReference, Disk, InTreePlugin, NodeSelectorTerm, Operator, PodTemplate, PodVolume, Requirement,
     StorageCapacity, StorageClass, Volume, VolumeAttachment, VolumeClaim,
 };
-use kelson_wire::kube::{Keyed, ObjectMeta, quantity};
-use serde::{Deserialize, Deserializer};
+use kelson_wire::kube::{ObjectMeta, quantity};
 
-use crate::convert;
-use crate::raw::{Meta, PodSpec, StringMap, Text, shared};
-use crate::volumes::raw;
+use crate::convert::{self, object_meta, texts};
+use crate::raw::{Meta, PodSpec, shared};
 
 /// Annotation of claims and volumes that takes precedence over `spec.storageClassName`.
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
@@ -23,7 +22,7 @@ pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 macro_rules! views {
-    ($($(#[$about:meta])* $name:ident($($field:ident: $type:ty),*) from $raw:ident;)*) => {
+    ($($(#[$about:meta])* $name:ident($($field:ident: $type:ty),*) from $source:ty;)*) => {
         $(
             $(#[$about])*
             #[derive(Debug)]
@@ -32,61 +31,39 @@ macro_rules! views {
                 $(pub $field: $type,)*
             }
 
-            impl Keyed for $name {
-                fn meta(&self) -> &ObjectMeta {
-                    &self.meta
-                }
-            }
-
-            impl<'de> Deserialize<'de> for $name {
-                fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
-                    Ok(raw::$raw::deserialize(deserializer)?.into())
-                }
-            }
+            convert::keyed!($name from $source);
         )*
     };
 }
 
 views! {
     /// A PersistentVolumeClaim.
-    ClaimView(claim: VolumeClaim) from Claim;
+    ClaimView(claim: VolumeClaim) from core::PersistentVolumeClaim;
     /// A PersistentVolume.
-    VolumeView(volume: Volume, by_controller: bool) from Volume;
+    VolumeView(volume: Volume, by_controller: bool) from core::PersistentVolume;
     /// A StorageClass.
-    ClassView(class: StorageClass) from Class;
+    ClassView(class: StorageClass) from storage::StorageClass;
     /// A CSIDriver, with whether it reports its storage capacity.
-    DriverView(tracks_capacity: bool) from Driver;
+    DriverView(tracks_capacity: bool) from storage::CSIDriver;
     /// A CSINode, with the maximum number of volumes by driver.
-    LimitsView(limits: Vec<(Arc<str>, i64)>) from CsiNode;
+    LimitsView(limits: Vec<(Arc<str>, i64)>) from storage::CSINode;
     /// A CSIStorageCapacity.
-    CapacityView(capacity: StorageCapacity) from Capacity;
+    CapacityView(capacity: StorageCapacity) from storage::CSIStorageCapacity;
     /// A VolumeAttachment. `None` if it does not refer to a PersistentVolume.
-    AttachmentView(attachment: Option<VolumeAttachment>) from Attachment;
+    AttachmentView(attachment: Option<VolumeAttachment>) from storage::VolumeAttachment;
 }
 
-/// Keeps only the metadata that the scheduler uses.
-fn slim(meta: ObjectMeta) -> ObjectMeta {
-    ObjectMeta {
-        name: meta.name,
-        namespace: meta.namespace,
-        uid: meta.uid,
-        resource_version: meta.resource_version,
-        deletion_timestamp: meta.deletion_timestamp,
-        ..ObjectMeta::default()
-    }
+fn some(text: &str) -> Option<Arc<str>> {
+    (!text.is_empty()).then(|| text.into())
 }
 
-fn some(text: &Text<'_>) -> Option<Arc<str>> {
-    (!text.is_empty()).then(|| shared(text))
+fn class(metadata: &meta::ObjectMeta, field: &str) -> Arc<str> {
+    metadata.annotations().get(CLASS_ANNOTATION).unwrap_or(field).into()
 }
 
-fn class(meta: &ObjectMeta, field: &Text<'_>) -> Arc<str> {
-    meta.annotations.get(CLASS_ANNOTATION).map_or_else(|| shared(field), |class| class.as_str().into())
-}
-
-fn modes(modes: &[Text<'_>]) -> AccessModes {
+fn modes(modes: &List<String>) -> AccessModes {
     modes.iter().fold(AccessModes::default(), |all, mode| {
-        all.and(match mode.as_str() {
+        all.and(match mode {
             "ReadWriteOnce" => AccessModes::READ_WRITE_ONCE,
             "ReadOnlyMany" => AccessModes::READ_ONLY_MANY,
             "ReadWriteMany" => AccessModes::READ_WRITE_MANY,
@@ -96,132 +73,135 @@ fn modes(modes: &[Text<'_>]) -> AccessModes {
     })
 }
 
-fn bytes(list: &StringMap<'_>) -> Option<i64> {
-    let amount = list.0.iter().find(|(name, _)| *name == "storage").map(|(_, amount)| amount)?;
-    quantity::units(amount)
+fn bytes(amounts: &Map<String>) -> Option<i64> {
+    quantity::units(amounts.get("storage")?)
 }
 
-impl From<raw::Claim<'_>> for ClaimView {
-    fn from(raw: raw::Claim<'_>) -> ClaimView {
-        let meta = raw.metadata;
-        let annotation = |name: &str| meta.annotations.get(name);
+impl From<core::PersistentVolumeClaim> for ClaimView {
+    fn from(object: core::PersistentVolumeClaim) -> ClaimView {
+        let metadata = object.metadata();
+        let meta = object_meta(metadata);
+        let spec = object.spec();
         let claim = VolumeClaim {
             uid: meta.uid.clone(),
-            class: class(&meta, &raw.spec.storage_class_name),
-            volume: some(&raw.spec.volume_name),
-            bind_completed: annotation(BIND_COMPLETED).is_some(),
-            lost: raw.status.phase == "Lost",
+            class: class(metadata, spec.storage_class_name().unwrap_or_default()),
+            volume: some(spec.volume_name()),
+            bind_completed: metadata.annotations().contains_key(BIND_COMPLETED),
+            lost: object.status().phase() == "Lost",
             terminating: meta.is_terminating(),
-            access_modes: modes(&raw.spec.access_modes),
-            size: bytes(&raw.spec.resources.requests),
-            block: raw.spec.volume_mode == "Block",
-            selector: raw.spec.selector.as_ref().map(convert::selector),
-            attributes_class: shared(&raw.spec.volume_attributes_class_name),
-            selected_node: annotation(SELECTED_NODE).map(|node| node.as_str().into()),
-            owner: meta.controller().map(|owner| owner.uid.as_str().into()),
+            access_modes: modes(spec.access_modes()),
+            size: bytes(spec.resources().requests()),
+            block: spec.volume_mode() == Some("Block"),
+            selector: convert::selector(spec.selector()),
+            attributes_class: spec.volume_attributes_class_name().unwrap_or_default().into(),
+            selected_node: metadata.annotations().get(SELECTED_NODE).map(Arc::from),
+            owner: convert::controller_uid(metadata),
         };
-        ClaimView { claim, meta: slim(meta) }
+        ClaimView { claim, meta }
     }
 }
 
-impl From<raw::Volume<'_>> for VolumeView {
-    fn from(raw: raw::Volume<'_>) -> VolumeView {
-        let meta = raw.metadata;
-        let spec = raw.spec;
-        let affinity = spec.node_affinity.and_then(|affinity| affinity.required);
+impl From<core::PersistentVolume> for VolumeView {
+    fn from(object: core::PersistentVolume) -> VolumeView {
+        let metadata = object.metadata();
+        let meta = object_meta(metadata);
+        let spec = object.spec();
         let volume = Volume {
-            capacity: bytes(&spec.capacity).unwrap_or(0),
-            class: class(&meta, &spec.storage_class_name),
-            access_modes: modes(&spec.access_modes),
-            block: spec.volume_mode == "Block",
-            attributes_class: shared(&spec.volume_attributes_class_name),
-            labels: meta.labels.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect(),
-            affinity: affinity.map(|required| required.node_selector_terms.iter().map(convert::term).collect()),
-            claim: spec.claim_ref.map(|claim| ClaimReference {
-                namespace: shared(&claim.namespace),
-                name: shared(&claim.name),
-                uid: shared(&claim.uid),
+            capacity: bytes(spec.capacity()).unwrap_or(0),
+            class: class(metadata, spec.storage_class_name()),
+            access_modes: modes(spec.access_modes()),
+            block: spec.volume_mode() == Some("Block"),
+            attributes_class: spec.volume_attributes_class_name().unwrap_or_default().into(),
+            labels: metadata.labels().iter().map(|(key, value)| (key.into(), value.into())).collect(),
+            affinity: convert::terms(spec.node_affinity().required()),
+            claim: spec.claim_ref().present().map(|claim| ClaimReference {
+                namespace: claim.namespace().into(),
+                name: claim.name().into(),
+                uid: claim.uid().into(),
             }),
-            available: raw.status.phase == "Available",
+            available: object.status().phase() == "Available",
             terminating: meta.is_terminating(),
-            csi: spec.csi.map(|csi| (shared(&csi.driver), shared(&csi.volume_handle))),
-            migrated: migrated(&spec.source),
+            csi: spec.csi().present().map(|csi| (csi.driver().into(), csi.volume_handle().into())),
+            // The in-tree sources have the fields of a pod's volume.
+            migrated: migrated(core::Volume::of(spec.json())),
         };
-        let by_controller = meta.annotations.contains_key(BOUND_BY_CONTROLLER);
-        VolumeView { volume, by_controller, meta: slim(meta) }
+        VolumeView { volume, by_controller: metadata.annotations().contains_key(BOUND_BY_CONTROLLER), meta }
     }
 }
 
-impl From<raw::Class<'_>> for ClassView {
-    fn from(raw: raw::Class<'_>) -> ClassView {
-        let expression = |one: &raw::TopologyExpression<'_>| Requirement {
-            key: shared(&one.key),
+impl From<storage::StorageClass> for ClassView {
+    fn from(object: storage::StorageClass) -> ClassView {
+        let expression = |one: &core::TopologySelectorLabelRequirement| Requirement {
+            key: one.key().into(),
             operator: Operator::In,
-            values: one.values.iter().map(shared).collect(),
+            values: texts(one.values()),
         };
-        let term = |term: &raw::TopologyTerm<'_>| NodeSelectorTerm {
-            expressions: term.match_label_expressions.iter().map(expression).collect(),
+        let term = |term: &core::TopologySelectorTerm| NodeSelectorTerm {
+            expressions: term.match_label_expressions().iter().map(expression).collect(),
             fields: Vec::new(),
         };
         let class = StorageClass {
-            provisioner: shared(&raw.provisioner),
-            wait_for_consumer: raw.volume_binding_mode == "WaitForFirstConsumer",
-            allowed_topologies: raw.allowed_topologies.iter().map(term).collect(),
+            provisioner: object.provisioner().into(),
+            wait_for_consumer: object.volume_binding_mode() == Some("WaitForFirstConsumer"),
+            allowed_topologies: object.allowed_topologies().iter().map(term).collect(),
         };
-        ClassView { class, meta: slim(raw.metadata) }
+        ClassView { class, meta: object_meta(object.metadata()) }
     }
 }
 
-impl From<raw::Driver> for DriverView {
-    fn from(raw: raw::Driver) -> DriverView {
-        DriverView { tracks_capacity: raw.spec.storage_capacity, meta: slim(raw.metadata) }
+impl From<storage::CSIDriver> for DriverView {
+    fn from(driver: storage::CSIDriver) -> DriverView {
+        let tracks_capacity = driver.spec().storage_capacity() == Some(true);
+        DriverView { tracks_capacity, meta: object_meta(driver.metadata()) }
     }
 }
 
-impl From<raw::CsiNode<'_>> for LimitsView {
-    fn from(raw: raw::CsiNode<'_>) -> LimitsView {
-        let limit = |driver: &raw::NodeDriver<'_>| Some((shared(&driver.name), driver.allocatable.as_ref()?.count?));
-        LimitsView { limits: raw.spec.drivers.iter().filter_map(limit).collect(), meta: slim(raw.metadata) }
+impl From<storage::CSINode> for LimitsView {
+    fn from(node: storage::CSINode) -> LimitsView {
+        let limit = |driver: &storage::CSINodeDriver| Some((Arc::from(driver.name()), driver.allocatable().count()?));
+        let limits = node.spec().drivers().iter().filter_map(limit).collect();
+        LimitsView { limits, meta: object_meta(node.metadata()) }
     }
 }
 
-impl From<raw::Capacity<'_>> for CapacityView {
-    fn from(raw: raw::Capacity<'_>) -> CapacityView {
+impl From<storage::CSIStorageCapacity> for CapacityView {
+    fn from(object: storage::CSIStorageCapacity) -> CapacityView {
         // The largest possible volume, or else the remaining capacity.
-        let limit = raw.maximum_volume_size.as_ref().or(raw.capacity.as_ref());
+        let limit = object.maximum_volume_size().or(object.capacity());
         let capacity = StorageCapacity {
-            class: shared(&raw.storage_class_name),
-            topology: raw.node_topology.as_ref().map(convert::selector),
-            limit: limit.and_then(|amount| quantity::units(amount)),
+            class: object.storage_class_name().into(),
+            topology: convert::selector(object.node_topology()),
+            limit: limit.and_then(quantity::units),
         };
-        CapacityView { capacity, meta: slim(raw.metadata) }
+        CapacityView { capacity, meta: object_meta(object.metadata()) }
     }
 }
 
-impl From<raw::Attachment<'_>> for AttachmentView {
-    fn from(raw: raw::Attachment<'_>) -> AttachmentView {
-        let attachment = some(&raw.spec.source.persistent_volume_name).map(|volume| VolumeAttachment {
-            node: shared(&raw.spec.node_name),
-            driver: shared(&raw.spec.attacher),
+impl From<storage::VolumeAttachment> for AttachmentView {
+    fn from(object: storage::VolumeAttachment) -> AttachmentView {
+        let spec = object.spec();
+        let attachment = spec.source().persistent_volume_name().and_then(some).map(|volume| VolumeAttachment {
+            node: spec.node_name().into(),
+            driver: spec.attacher().into(),
             volume,
         });
-        AttachmentView { attachment, meta: slim(raw.metadata) }
+        AttachmentView { attachment, meta: object_meta(object.metadata()) }
     }
 }
 
 /// Returns the CSI driver and the volume handle of a volume of a migrated in-tree plugin.
-fn migrated(source: &crate::raw::Volume<'_>) -> Option<(Arc<str>, Arc<str>)> {
-    let (plugin, handle) = if let Some(disk) = &source.aws_elastic_block_store {
+fn migrated(source: &core::Volume) -> Option<(Arc<str>, Arc<str>)> {
+    let (plugin, handle) = if let Some(disk) = source.aws_elastic_block_store().present() {
         // The ID can be written as `aws://ZONE/ID`.
-        (InTreePlugin::AwsEbs, disk.volume_id.as_str().rsplit('/').next()?)
-    } else if let Some(disk) = &source.gce_persistent_disk {
-        (InTreePlugin::GcePd, disk.pd_name.as_str())
-    } else if let Some(disk) = &source.azure_disk {
-        (InTreePlugin::AzureDisk, disk.disk_uri.as_str())
-    } else if let Some(disk) = &source.cinder {
-        (InTreePlugin::Cinder, disk.volume_id.as_str())
+        (InTreePlugin::AwsEbs, disk.volume_id().rsplit('/').next()?)
+    } else if let Some(disk) = source.gce_persistent_disk().present() {
+        (InTreePlugin::GcePd, disk.pd_name())
+    } else if let Some(disk) = source.azure_disk().present() {
+        (InTreePlugin::AzureDisk, disk.disk_uri())
+    } else if let Some(disk) = source.cinder().present() {
+        (InTreePlugin::Cinder, disk.volume_id())
     } else {
-        (InTreePlugin::Portworx, source.portworx_volume.as_ref()?.volume_id.as_str())
+        (InTreePlugin::Portworx, source.portworx_volume().present()?.volume_id())
     };
     Some((plugin.driver().into(), handle.into()))
 }
@@ -230,23 +210,23 @@ fn migrated(source: &crate::raw::Volume<'_>) -> Option<(Arc<str>, Arc<str>)> {
 pub fn uses(meta: &Meta<'_>, spec: &PodSpec<'_>) -> Vec<PodVolume> {
     let mut uses = Vec::new();
     for volume in &spec.volumes {
-        if let Some(claim) = &volume.persistent_volume_claim {
-            uses.push(PodVolume::Claim(shared(&claim.claim_name)));
-        } else if volume.ephemeral.is_some() {
-            uses.push(PodVolume::Ephemeral(format!("{}-{}", &*meta.name, &*volume.name).into()));
-        } else if let Some(disk) = &volume.gce_persistent_disk {
-            uses.push(PodVolume::Disk(Disk::Gce { name: shared(&disk.pd_name), read_only: disk.read_only }));
-        } else if let Some(disk) = &volume.aws_elastic_block_store {
-            uses.push(PodVolume::Disk(Disk::Ebs { id: shared(&disk.volume_id) }));
-        } else if let Some(disk) = &volume.iscsi {
-            uses.push(PodVolume::Disk(Disk::Iscsi { iqn: shared(&disk.iqn), read_only: disk.read_only }));
-        } else if let Some(disk) = &volume.rbd {
+        if let Some(claim) = volume.persistent_volume_claim().present() {
+            uses.push(PodVolume::Claim(claim.claim_name().into()));
+        } else if volume.ephemeral().is_present() {
+            uses.push(PodVolume::Ephemeral(format!("{}-{}", &*meta.name, volume.name()).into()));
+        } else if let Some(disk) = volume.gce_persistent_disk().present() {
+            uses.push(PodVolume::Disk(Disk::Gce { name: disk.pd_name().into(), read_only: disk.read_only() }));
+        } else if let Some(disk) = volume.aws_elastic_block_store().present() {
+            uses.push(PodVolume::Disk(Disk::Ebs { id: disk.volume_id().into() }));
+        } else if let Some(disk) = volume.iscsi().present() {
+            uses.push(PodVolume::Disk(Disk::Iscsi { iqn: disk.iqn().into(), read_only: disk.read_only() }));
+        } else if let Some(disk) = volume.rbd().present() {
             uses.push(PodVolume::Disk(Disk::Rbd {
-                monitors: disk.monitors.iter().map(shared).collect(),
+                monitors: texts(disk.monitors()),
                 // Default of the API server.
-                pool: some(&disk.pool).unwrap_or_else(|| "rbd".into()),
-                image: shared(&disk.image),
-                read_only: disk.read_only,
+                pool: some(disk.pool()).unwrap_or_else(|| "rbd".into()),
+                image: disk.image().into(),
+                read_only: disk.read_only(),
             }));
         }
     }
@@ -264,6 +244,7 @@ pub fn complete(template: &mut PodTemplate, meta: &Meta<'_>, spec: &PodSpec<'_>)
 #[cfg(test)]
 mod tests {
     use kelson_sched::LabelSelector;
+    use serde::Deserialize;
 
     use super::*;
 

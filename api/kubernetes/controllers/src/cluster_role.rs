@@ -46,8 +46,7 @@ impl Controller for RoleAggregation {
         let Some(role) = self.context.cluster_roles.get(key) else { return Ok(None) };
         if let Some(rules) = aggregated(&role, self.context.cluster_roles.all()).filter(|rules| *rules != role.rules) {
             let meta = &role.metadata;
-            let patch =
-                json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "rules": rules});
+            let patch = json!({"metadata": control::guard(meta), "rules": rules});
             control::patch(&self.context.client, &CLUSTER_ROLES, meta, &patch).await?;
         }
         Ok(None)

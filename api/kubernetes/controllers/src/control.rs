@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use kelson_objects::{Object, core, meta};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -27,25 +28,29 @@ pub(crate) fn controller_ref(gvr: &Gvr, owner: &ObjectMeta) -> Value {
     })
 }
 
+/// Returns the metadata of a write that fails with a conflict if the object has changed.
+pub(crate) fn guard(object: &ObjectMeta) -> meta::ObjectMeta {
+    json!({"uid": object.uid, "resourceVersion": object.resource_version}).into()
+}
+
 /// Returns the pod for a template, owned by `owner`. Labels, annotations and finalizers of the template are kept.
 pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta, generate_name: &str) -> Value {
-    let from = |field: &str| template.get("metadata").and_then(|metadata| metadata.get(field)).cloned();
-    let mut metadata = json!({
+    let template = core::PodTemplateSpec::of(template);
+    let mut metadata = meta::ObjectMeta::from(json!({
         "generateName": generate_name,
         "namespace": owner.namespace,
         "ownerReferences": [controller_ref(gvr, owner)],
-    });
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = from(field).filter(|value| !value.is_null()) {
-            metadata[field] = value;
-        }
+    }));
+    if let Some(labels) = template.metadata().labels().present() {
+        *metadata.labels_mut() = labels.clone();
     }
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": metadata,
-        "spec": template.get("spec").cloned().unwrap_or_default(),
-    })
+    if let Some(annotations) = template.metadata().annotations().present() {
+        *metadata.annotations_mut() = annotations.clone();
+    }
+    if let Some(finalizers) = template.metadata().finalizers().present() {
+        *metadata.finalizers_mut() = finalizers.clone();
+    }
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template.spec()})
 }
 
 /// Returns the prefix for generated pod names: the owner's name and a dash.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta, Toleration};
+use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta};
 use serde::Deserialize;
 
 use crate::context::{ControllerContext, join};
@@ -15,7 +15,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::{RESOURCE_CLAIMS, RESOURCE_SLICES};
-use crate::view::{Seconds, Taint, seconds, since_epoch};
+use crate::view::{AllocatedDevice, ResourceClaim, Seconds, Taint, seconds, since_epoch};
 
 /// A ResourceSlice with its tainted devices.
 #[derive(Debug, Default, Deserialize)]
@@ -54,61 +54,7 @@ fn tainted<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Devi
     Ok(devices.into_iter().filter(|device| !device.taints.is_empty()).collect())
 }
 
-/// A ResourceClaim with its devices and consumers.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct AllocatedClaim {
-    metadata: ObjectMeta,
-    #[serde(deserialize_with = "null_default")]
-    status: ClaimStatus,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct ClaimStatus {
-    #[serde(deserialize_with = "null_default")]
-    allocation: Allocation,
-    #[serde(deserialize_with = "null_default")]
-    reserved_for: Vec<Consumer>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Allocation {
-    devices: AllocatedDevices,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct AllocatedDevices {
-    #[serde(deserialize_with = "null_default")]
-    results: Vec<AllocatedDevice>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct AllocatedDevice {
-    driver: String,
-    pool: String,
-    device: String,
-    #[serde(deserialize_with = "null_default")]
-    tolerations: Vec<Toleration>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Consumer {
-    name: String,
-    uid: String,
-}
-
 impl Keyed for TaintedSlice {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
-
-impl Keyed for AllocatedClaim {
     fn meta(&self) -> &ObjectMeta {
         &self.metadata
     }
@@ -136,7 +82,7 @@ fn eviction_time(device: &AllocatedDevice, slices: &[Arc<TaintedSlice>]) -> Opti
 /// The controller. Its keys are those of claims.
 pub(crate) struct DeviceTaintEviction {
     context: Arc<ControllerContext>,
-    claims: Arc<Informer<AllocatedClaim>>,
+    claims: Arc<Informer<ResourceClaim>>,
     /// Slices by `driver/pool`.
     slices_by_pool: Arc<Index<Key, TaintedSlice>>,
     queue: WorkQueue,
@@ -154,9 +100,9 @@ impl DeviceTaintEviction {
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "device-taint-eviction-controller"),
         });
-        let claims_by_pool = this.claims.index_many(|claim| {
-            claim.status.allocation.devices.results.iter().map(|device| join(&device.driver, &device.pool)).collect()
-        });
+        let claims_by_pool = this
+            .claims
+            .index_many(|claim| claim.devices().iter().map(|device| join(&device.driver, &device.pool)).collect());
         let that = this.clone();
         this.claims.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
         let that = this.clone();
@@ -187,7 +133,7 @@ impl Controller for DeviceTaintEviction {
         let time = |device: &AllocatedDevice| {
             eviction_time(device, &self.slices_by_pool.get(&join(&device.driver, &device.pool)))
         };
-        let Some(at) = claim.status.allocation.devices.results.iter().filter_map(time).min() else { return Ok(None) };
+        let Some(at) = claim.devices().iter().filter_map(time).min() else { return Ok(None) };
         let left = at - since_epoch(SystemTime::now());
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta, timestamp};
 use serde::Deserialize;
@@ -96,14 +97,15 @@ impl LegacyTokenCleaner {
         let client = &self.context.client;
         let annotation = |part: &str| secret.annotations.get(&format!("kubernetes.io/service-account.{part}"));
         let Some(name) = annotation("name").filter(|name| !name.is_empty()) else { return Ok(false) };
-        let account = control::get_live::<Value>(client, &Gvr::SERVICE_ACCOUNTS, &secret.namespace, name).await?;
+        let account =
+            control::get_live::<core::ServiceAccount>(client, &Gvr::SERVICE_ACCOUNTS, &secret.namespace, name).await?;
         let account = account.unwrap_or_default();
-        let is_same = annotation("uid").is_none_or(|uid| uid.is_empty() || account["metadata"]["uid"] == **uid);
-        if !is_same || !mentions(&account["secrets"], &secret.name) {
+        let is_same = annotation("uid").is_none_or(|uid| uid.is_empty() || account.metadata().uid() == uid);
+        if !is_same || !mentions(account.secrets().json(), &secret.name) {
             return Ok(false);
         }
-        let pods = client.list::<Value>(&Gvr::PODS, &secret.namespace, &ListParams::default()).await?;
-        Ok(!pods.items.iter().any(|pod| mentions(&pod["spec"], &secret.name)))
+        let pods = client.list::<core::Pod>(&Gvr::PODS, &secret.namespace, &ListParams::default()).await?;
+        Ok(!pods.items.iter().any(|pod| mentions(pod.spec().json(), &secret.name)))
     }
 
     async fn clean(&self, secret: &ObjectMeta, now: Seconds, cutoff: Seconds) -> Result<(), Error> {
@@ -113,12 +115,12 @@ impl LegacyTokenCleaner {
             return Ok(());
         }
         // The resource version protects a token that was just used.
-        let mut metadata = json!({"uid": secret.uid, "resourceVersion": secret.resource_version});
+        let mut metadata = control::guard(secret);
         if step == Step::Delete {
             let options = json!({"preconditions": metadata});
             return control::ignore_gone(client.delete(&Gvr::SECRETS, &secret.namespace, &secret.name, &options).await);
         }
-        metadata["labels"][INVALID_SINCE] = json!(rfc3339(now).split('T').next());
+        metadata.labels_mut().insert(INVALID_SINCE, rfc3339(now).split('T').next());
         control::patch(client, &Gvr::SECRETS, secret, &json!({"metadata": metadata})).await
     }
 }
@@ -133,13 +135,14 @@ impl Controller for LegacyTokenCleaner {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        let Some(tracking) = control::get_live::<Value>(client, &Gvr::CONFIG_MAPS, namespace, name).await? else {
+        let Some(tracking) = control::get_live::<core::ConfigMap>(client, &Gvr::CONFIG_MAPS, namespace, name).await?
+        else {
             return Ok(None);
         };
         let now = since_epoch(SystemTime::now());
         let cutoff = now.saturating_sub(i64::try_from(self.period.as_secs()).unwrap_or(i64::MAX));
         let next = Some(Duration::from_secs(DAY.unsigned_abs()));
-        if tracking["data"]["since"].as_str().and_then(end_of_day).is_none_or(|since| since > cutoff) {
+        if tracking.data().get("since").and_then(end_of_day).is_none_or(|since| since > cutoff) {
             return Ok(next);
         }
         let field_selector = "type=kubernetes.io/service-account-token".to_string();

@@ -40,6 +40,7 @@ mod queue_metrics;
 mod replicaset;
 mod resource_claim;
 mod resource_quota;
+mod revision;
 mod selector_text;
 mod service_account_token;
 mod service_cidr;

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::core;
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::context::{ControllerContext, join};
 use crate::control;
@@ -108,12 +109,12 @@ impl Controller for RootCaPublisher {
             return Ok(None);
         }
         let client = &self.context.client;
-        let mut map: Value = match &found {
+        let mut map: core::ConfigMap = match &found {
             Some(_) => client.get(&Gvr::CONFIG_MAPS, key, ROOT_CA).await?,
-            None => json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ROOT_CA}}),
+            None => json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ROOT_CA}}).into(),
         };
-        map["data"] = json!(self.data);
-        map["metadata"]["annotations"][DESCRIPTION.0] = json!(DESCRIPTION.1);
+        *map.data_mut() = json!(self.data).into();
+        map.metadata_mut().annotations_mut().insert(DESCRIPTION.0, DESCRIPTION.1);
         settled(match found {
             Some(_) => client.update(&Gvr::CONFIG_MAPS, key, ROOT_CA, "", &map).await,
             None => client.create(&Gvr::CONFIG_MAPS, key, &map).await,

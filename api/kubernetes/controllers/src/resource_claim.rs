@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::resource::ResourceClaimTemplate;
+use kelson_objects::{Object, core};
 use kelson_wire::kube::informer::{Index, Informer};
-use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta, PatchKind};
+use kelson_wire::kube::{Gvr, ListParams, ObjectMeta, PatchKind};
 use rustc_hash::FxHashSet;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::context::{ControllerContext, join};
@@ -19,7 +19,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::{RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS};
-use crate::view::Pod;
+use crate::view::{Consumer, Pod, ResourceClaim};
 
 /// Annotation of a claim with its name in the pod.
 const POD_CLAIM: &str = "resource.kubernetes.io/pod-claim-name";
@@ -32,40 +32,6 @@ const MAX_PREFIX: usize = 57;
 
 /// Maximum number of consumers of a claim.
 const MAX_CONSUMERS: usize = 256;
-
-/// A ResourceClaim.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ResourceClaim {
-    metadata: ObjectMeta,
-    #[serde(deserialize_with = "null_default")]
-    status: ClaimStatus,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct ClaimStatus {
-    allocation: Option<IgnoredAny>,
-    #[serde(deserialize_with = "null_default")]
-    reserved_for: Vec<Consumer>,
-}
-
-/// Object that uses a claim.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Consumer {
-    #[serde(skip_serializing_if = "String::is_empty")]
-    api_group: String,
-    resource: String,
-    name: String,
-    uid: String,
-}
-
-impl Keyed for ResourceClaim {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
 
 /// Step for a claim.
 #[derive(Debug, PartialEq)]
@@ -135,21 +101,18 @@ fn claim_body(pod: &ObjectMeta, name: &str, template: &Value) -> Value {
         let share = |text: &str| text[..text.len() * MAX_PREFIX / prefix.len()].to_string();
         prefix = format!("{}-{}", share(&pod.name), share(name));
     }
-    let metadata = &template["spec"]["metadata"];
-    let mut annotations = metadata["annotations"].clone();
-    if !annotations.is_object() {
-        annotations = json!({});
-    }
-    annotations[POD_CLAIM] = json!(name);
-    let mut owner = control::controller_ref(&Gvr::PODS, pod);
-    owner["blockOwnerDeletion"] = Value::Null;
+    let template = ResourceClaimTemplate::of(template).spec();
+    let mut annotations = template.metadata().annotations().clone();
+    annotations.insert(POD_CLAIM, name);
+    let mut owner = kelson_objects::meta::OwnerReference::from(control::controller_ref(&Gvr::PODS, pod));
+    owner.set_block_owner_deletion(None::<bool>);
     json!({
         "apiVersion": RESOURCE_CLAIMS.api_version(), "kind": RESOURCE_CLAIMS.kind,
         "metadata": {
-            "generateName": prefix, "namespace": pod.namespace, "labels": metadata["labels"],
+            "generateName": prefix, "namespace": pod.namespace, "labels": template.metadata().labels(),
             "annotations": annotations, "ownerReferences": [owner],
         },
-        "spec": template["spec"]["spec"],
+        "spec": template.spec(),
     })
 }
 
@@ -244,22 +207,16 @@ impl ResourceClaims {
     async fn sync_pod(&self, pod: &Pod) -> Result<(), Error> {
         let client = &self.context.client;
         let meta = &pod.metadata;
-        let full: Value = match client.get(&Gvr::PODS, &meta.namespace, &meta.name).await {
-            Ok(full) => full,
-            Err(error) if error.is_not_found() => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        let known = &full["status"]["resourceClaimStatuses"];
-        let mut statuses = known.as_array().cloned().unwrap_or_default();
+        let full = control::get_live::<core::Pod>(client, &Gvr::PODS, &meta.namespace, &meta.name).await?;
+        let Some(full) = full else { return Ok(()) };
+        let mut statuses = full.status().resource_claim_statuses().clone();
         let mut is_new = false;
-        for entry in full["spec"]["resourceClaims"].as_array().into_iter().flatten() {
-            let (Some(name), Some(template)) = (entry["name"].as_str(), entry["resourceClaimTemplateName"].as_str())
-            else {
-                continue;
-            };
-            if let Some(status) = statuses.iter().find(|status| status["name"] == name) {
+        for entry in full.spec().resource_claims() {
+            let name = entry.name();
+            let Some(template) = entry.resource_claim_template_name() else { continue };
+            if let Some(status) = statuses.iter().find(|status| status.name() == name) {
                 // An entry without a name says that the pod needs no claim.
-                let Some(claim) = status["resourceClaimName"].as_str() else { continue };
+                let Some(claim) = status.resource_claim_name() else { continue };
                 if control::get_live::<IgnoredAny>(client, &RESOURCE_CLAIMS, &meta.namespace, claim).await?.is_some() {
                     continue;
                 }
@@ -272,7 +229,7 @@ impl ResourceClaims {
                     return Err(error);
                 }
             };
-            statuses.retain(|status| status["name"] != name);
+            statuses.retain(|status| status.name() != name);
             statuses.push(json!({"name": name, "resourceClaimName": claim}));
             is_new = true;
         }
@@ -325,7 +282,7 @@ impl ResourceClaims {
         let frees = consumers.is_empty() && meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
         let status =
             if frees { json!({"reservedFor": null, "allocation": null}) } else { json!({"reservedFor": consumers}) };
-        let patch = json!({"metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "status": status});
+        let patch = json!({"metadata": control::guard(meta), "status": status});
         let written: ResourceClaim =
             client.patch(&RESOURCE_CLAIMS, &meta.namespace, &meta.name, "status", PatchKind::Merge, &patch).await?;
         if frees {

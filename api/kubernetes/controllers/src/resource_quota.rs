@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::{Map, Object, core};
 use kelson_wire::kube::amount::Amount;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
@@ -56,6 +57,10 @@ impl ResourceQuota {
     }
 }
 
+fn amounts(quantities: &Map<String>) -> ResourceList {
+    quota::resource_list(Some(quantities.json()))
+}
+
 /// Whether a name in `spec.hard` limits the objects of a resource.
 fn limits(name: &str, gvr: &Gvr) -> bool {
     Counted::of(gvr.group, gvr.resource).is_limited_by(gvr.group, gvr.resource, name)
@@ -64,8 +69,8 @@ fn limits(name: &str, gvr: &Gvr) -> bool {
 /// Returns the usage before any object is counted. A name that limits no served resource gets no usage, so admission
 /// refuses objects of a new resource until they are counted. If it has one, its objects are gone with their
 /// definition, unless their group could not be discovered.
-fn initial_usage(quota: &Value, served: &ApiResources, counted: &[&Gvr]) -> ResourceList {
-    let before = quota::resource_list(quota["status"].get("used"));
+fn initial_usage(quota: &core::ResourceQuota, served: &ApiResources, counted: &[&Gvr]) -> ResourceList {
+    let before = amounts(quota.status().used());
     let usage = |name: String| {
         let group = name.strip_prefix("count/").and_then(|resource| Some(resource.split_once('.')?.1));
         let amount = match before.get(&name) {
@@ -76,12 +81,12 @@ fn initial_usage(quota: &Value, served: &ApiResources, counted: &[&Gvr]) -> Reso
         };
         Some((name, amount))
     };
-    quota::resource_list(quota["spec"].get("hard")).into_keys().filter_map(usage).collect()
+    amounts(quota.spec().hard()).into_keys().filter_map(usage).collect()
 }
 
 /// Sets the usage of a resource that could not be listed back to that in the status.
-fn keep_usage(used: &mut ResourceList, quota: &Value, gvr: &Gvr) {
-    let mut before = quota::resource_list(quota["status"].get("used"));
+fn keep_usage(used: &mut ResourceList, quota: &core::ResourceQuota, gvr: &Gvr) {
+    let mut before = amounts(quota.status().used());
     before.retain(|name, _| limits(name, gvr) && used.contains_key(name));
     used.retain(|name, _| !limits(name, gvr));
     used.extend(before);
@@ -100,24 +105,25 @@ fn add_usage(used: &mut ResourceList, quota: &Value, gvr: &Gvr, objects: &[Value
 
 /// Returns the change of the status. `None` if it is correct.
 fn status_patch(quota: &Value, used: &ResourceList) -> Option<Value> {
-    let hard = &quota["spec"]["hard"];
-    let status = &quota["status"];
-    let is_current = quota::resource_list(status.get("used")) == *used
-        && quota::resource_list(status.get("hard")) == quota::resource_list(Some(hard));
-    if is_current {
+    let quota = core::ResourceQuota::of(quota);
+    let hard = quota.spec().hard();
+    let status = quota.status();
+    if amounts(status.used()) == *used && amounts(status.hard()) == amounts(hard) {
         return None;
     }
-    let mut patch = json!({"hard": hard, "used": {}});
-    for field in ["hard", "used"] {
-        // Resources that are not limited any more are removed.
-        for (name, _) in status[field].as_object().into_iter().flatten().filter(|(name, _)| hard.get(name).is_none()) {
-            patch[field][name] = Value::Null;
-        }
+
+    let mut patch = core::ResourceQuotaStatus::from(json!({"hard": hard, "used": {}}));
+    // Resources that are not limited any more are removed.
+    for name in status.hard().keys().filter(|name| !hard.contains_key(name)) {
+        patch.hard_mut().insert(name, Value::Null);
+    }
+    for name in status.used().keys().filter(|name| !hard.contains_key(name)) {
+        patch.used_mut().insert(name, Value::Null);
     }
     for (name, amount) in used {
-        patch["used"][name] = json!(amount.to_string());
+        patch.used_mut().insert(name, amount.to_string());
     }
-    Some(patch)
+    Some(patch.into())
 }
 
 /// The quota controller.
@@ -213,32 +219,29 @@ impl Controller for ResourceQuotas {
         let served = self.context.discovery.cached().await;
         let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        let quota: Value = match client.get(&RESOURCE_QUOTAS, namespace, name).await {
-            Ok(quota) => quota,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let quota = control::get_live::<core::ResourceQuota>(client, &RESOURCE_QUOTAS, namespace, name).await?;
+        let Some(quota) = quota else { return Ok(None) };
         tokio::time::sleep(SETTLE).await;
         let listable = served.iter().filter(|resource| resource.gvr.namespaced && resource.can(&["list"]));
-        let hard = quota::resource_list(quota["spec"].get("hard"));
+        let hard = amounts(quota.spec().hard());
         let is_limited = |gvr: &&Gvr| hard.keys().any(|name| limits(name, gvr));
         let counted: Vec<&Gvr> = listable.map(|resource| resource.gvr).filter(is_limited).collect();
         let mut used = initial_usage(&quota, &served, &counted);
         let mut failure = None;
         for gvr in counted {
             match client.list::<Value>(gvr, namespace, &ListParams::default()).await {
-                Ok(list) => add_usage(&mut used, &quota, gvr, &list.items),
+                Ok(list) => add_usage(&mut used, quota.json(), gvr, &list.items),
                 Err(error) => {
                     keep_usage(&mut used, &quota, gvr);
                     failure = Some(error);
                 }
             }
         }
-        if let Some(status) = status_patch(&quota, &used) {
+        if let Some(status) = status_patch(quota.json(), &used) {
             // A charge in the meantime changes the version, and the quota is counted again.
-            let metadata = &quota["metadata"];
+            let metadata = quota.metadata();
             let patch = json!({
-                "metadata": {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}, "status": status,
+                "metadata": {"uid": metadata.uid(), "resourceVersion": metadata.resource_version()}, "status": status,
             });
             control::patch_status(client, &RESOURCE_QUOTAS, &known.metadata, &patch).await?;
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kelson_common::cidr::{IpNet, parse_sloppy};
+use kelson_objects::networking::{ServiceCIDRSpec, ServiceCIDRStatus};
 use kelson_wire::kube::informer::Informer;
-use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Keyed, ListParams, ObjectMeta, timestamp};
 use serde::Deserialize;
@@ -17,7 +17,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::{IP_ADDRESSES, SERVICE_CIDRS};
-use crate::view::{Condition, PartialObject, condition, seconds, since_epoch};
+use crate::view::{PartialObject, seconds, since_epoch};
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// Time after a deletion in which API servers notice it and allocate no more addresses.
@@ -30,23 +30,8 @@ const RECHECK: Duration = Duration::from_secs(5);
 #[serde(default)]
 pub(crate) struct ServiceCidr {
     metadata: ObjectMeta,
-    spec: Spec,
-    #[serde(deserialize_with = "null_default")]
-    status: Status,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Spec {
-    #[serde(deserialize_with = "null_default")]
-    cidrs: Vec<String>,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Status {
-    #[serde(deserialize_with = "null_default")]
-    conditions: Vec<Condition>,
+    spec: ServiceCIDRSpec,
+    status: ServiceCIDRStatus,
 }
 
 impl Keyed for ServiceCidr {
@@ -56,7 +41,7 @@ impl Keyed for ServiceCidr {
 }
 
 fn networks(cidr: &ServiceCidr) -> impl Iterator<Item = IpNet> {
-    cidr.spec.cidrs.iter().filter_map(|text| parse_sloppy(text))
+    cidr.spec.cidrs().iter().filter_map(parse_sloppy)
 }
 
 /// Whether a ServiceCIDR can be deleted: others contain its ranges, or each used address.
@@ -99,24 +84,19 @@ impl ServiceCidrs {
     }
 
     async fn set_ready(&self, cidr: &ServiceCidr, status: &str, reason: &str, message: &str) -> Result<(), Error> {
-        let known = condition(&cidr.status.conditions, "Ready");
-        if known.is_some_and(|one| (&*one.status, &*one.reason, &*one.message) == (status, reason, message)) {
+        let known = cidr.status.conditions().iter().find(|one| one.r#type() == "Ready");
+        if known.is_some_and(|one| (one.status(), one.reason(), one.message()) == (status, reason, message)) {
             return Ok(());
         }
-        let since = known.filter(|one| one.status == status).and_then(|one| one.last_transition_time.clone());
-        let mut conditions = json!(cidr.status.conditions);
-        if let Some(conditions) = conditions.as_array_mut() {
-            conditions.retain(|one| one["type"] != "Ready");
-            conditions.push(json!({
-                "type": "Ready", "status": status, "reason": reason, "message": message,
-                "lastTransitionTime": since.unwrap_or_else(timestamp::now),
-            }));
-        }
+        let since = known.filter(|one| one.status() == status).and_then(|one| one.last_transition_time());
+        let mut conditions = cidr.status.conditions().clone();
+        conditions.retain(|one| one.r#type() != "Ready");
+        conditions.push(json!({
+            "type": "Ready", "status": status, "reason": reason, "message": message,
+            "lastTransitionTime": since.map_or_else(timestamp::now, str::to_string),
+        }));
         let meta = &cidr.metadata;
-        let patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
-            "status": {"conditions": conditions},
-        });
+        let patch = json!({"metadata": control::guard(meta), "status": {"conditions": conditions}});
         control::patch_status(&self.context.client, &SERVICE_CIDRS, meta, &patch).await
     }
 }

@@ -7,6 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::apiextensions::CustomResourceDefinition;
+use kelson_objects::meta::Condition;
+use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, ApplyOptions, Gvr, Keyed, ListParams, ObjectMeta, timestamp};
@@ -15,6 +18,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::context::ControllerContext;
+use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::{CUSTOM_RESOURCE_DEFINITIONS, STORAGE_MIGRATIONS};
@@ -33,8 +37,25 @@ const MIGRATING: &str = "StorageMigrating";
 #[serde(default)]
 struct Migration {
     metadata: ObjectMeta,
-    spec: Value,
-    status: Value,
+    spec: MigrationSpec,
+    status: MigrationStatus,
+}
+
+#[json_object]
+struct MigrationSpec {
+    resource: GroupResource,
+}
+
+#[json_object]
+struct GroupResource {
+    group: String,
+    resource: String,
+}
+
+#[json_object]
+struct MigrationStatus {
+    conditions: List<Condition>,
+    resource_version: String,
 }
 
 impl Keyed for Migration {
@@ -46,31 +67,27 @@ impl Keyed for Migration {
 impl Migration {
     /// `PLURAL.GROUP`, which is also the name of a definition.
     fn resource(&self) -> String {
-        let part = |name: &str| self.spec["resource"][name].as_str().unwrap_or_default();
-        format!("{}.{}", part("resource"), part("group"))
+        format!("{}.{}", self.spec.resource().resource(), self.spec.resource().group())
     }
 
     fn is(&self, kind: &str) -> bool {
-        find_condition(&self.status, kind)["status"] == "True"
+        self.status.conditions().iter().find(|one| one.r#type() == kind).is_some_and(|one| one.status() == "True")
     }
 }
 
-/// Returns a condition of a status, or null.
-fn find_condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    conditions.find(|condition| condition["type"] == kind).unwrap_or(&Value::Null)
-}
-
-fn condition(kind: &str, is_true: bool, reason: &str, message: &str) -> Value {
+fn condition(kind: &str, is_true: bool, reason: &str, message: &str) -> Condition {
     let status = if is_true { "True" } else { "False" };
-    json!({"type": kind, "status": status, "reason": reason, "message": message, "lastTransitionTime": timestamp::now()})
+    let now = timestamp::now();
+    json!({"type": kind, "status": status, "reason": reason, "message": message, "lastTransitionTime": now}).into()
 }
 
 /// Returns the status to apply to a definition. `has_succeeded` is `None` at the start of the migration. The other
 /// stored versions are dropped only if the definition is still the one that the migration began with.
 fn definition_status(definition: &Value, migration: &str, has_succeeded: Option<bool>) -> Value {
-    let generation = &definition["metadata"]["generation"];
-    let is_same = find_condition(&definition["status"], MIGRATING)["observedGeneration"] == *generation;
+    let definition = CustomResourceDefinition::of(definition);
+    let generation = definition.metadata().generation();
+    let before = definition.status().conditions().iter().find(|one| one.r#type() == MIGRATING);
+    let is_same = before.is_some_and(|one| one.observed_generation() == generation);
     let (reason, message) = match has_succeeded {
         None => ("MigrationRunning", format!("Migration {migration} is running")),
         Some(false) => ("MigrationFailed", "The migration has failed".into()),
@@ -82,18 +99,18 @@ fn definition_status(definition: &Value, migration: &str, has_succeeded: Option<
             ("MigrationSucceeded", format!("The migration has succeeded but {rest}"))
         }
     };
-    let mut status = json!({"conditions": [condition(MIGRATING, has_succeeded.is_none(), reason, &message)]});
+    let mut migrating = condition(MIGRATING, has_succeeded.is_none(), reason, &message);
     // A mismatch must stay one if this step is repeated.
     if is_same || has_succeeded.is_none() {
-        status["conditions"][0]["observedGeneration"] = generation.clone();
+        migrating.set_observed_generation(generation);
     }
-    let versions = definition["spec"]["versions"].as_array().into_iter().flatten();
+    let versions = definition.spec().versions().iter();
     // An apply without the field would remove it, once this manager owns it.
-    status["storedVersions"] = match is_same && has_succeeded == Some(true) {
-        true => versions.filter(|version| version["storage"] == true).map(|version| version["name"].clone()).collect(),
-        false => definition["status"]["storedVersions"].clone(),
+    let stored: List<String> = match is_same && has_succeeded == Some(true) {
+        true => versions.filter(|version| version.storage()).map(|version| version.name()).collect(),
+        false => definition.status().stored_versions().clone(),
     };
-    status
+    json!({"conditions": [migrating], "storedVersions": stored})
 }
 
 /// The controller. Its keys are those of [`Migration::resource`].
@@ -114,10 +131,16 @@ impl StorageMigrator {
     }
 
     /// Writes a status in which these conditions replace those of their types.
-    async fn write_status(&self, migration: &Migration, mut status: Value, conditions: &[Value]) -> Result<(), Error> {
-        let mut all = status["conditions"].as_array().cloned().unwrap_or_default();
-        all.retain(|old| conditions.iter().all(|new| new["type"] != old["type"]));
-        status["conditions"] = [&all, conditions].concat().into();
+    async fn write_status(
+        &self,
+        migration: &Migration,
+        mut status: MigrationStatus,
+        conditions: &[Condition],
+    ) -> Result<(), Error> {
+        for new in conditions {
+            status.conditions_mut().retain(|old| old.r#type() != new.r#type());
+            status.conditions_mut().push(new.clone());
+        }
         let object = json!({"metadata": migration.metadata, "spec": migration.spec, "status": status});
         let name = &migration.metadata.name;
         self.context.client.update::<IgnoredAny>(&STORAGE_MIGRATIONS, "", name, "status", &object).await?;
@@ -129,14 +152,12 @@ impl StorageMigrator {
         let client = &self.context.client;
         let name = migration.resource();
         let gvr = &CUSTOM_RESOURCE_DEFINITIONS;
-        let definition: Value = match client.get(gvr, "", &name).await {
-            Err(error) if error.is_not_found() => return Ok(()),
-            found => found?,
-        };
+        let definition = control::get_live::<CustomResourceDefinition>(client, gvr, "", &name).await?;
+        let Some(definition) = definition else { return Ok(()) };
         let applied = json!({
             "apiVersion": gvr.api_version(), "kind": gvr.kind,
-            "metadata": {"name": name, "resourceVersion": definition["metadata"]["resourceVersion"]},
-            "status": definition_status(&definition, &migration.metadata.name, has_succeeded),
+            "metadata": {"name": name, "resourceVersion": definition.metadata().resource_version()},
+            "status": definition_status(definition.json(), &migration.metadata.name, has_succeeded),
         });
         let options = ApplyOptions { manager: MIGRATOR, force: true };
         Ok(client.apply(&gvr.path("", &name, "status"), options, &applied).await?)
@@ -169,11 +190,11 @@ impl StorageMigrator {
             let why = format!("resource {name:?} does not support discovery operations: [update patch list]");
             return self.finish(migration, Some(why)).await;
         }
-        let Some(newest) = migration.status["resourceVersion"].as_str().and_then(|version| version.parse().ok()) else {
+        let Ok(newest) = migration.status.resource_version().parse() else {
             let one = ListParams { limit: 1, ..ListParams::default() };
             let list = self.context.client.list::<IgnoredAny>(resource.gvr, "", &one).await?;
             let mut status = migration.status.clone();
-            status["resourceVersion"] = list.metadata.resource_version.into();
+            status.set_resource_version(list.metadata.resource_version);
             return self.write_status(migration, status, &[]).await;
         };
         match self.rewrite_all(resource.gvr, newest).await {
@@ -199,7 +220,7 @@ impl StorageMigrator {
                 // With the uid, the apply cannot create an object that was deleted.
                 let unchanged = json!({
                     "apiVersion": gvr.api_version(), "kind": gvr.kind,
-                    "metadata": {"uid": metadata.uid, "resourceVersion": metadata.resource_version},
+                    "metadata": control::guard(&metadata),
                 });
                 let path = gvr.path(&metadata.namespace, &metadata.name, "");
                 match client.apply(&path, ApplyOptions { manager: MIGRATOR, force: false }, &unchanged).await {

@@ -1,6 +1,7 @@
 //! Reads metrics: `metrics.k8s.io` for CPU and memory, `custom.metrics.k8s.io` and `external.metrics.k8s.io`.
 
 use kelson_common::duration::GoDuration;
+use kelson_objects::{Object, core};
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::pod_requests::is_pod_level_resource;
 use kelson_wire::kube::{Client, Gvr, LabelSelector, quantity, quota};
@@ -160,22 +161,20 @@ fn selector_of(metric: &MetricIdentifier) -> String {
 /// # Errors
 /// Returns a message if a container has no request.
 pub(super) fn requests(pod: &serde_json::Value, resource: &str, container: &str) -> Result<i64, String> {
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-    let amount =
-        |owner: &serde_json::Value| owner["resources"]["requests"][resource].as_str().and_then(quantity::millis);
-    let spec = &pod["spec"];
-    let mut pod_level = spec["resources"]["requests"].as_object().into_iter().flatten();
-    if container.is_empty() && pod_level.any(|(resource, _)| is_pod_level_resource(resource)) {
+    let pod = core::Pod::of(pod);
+    let name = pod.metadata().name();
+    let spec = pod.spec();
+    if container.is_empty() && spec.resources().requests().keys().any(is_pod_level_resource) {
         // Without the status, which would add the amounts of a resize.
         let effective = quota::pod_requests(&serde_json::json!({"spec": spec}));
         let request = effective.get(resource).and_then(|request| i64::try_from(request.millis()).ok());
         return request.ok_or_else(|| format!("missing pod-level request for {resource} in Pod {name}"));
     }
-    let list = |field: &str| spec[field].as_array().into_iter().flatten();
-    let sidecars = list("initContainers").filter(|one| one["restartPolicy"] == "Always");
+    let amount = |one: &core::Container| one.resources().requests().get(resource).and_then(quantity::millis);
+    let sidecars = spec.init_containers().iter().filter(|one| one.restart_policy() == Some("Always"));
     let mut sum = None;
-    for one in list("containers").chain(sidecars) {
-        let own = one["name"].as_str().unwrap_or_default();
+    for one in spec.containers().iter().chain(sidecars) {
+        let own = one.name();
         if container.is_empty() || own == container {
             let missing = || format!("missing request for {resource} in container {own} of Pod {name}");
             sum = Some(sum.unwrap_or(0i64).saturating_add(amount(one).ok_or_else(missing)?));

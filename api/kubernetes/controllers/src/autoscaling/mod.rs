@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::autoscaling2::MetricValueStatus;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
@@ -301,10 +302,9 @@ impl Autoscalers {
                 let (proposal, name) = found
                     .map_err(|error| format!("failed to get {} {what}: {error}", metric.name))
                     .map_err(fail(reason))?;
-                let mut current = json!({"averageValue": amount(proposal.average, metric.name == "memory")});
-                if let Some(utilization) = proposal.utilization {
-                    current["averageUtilization"] = json!(utilization);
-                }
+                let mut current = MetricValueStatus::default();
+                current.set_average_value(amount(proposal.average, metric.name == "memory"));
+                current.set_average_utilization(proposal.utilization);
                 let status = if is_container {
                     let status = json!({"name": metric.name, "container": metric.container, "current": current});
                     json!({"type": "ContainerResource", "containerResource": status})

@@ -17,12 +17,13 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use kelson_objects::authorization::SubjectAccessReview;
+use kelson_objects::core;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, PatchKind, timestamp};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::config::{Config, SigningAuthority};
 use crate::context::ControllerContext;
@@ -91,16 +92,6 @@ impl Certificates {
 
     /// Asks the API server whether the user of a request may create this subresource.
     async fn is_allowed(&self, object: &CertificateRequest, subresource: &str) -> Result<bool, Error> {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Review {
-            status: Verdict,
-        }
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Verdict {
-            allowed: bool,
-        }
         let spec = &object.spec;
         let review = json!({
             "apiVersion": SUBJECT_ACCESS_REVIEWS.api_version(), "kind": SUBJECT_ACCESS_REVIEWS.kind,
@@ -112,8 +103,8 @@ impl Certificates {
                 },
             },
         });
-        match self.context.client.create::<Review>(&SUBJECT_ACCESS_REVIEWS, "", &review).await {
-            Ok(review) => Ok(review.status.allowed),
+        match self.context.client.create::<SubjectAccessReview>(&SUBJECT_ACCESS_REVIEWS, "", &review).await {
+            Ok(review) => Ok(review.status().allowed()),
             // An API server without authorization approves nothing.
             Err(error) if error.is_not_found() => Ok(false),
             Err(error) => Err(error.into()),
@@ -124,15 +115,13 @@ impl Certificates {
     /// itself, so the address of the API server's Service never counts.
     async fn has_only_node_addresses(&self, request: &Request) -> Result<bool, Error> {
         let node = request.common_name.strip_prefix(NODE_PREFIX).unwrap_or_default();
-        let node: Value = match self.context.client.get(&Gvr::NODES, "", node).await {
-            Ok(node) => node,
-            Err(error) if error.is_not_found() => return Ok(false),
-            Err(error) => return Err(error.into()),
+        let client = &self.context.client;
+        let Some(node) = control::get_live::<core::Node>(client, &Gvr::NODES, "", node).await? else {
+            return Ok(false);
         };
-        let addresses = node["status"]["addresses"].as_array().into_iter().flatten();
-        let known: Vec<&str> = addresses.filter_map(|address| address["address"].as_str()).collect();
-        let service: Value = self.context.client.get(&Gvr::SERVICES, "default", "kubernetes").await?;
-        let api_server = service["spec"]["clusterIP"].as_str().and_then(|address| address.parse::<IpAddr>().ok());
+        let known: Vec<&str> = node.status().addresses().iter().map(core::NodeAddress::address).collect();
+        let service: core::Service = client.get(&Gvr::SERVICES, "default", "kubernetes").await?;
+        let api_server = service.spec().cluster_ip().parse::<IpAddr>().ok();
         let is_known = |address: &IpAddr| {
             let is_reserved = address.to_canonical().is_loopback() || Some(address.to_canonical()) == api_server;
             !is_reserved && known.iter().any(|known| known.parse() == Ok(*address))
@@ -165,10 +154,7 @@ impl Certificates {
                 "lastUpdateTime": now, "lastTransitionTime": now,
             }));
         }
-        let patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
-            "status": {"conditions": conditions},
-        });
+        let patch = json!({"metadata": control::guard(meta), "status": {"conditions": conditions}});
         let client = &self.context.client;
         client
             .patch::<IgnoredAny>(&CERTIFICATE_REQUESTS, "", &meta.name, subresource, PatchKind::Merge, &patch)
@@ -191,7 +177,7 @@ impl Certificates {
         let request = enrollment::with_enrollment(object, request);
         let certificate = issuer.issue(&request, &spec.usages, spec.expiration_seconds, SystemTime::now())?;
         let patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+            "metadata": control::guard(meta),
             "status": {"certificate": BASE64_STANDARD.encode(certificate)},
         });
         control::patch_status(&self.context.client, &CERTIFICATE_REQUESTS, meta, &patch).await

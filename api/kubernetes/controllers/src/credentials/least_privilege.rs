@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
+use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::{Body, BoxError, PatchKind, Transport, full};
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
@@ -19,6 +20,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::recent_objects::RecentObjects;
+use crate::view::AnyObject;
 
 /// Longest response with one object, in bytes.
 const MAX_OBJECT: usize = 16 << 20;
@@ -125,26 +127,26 @@ impl LeastPrivilege {
     async fn find(&self, parts: &Parts, target: &Target<'_>) -> Result<Result<Value, Response<Body>>, BoxError> {
         let path = format!("{}?fieldSelector=metadata.name%3D{}", target.collection, target.name);
         let response = self.manager.call(request(parts, Method::GET, &path, Bytes::new())?).await?;
-        let mut list = match decode(response).await? {
-            Ok(list) => list,
+        let list = match decode(response).await? {
+            Ok(list) => AnyList::from(list),
             refused => return Ok(refused),
         };
-        let Some(mut object) = list.pointer_mut("/items/0").filter(|item| item.is_object()).map(Value::take) else {
+        let Some(mut object) = list.items().first().filter(|item| item.is_present()).cloned() else {
             let plural = target.resource.rsplit('/').next().unwrap_or_default();
             let message = format!("{plural} {:?} not found", target.name);
             let status = json!({"code": 404, "reason": "NotFound", "message": message});
             return respond(StatusCode::NOT_FOUND, &status).map(Err);
         };
-        object["apiVersion"] = list["apiVersion"].clone();
-        object["kind"] = json!(list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")));
-        Ok(Ok(object))
+        object.set_api_version(list.api_version());
+        object.set_kind(list.kind().and_then(|kind| kind.strip_suffix("List")));
+        Ok(Ok(object.into()))
     }
 
     /// Carries out a merge patch as an update.
     async fn update(&self, parts: &Parts, target: &Target<'_>, body: &[u8]) -> Result<Response<Body>, BoxError> {
         let patch = std::str::from_utf8(body)?;
         let metadata: Value = fields(patch)?.get("metadata").map_or(Ok(Value::Null), |text| text.get().parse())?;
-        let version = metadata["resourceVersion"].as_str();
+        let version = PatchMetadata::of(&metadata).resource_version();
         if target.is_whole_object() {
             self.recent.follow(&target.resource);
             let recent = self.recent.get(&target.resource, target.namespace, target.name);
@@ -243,6 +245,19 @@ async fn collect(mut body: Body) -> Result<Bytes, BoxError> {
 
 fn respond(status: StatusCode, body: &Value) -> Result<Response<Body>, BoxError> {
     Ok(Response::builder().status(status).body(full(body.to_string()))?)
+}
+
+#[json_object]
+struct PatchMetadata {
+    resource_version: Option<String>,
+}
+
+/// A list of any kind.
+#[json_object]
+struct AnyList {
+    api_version: Option<String>,
+    kind: Option<String>,
+    items: List<AnyObject>,
 }
 
 /// Returns the fields of a JSON object as text. Other values have none.

@@ -5,9 +5,10 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
+use kelson_objects::authentication::TokenRequest;
 use kelson_wire::kube::{ApiError, Body, BoxError, Client, Gvr, Transport, timestamp};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -44,23 +45,23 @@ impl AccountTransport {
         let response = self.request_token().await;
         let response =
             response.map_err(|error| format!("failed to get token for {NAMESPACE}/{}: {error}", self.account))?;
-        let text = |field: &str| response["status"][field].as_str().unwrap_or_default();
-        let mut authorization = HeaderValue::from_str(&format!("Bearer {}", text("token")))?;
+        let mut authorization = HeaderValue::from_str(&format!("Bearer {}", response.status().token()))?;
         authorization.set_sensitive(true);
-        let life =
-            timestamp::parse(text("expirationTimestamp")).and_then(|at| at.duration_since(SystemTime::now()).ok());
+        let expires = response.status().expiration_timestamp().and_then(timestamp::parse);
+        let life = expires.and_then(|at| at.duration_since(SystemTime::now()).ok());
         let renew_at = Instant::now() + life.unwrap_or_default().clamp(MIN_LIFE, LIFE).mul_f64(0.8);
         *token = Some(Token { authorization: authorization.clone(), renew_at });
         Ok(authorization)
     }
 
-    async fn request_token(&self) -> Result<Value, ApiError> {
+    async fn request_token(&self) -> Result<TokenRequest, ApiError> {
         let request = json!({
             "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
             "spec": {"expirationSeconds": LIFE.as_secs()},
         });
-        let send =
-            || self.manager.create_sub::<Value>(&Gvr::SERVICE_ACCOUNTS, NAMESPACE, self.account, "token", &request);
+        let send = || {
+            self.manager.create_sub::<TokenRequest>(&Gvr::SERVICE_ACCOUNTS, NAMESPACE, self.account, "token", &request)
+        };
         match send().await {
             Err(error) if error.is_not_found() => {}
             outcome => return outcome,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chrono::TimeZone;
+use kelson_objects::batch::JobTemplateSpec;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::{Value, json};
@@ -166,26 +167,23 @@ impl Controller for CronJobs {
 
 /// Returns the Job of a scheduled time.
 fn job_body(cron: &CronJob, scheduled: Seconds) -> Value {
-    let template = cron.spec.job_template.value();
+    let template = JobTemplateSpec::from(cron.spec.job_template.value());
     let zone = plan::time_zone(cron).unwrap_or(chrono_tz::UTC);
     let local =
         zone.timestamp_opt(scheduled, 0).single().map(|at| at.to_rfc3339_opts(chrono::SecondsFormat::Secs, true));
-    let mut annotations = template["metadata"]["annotations"].clone();
-    if !annotations.is_object() {
-        annotations = json!({});
-    }
-    annotations[SCHEDULED_AT] = json!(local.unwrap_or_else(|| rfc3339(scheduled)));
+    let mut annotations = template.metadata().annotations().clone();
+    annotations.insert(SCHEDULED_AT, local.unwrap_or_else(|| rfc3339(scheduled)));
     json!({
         "apiVersion": Gvr::JOBS.api_version(),
         "kind": Gvr::JOBS.kind,
         "metadata": {
             "name": plan::job_name(cron, scheduled),
             "namespace": cron.metadata.namespace,
-            "labels": template["metadata"]["labels"],
+            "labels": template.metadata().labels(),
             "annotations": annotations,
             "ownerReferences": [control::controller_ref(&CRON_JOBS, &cron.metadata)],
         },
-        "spec": template["spec"],
+        "spec": template.spec(),
     })
 }
 

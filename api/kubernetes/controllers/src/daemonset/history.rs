@@ -28,15 +28,14 @@ pub(super) struct History {
 /// Finds the revision of the current template. `revisions` are those of this DaemonSet.
 pub(super) fn plan(set: &DaemonSet, mut revisions: Vec<Arc<ControllerRevision>>, pods: &[Arc<Pod>]) -> History {
     sort::by_key(&mut revisions, |revision| revision.revision);
-    let wanted = set.spec.template.canonical();
     let newest = revisions.last().map_or(0, |revision| revision.revision);
-    let current = revisions.iter().rposition(|revision| revision.template() == wanted);
+    let current = revisions.iter().rposition(|revision| is_current(set, revision));
     let mut history = History::default();
     match current {
         Some(at) => {
             let revision = revisions.remove(at);
             history.hash = hash_of(&revision).unwrap_or_else(|| set.spec.template.hash(set.status.collision_count));
-            history.duplicates = revisions.extract_if(.., |other| other.template() == wanted).collect();
+            history.duplicates = revisions.extract_if(.., |other| is_current(set, other)).collect();
             if revision.revision < newest {
                 history.renumber = Some((revision, newest + 1));
             }
@@ -63,7 +62,7 @@ pub(super) fn is_current(set: &DaemonSet, revision: &ControllerRevision) -> bool
 
 /// Whether the current template and a revision differ only by fields that one of them does not have.
 pub(super) fn may_be_current(set: &DaemonSet, revision: &ControllerRevision) -> bool {
-    Template::from(&revision.data.value()["spec"]["template"]).may_equal(&set.spec.template)
+    Template::from(&revision.restoring_template()).may_equal(&set.spec.template)
 }
 
 /// Returns the label value of the pods of a revision.

@@ -7,12 +7,12 @@ mod plan;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Delta, Gvr, PatchKind};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::context::{ControllerContext, controller_key, join};
@@ -23,6 +23,7 @@ use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::ownership;
+use crate::revision::{self, NewRevision};
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::view::{ControllerRevision, DaemonSet, DaemonSetStatus, Node, Phase, Pod, seconds, since_epoch};
 use history::History;
@@ -164,11 +165,7 @@ impl DaemonSets {
             return Ok(None);
         }
         if let Some((revision, number)) = renumber {
-            let meta = &revision.metadata;
-            let patch = json!({
-                "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "revision": number,
-            });
-            control::patch(client, &Gvr::CONTROLLER_REVISIONS, meta, &patch).await?;
+            revision::renumber(client, &revision.metadata, number).await?;
         }
         for revision in remove {
             control::delete(client, &Gvr::CONTROLLER_REVISIONS, &revision.metadata).await?;
@@ -213,44 +210,13 @@ impl DaemonSets {
         }
     }
 
-    /// Creates a revision. Returns whether it exists afterwards. If its name is used for another template, the next run
-    /// uses another name.
+    /// See [`revision::create`].
     async fn create_revision(&self, set: &DaemonSet, hash: &str, number: i64) -> Result<bool, Error> {
-        let client = &self.context.client;
-        let meta = &set.metadata;
-        let name = format!("{}-{}", meta.name, set.spec.template.hash(set.status.collision_count));
-        let mut labels = set.spec.template.value()["metadata"]["labels"].take();
-        if !labels.is_object() {
-            labels = json!({});
-        }
-        labels[REVISION_LABEL] = json!(hash);
-        let body = json!({
-            "apiVersion": Gvr::CONTROLLER_REVISIONS.api_version(),
-            "kind": Gvr::CONTROLLER_REVISIONS.kind,
-            "metadata": {
-                "name": name,
-                "namespace": meta.namespace,
-                "labels": labels,
-                "annotations": meta.annotations,
-                "ownerReferences": [control::controller_ref(&Gvr::DAEMON_SETS, meta)],
-            },
-            "data": set.spec.template.restoring_patch(),
-            "revision": number,
-        });
-        match client.create::<IgnoredAny>(&Gvr::CONTROLLER_REVISIONS, &meta.namespace, &body).await {
-            Ok(_) => Ok(true),
-            Err(error) if error.is_already_exists() => {
-                let found: ControllerRevision = client.get(&Gvr::CONTROLLER_REVISIONS, &meta.namespace, &name).await?;
-                if history::is_current(set, &found) {
-                    return Ok(true);
-                }
-                let collisions = set.status.collision_count.unwrap_or(0) + 1;
-                let patch = json!({"metadata": {"uid": meta.uid}, "status": {"collisionCount": collisions}});
-                control::patch_status(client, &Gvr::DAEMON_SETS, meta, &patch).await?;
-                Ok(false)
-            }
-            Err(error) => Err(error.into()),
-        }
+        let template = &set.spec.template;
+        let collisions = set.status.collision_count;
+        let name = format!("{}-{}", set.metadata.name, template.hash(collisions));
+        let new = NewRevision { name: &name, number, template, hash_label: (REVISION_LABEL, hash), collisions };
+        revision::create(&self.context.client, &Gvr::DAEMON_SETS, &set.metadata, new).await
     }
 
     /// Whether the backoff of a node has ended. Otherwise the DaemonSet is queued for its end.
@@ -295,7 +261,7 @@ impl DaemonSets {
         let body = pod_body(set, hash);
         let (created, outcome) = slow_start(plan.create.len(), 1, async |at| {
             let mut pod = body.clone();
-            node_requirements::assign_node(&mut pod, &plan.create[at]);
+            node_requirements::assign_node(pod.json_mut(), &plan.create[at]);
             let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, &pod).await?;
             let message = format!("Created pod: {name}");
             self.events.normal(&Gvr::DAEMON_SETS, meta, "SuccessfulCreate", &message);
@@ -385,16 +351,14 @@ impl Controller for DaemonSets {
 }
 
 /// Returns a daemon pod without a node.
-fn pod_body(set: &DaemonSet, hash: &str) -> Value {
+fn pod_body(set: &DaemonSet, hash: &str) -> core::Pod {
     let template = set.spec.template.value();
     let prefix = control::pod_prefix(&set.metadata.name);
-    let mut pod = control::pod_of(&template, &Gvr::DAEMON_SETS, &set.metadata, &prefix);
-    if !pod["metadata"]["labels"].is_object() {
-        pod["metadata"]["labels"] = json!({});
-    }
-    pod["metadata"]["labels"][REVISION_LABEL] = json!(hash);
+    let mut pod = core::Pod::from(control::pod_of(&template, &Gvr::DAEMON_SETS, &set.metadata, &prefix));
+    let labels = pod.metadata_mut().labels_mut();
+    labels.insert(REVISION_LABEL, hash);
     if let Some(generation) = set.metadata.annotations.get(TEMPLATE_GENERATION) {
-        pod["metadata"]["labels"][TEMPLATE_GENERATION_LABEL] = json!(generation);
+        labels.insert(TEMPLATE_GENERATION_LABEL, generation.as_str());
     }
     pod
 }

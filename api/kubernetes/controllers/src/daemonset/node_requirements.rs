@@ -1,5 +1,6 @@
 //! Decides whether a node must run a daemon pod, by node name, selector, affinity and taints.
 
+use kelson_objects::{Object, core};
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::{Affinity, Toleration};
 use serde::Deserialize;
@@ -47,8 +48,9 @@ pub(super) enum DaemonDecision {
 impl NodeRequirements {
     /// Reads the requirements of a pod template and adds the default tolerations of daemon pods.
     pub(super) fn of(template: &Value) -> NodeRequirements {
-        let spec = template.get("spec").cloned().unwrap_or_default();
-        let mut requirements: NodeRequirements = serde_json::from_value(spec).unwrap_or_default();
+        // As text, because a parser of values would be compiled for this one use.
+        let spec = core::PodTemplateSpec::of(template).spec().json().to_string();
+        let mut requirements: NodeRequirements = serde_json::from_str(&spec).unwrap_or_default();
         for (key, effect) in automatic(requirements.host_network) {
             let key = key.to_string();
             let operator = "Exists".to_string();
@@ -87,31 +89,21 @@ fn automatic(host_network: bool) -> impl Iterator<Item = (&'static str, &'static
 
 /// Adds node affinity for one node to a pod, so that the scheduler binds it there, and the default tolerations.
 pub(super) fn assign_node(pod: &mut Value, node: &str) {
-    let host_network = pod["spec"]["hostNetwork"] == true;
-    let spec = &mut pod["spec"];
+    let spec = core::Pod::of_mut(pod).spec_mut();
     let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
-    if !spec["affinity"].is_object() {
-        spec["affinity"] = json!({});
-    }
-    let affinity = &mut spec["affinity"]["nodeAffinity"];
-    if !affinity.is_object() {
-        *affinity = json!({});
-    }
     // Replaces the terms of the template, which the node was already checked against.
-    affinity["requiredDuringSchedulingIgnoredDuringExecution"] = json!({"nodeSelectorTerms": [term]});
-    if !spec["tolerations"].is_array() {
-        spec["tolerations"] = json!([]);
-    }
-    if let Some(tolerations) = spec["tolerations"].as_array_mut() {
-        for (key, effect) in automatic(host_network) {
-            let toleration = json!({"key": key, "operator": "Exists", "effect": effect});
-            // One of the template with `tolerationSeconds` would end the pod.
-            let is_same =
-                |one: &Value| ["key", "operator", "effect"].iter().all(|field| one[*field] == toleration[*field]);
-            match tolerations.iter().position(is_same) {
-                Some(at) => tolerations[at] = toleration,
-                None => tolerations.push(toleration),
-            }
+    *spec.affinity_mut().node_affinity_mut().required_during_scheduling_ignored_during_execution_mut() =
+        json!({"nodeSelectorTerms": [term]}).into();
+
+    for (key, effect) in automatic(spec.host_network()) {
+        let toleration = json!({"key": key, "operator": "Exists", "effect": effect});
+        // One of the template with `tolerationSeconds` would end the pod.
+        let is_same =
+            |one: &&mut core::Toleration| one.key() == key && one.operator() == "Exists" && one.effect() == effect;
+        let same = spec.tolerations_mut().iter_mut().find(is_same);
+        match same {
+            Some(same) => *same = toleration.into(),
+            None => spec.tolerations_mut().push(toleration),
         }
     }
 }

@@ -13,6 +13,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{Object, apps};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
 use serde::de::IgnoredAny;
@@ -27,7 +28,7 @@ use crate::events::Events;
 use crate::ownership;
 use crate::replicaset::deployment_key;
 use crate::status_delay::{StatusDelay, UnobservedWrites};
-use crate::view::{Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
+use crate::view::{AnyObject, Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
 use plan::Plan;
 use planner::{NewSet, ReplicaSetPlan};
 
@@ -160,11 +161,11 @@ impl Deployments {
         let client = &self.context.client;
         let meta = &deployment.metadata;
         // A merge patch would keep the fields that only the newer template has.
-        let mut whole: Value = client.get(&Gvr::DEPLOYMENTS, &meta.namespace, &meta.name).await?;
-        whole["metadata"]["resourceVersion"] = json!(meta.resource_version);
-        whole["metadata"]["annotations"] = rollback.annotations;
+        let mut whole: apps::Deployment = client.get(&Gvr::DEPLOYMENTS, &meta.namespace, &meta.name).await?;
+        whole.metadata_mut().set_resource_version(&*meta.resource_version);
+        *whole.metadata_mut().annotations_mut() = rollback.annotations.into();
         if let Some(template) = &rollback.template {
-            whole["spec"]["template"] = template.clone();
+            *whole.spec_mut().template_mut() = template.clone().into();
         }
         client.update::<IgnoredAny>(&Gvr::DEPLOYMENTS, &meta.namespace, &meta.name, "", &whole).await?;
         let record = if rollback.template.is_some() { Events::normal } else { Events::warning };
@@ -176,11 +177,11 @@ impl Deployments {
     async fn write_set(&self, member: &ReplicaSetPlan) -> Result<(), Error> {
         let meta = &member.set.metadata;
         let mut patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+            "metadata": control::guard(meta),
             "spec": {"replicas": member.replicas, "minReadySeconds": or_null(member.min_ready_seconds)},
         });
         if !member.annotations.is_empty() {
-            patch["metadata"]["annotations"] = json!(member.annotations);
+            *AnyObject::of_mut(&mut patch).metadata_mut().annotations_mut() = json!(member.annotations).into();
         }
         control::patch(&self.context.client, &Gvr::REPLICA_SETS, meta, &patch).await
     }
@@ -247,7 +248,8 @@ impl Deployments {
             "conditions": status.conditions,
         }});
         if let Some(revision) = revision {
-            patch["metadata"]["annotations"] = json!({revision::REVISION: revision});
+            *AnyObject::of_mut(&mut patch).metadata_mut().annotations_mut() =
+                json!({revision::REVISION: revision}).into();
         }
         let meta = &deployment.metadata;
         control::patch_status(&self.context.client, &Gvr::DEPLOYMENTS, meta, &patch).await?;
@@ -314,14 +316,8 @@ fn is_ours(deployment: &Deployment, set: &ReplicaSet) -> bool {
 
 /// Returns the ReplicaSet for the current template. Its labels and selector include the template hash.
 fn set_body(deployment: &Deployment, new: &NewSet) -> Value {
-    let mut template = deployment.spec.template.value();
-    if !template["metadata"].is_object() {
-        template["metadata"] = json!({});
-    }
-    if !template["metadata"]["labels"].is_object() {
-        template["metadata"]["labels"] = json!({});
-    }
-    template["metadata"]["labels"][TEMPLATE_HASH] = json!(new.hash);
+    let mut template = deployment.spec.template.pod();
+    template.metadata_mut().labels_mut().insert(TEMPLATE_HASH, new.hash.as_str());
     let mut selector = deployment.spec.selector.clone();
     selector.match_labels.insert(TEMPLATE_HASH.into(), new.hash.clone());
     json!({
@@ -330,7 +326,7 @@ fn set_body(deployment: &Deployment, new: &NewSet) -> Value {
         "metadata": {
             "name": new.name,
             "namespace": deployment.metadata.namespace,
-            "labels": template["metadata"]["labels"],
+            "labels": template.metadata().labels(),
             "annotations": new.annotations,
             "ownerReferences": [control::controller_ref(&Gvr::DEPLOYMENTS, &deployment.metadata)],
         },

@@ -42,12 +42,10 @@ pub(super) fn requested(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Op
             annotations.retain(|name, _| OWN.contains(&name.as_str()));
             annotations
                 .extend(set.metadata.annotations.clone().into_iter().filter(|(name, _)| !OWN.contains(&name.as_str())));
-            let mut template = set.spec.template.value();
-            if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-                labels.remove(TEMPLATE_HASH);
-            }
+            let mut template = set.spec.template.pod();
+            template.metadata_mut().labels_mut().remove(TEMPLATE_HASH);
             (
-                Some(template),
+                Some(template.into()),
                 "DeploymentRollback",
                 format!("Rolled back deployment {:?} to revision {number}", meta.name),
             )

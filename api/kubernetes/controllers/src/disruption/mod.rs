@@ -118,7 +118,7 @@ impl Controller for Disruptions {
         let meta = &budget.metadata;
         // An eviction changes the status too, so the resource version must match.
         let patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+            "metadata": control::guard(meta),
             "status": {
                 "observedGeneration": status.observed_generation,
                 "disruptedPods": disrupted,

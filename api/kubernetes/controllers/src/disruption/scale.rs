@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use kelson_wire::kube::meta::null_default;
-use kelson_wire::kube::{GroupVersion, Gvr, ObjectMeta, OwnerReference};
+use kelson_objects::autoscaling::Scale;
+use kelson_wire::kube::{GroupVersion, Gvr, OwnerReference};
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde::Deserialize;
 
 use crate::context::{ControllerContext, join};
 use crate::error::Error;
@@ -14,21 +13,6 @@ use crate::view::Pod;
 
 /// Uid and number of replicas of a controller.
 type ControllerScale = (Arc<str>, i64);
-
-/// The subresource `scale`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Scale {
-    metadata: ObjectMeta,
-    #[serde(deserialize_with = "null_default")]
-    spec: ScaleSpec,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ScaleSpec {
-    replicas: i64,
-}
 
 /// Returns the sum of the replicas of the pods' controllers. Pods without a controller do not count.
 ///
@@ -92,7 +76,9 @@ async fn read(
         return Err(Error::Invalid(format!("{name} does not implement the scale subresource")));
     }
     match context.client.get_path::<Scale>(&resource.gvr.path(namespace, &owner.name, "scale"), &[]).await {
-        Ok(Scale { metadata, spec }) => Ok((*metadata.uid == *owner.uid).then_some((metadata.uid, spec.replicas))),
+        Ok(scale) => {
+            Ok((scale.metadata().uid() == owner.uid).then(|| (owner.uid.as_str().into(), scale.spec().replicas())))
+        }
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.into()),
     }

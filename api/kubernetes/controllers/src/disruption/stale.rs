@@ -60,10 +60,7 @@ impl Controller for StaleDisruptions {
             "type": "DisruptionTarget", "status": "False", "reason": null, "message": null,
             "observedGeneration": meta.generation, "lastTransitionTime": rfc3339(now),
         });
-        let patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
-            "status": {"conditions": [condition]},
-        });
+        let patch = json!({"metadata": control::guard(meta), "status": {"conditions": [condition]}});
         let client = &self.context.client;
         control::ignore_gone(
             client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_common::sort;
+use kelson_objects::{List, discovery};
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ObjectKey, ObjectMeta};
@@ -210,11 +211,11 @@ fn plan(source: &Source, mut existing: Vec<Arc<EndpointSlice>>, limit: usize) ->
 
 /// Returns the endpoints as JSON. Mirrored endpoints have no condition beside `ready`.
 fn endpoints_value(endpoints: &[Endpoint]) -> Value {
-    let mut value = json!(endpoints);
-    for endpoint in value.as_array_mut().into_iter().flatten() {
-        endpoint["conditions"] = json!({"ready": endpoint["conditions"]["ready"]});
+    let mut list = List::<discovery::Endpoint>::from(json!(endpoints));
+    for endpoint in list.iter_mut() {
+        *endpoint.conditions_mut() = json!({"ready": endpoint.conditions().ready()}).into();
     }
-    value
+    list.into()
 }
 
 /// The mirroring controller.
@@ -292,24 +293,24 @@ impl EndpointMirror {
     async fn write(&self, key: &Key, source: &ObjectMeta, slice: &Mirrored) -> Result<(), Error> {
         let client = &self.context.client;
         let (labels, annotations) = metadata(source);
-        let mut body = json!({
+        let mut body = discovery::EndpointSlice::from(json!({
             "apiVersion": Gvr::ENDPOINT_SLICES.api_version(), "kind": Gvr::ENDPOINT_SLICES.kind,
             "metadata": {
                 "namespace": source.namespace, "labels": labels, "annotations": annotations,
                 "ownerReferences": [control::controller_ref(&Gvr::ENDPOINTS, source)],
             },
             "addressType": slice.family, "ports": slice.ports, "endpoints": endpoints_value(&slice.endpoints),
-        });
+        }));
         if let Some(existing) = &slice.existing {
             let meta = &existing.metadata;
-            body["metadata"]["name"] = json!(meta.name);
-            body["metadata"]["uid"] = json!(meta.uid);
-            body["metadata"]["resourceVersion"] = json!(meta.resource_version);
+            body.metadata_mut().set_name(&*meta.name);
+            body.metadata_mut().set_uid(&*meta.uid);
+            body.metadata_mut().set_resource_version(&*meta.resource_version);
             let namespace = &meta.namespace;
             client.update::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, namespace, &meta.name, "", &body).await?;
             return Ok(());
         }
-        body["metadata"]["generateName"] = json!(format!("{}-", source.name));
+        body.metadata_mut().set_generate_name(format!("{}-", source.name));
         self.expectations.expect(key, 1, []);
         match client.create::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, &source.namespace, &body).await {
             Ok(_) => Ok(()),

@@ -11,6 +11,7 @@ mod subsets;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::{Object, core};
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Client, Delta, Gvr, ObjectKey, OwnerReference};
@@ -356,7 +357,7 @@ impl EndpointWriter {
             "metadata": {"name": service.metadata.name, "namespace": service.metadata.namespace, "labels": labels},
         });
         if cut {
-            body["metadata"]["annotations"] = annotations;
+            *core::Endpoints::of_mut(&mut body).metadata_mut().annotations_mut() = annotations.into();
         }
         match client.create::<IgnoredAny>(&Gvr::ENDPOINTS, &service.metadata.namespace, &body).await {
             // Created by an earlier run or by a user. Its event causes the next run.

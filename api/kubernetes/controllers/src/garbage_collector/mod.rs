@@ -325,9 +325,9 @@ impl GarbageCollector {
         loop {
             attempt += 1;
             let Some(meta) = self.read(uid, object).await? else { return Ok(()) };
-            let Some(mut metadata) = change(&meta) else { return Ok(()) };
-            metadata["uid"] = json!(uid);
-            metadata["resourceVersion"] = json!(meta.resource_version);
+            let Some(mut metadata) = change(&meta).map(kelson_objects::meta::ObjectMeta::from) else { return Ok(()) };
+            metadata.set_uid(uid.to_string());
+            metadata.set_resource_version(&*meta.resource_version);
             let patch = json!({"metadata": metadata});
             let client = &self.context.client;
             let namespace = &object.namespace;

@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::core;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, PatchKind};
 use parking_lot::Mutex;
@@ -195,7 +196,7 @@ impl Jobs {
         }
         let meta = &job.metadata;
         let patch = json!({
-            "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+            "metadata": control::guard(meta),
             "status": {
                 "active": or_null(status.active),
                 "ready": status.ready,
@@ -270,56 +271,41 @@ fn uncounted(status: &JobStatus) -> Value {
 
 /// Returns the pod template with the tracking finalizer.
 fn pod_template(job: &Job) -> Value {
-    let mut template = job.spec.template.value();
-    if !template["metadata"].is_object() {
-        template["metadata"] = json!({});
-    }
-    if !template["metadata"]["labels"].is_object() {
-        template["metadata"]["labels"] = json!({});
-    }
-    match template["metadata"]["finalizers"].as_array_mut() {
-        Some(finalizers) if finalizers.iter().any(|finalizer| finalizer == TRACKING) => {}
-        Some(finalizers) => finalizers.push(json!(TRACKING)),
-        None => template["metadata"]["finalizers"] = json!([TRACKING]),
+    let mut template = job.spec.template.pod();
+    if !template.metadata().finalizers().contains(TRACKING) {
+        template.metadata_mut().finalizers_mut().push(TRACKING);
     }
     if is_indexed(job) {
         let field = json!({"fieldRef": {"fieldPath": format!("metadata.labels['{INDEX}']")}});
-        for list in ["containers", "initContainers"] {
-            for container in template["spec"][list].as_array_mut().into_iter().flatten() {
-                if !container["env"].is_array() {
-                    container["env"] = json!([]);
-                }
-                if let Some(env) = container["env"]
-                    .as_array_mut()
-                    .filter(|env| env.iter().all(|variable| variable["name"] != INDEX_VARIABLE))
-                {
-                    env.push(json!({"name": INDEX_VARIABLE, "valueFrom": field}));
-                }
+        let add_index = |container: &mut core::Container| {
+            if container.env().iter().all(|variable| variable.name() != INDEX_VARIABLE) {
+                container.env_mut().push(json!({"name": INDEX_VARIABLE, "valueFrom": field}));
             }
-        }
+        };
+        template.spec_mut().containers_mut().iter_mut().for_each(add_index);
+        template.spec_mut().init_containers_mut().iter_mut().for_each(add_index);
     }
-    template
+    template.into()
 }
 
 /// Returns the pod for a completion index. `failures` are the counted and ignored failures of the index.
 fn indexed(plain: &Value, job: &str, index: u32, failures: Option<(u32, u32)>) -> Value {
-    let mut pod = plain.clone();
-    let text = json!(index.to_string());
-    if !pod["metadata"]["annotations"].is_object() {
-        pod["metadata"]["annotations"] = json!({});
-    }
-    pod["metadata"]["annotations"][INDEX] = text.clone();
+    let mut pod = core::Pod::from(plain.clone());
+    let metadata = pod.metadata_mut();
+    metadata.labels_mut().insert(INDEX, index.to_string());
+    let annotations = metadata.annotations_mut();
+    annotations.insert(INDEX, index.to_string());
     if let Some((counted, ignored)) = failures {
-        pod["metadata"]["annotations"][INDEX_FAILURES] = json!(counted.to_string());
+        annotations.insert(INDEX_FAILURES, counted.to_string());
         if ignored > 0 {
-            pod["metadata"]["annotations"][IGNORED_INDEX_FAILURES] = json!(ignored.to_string());
+            annotations.insert(IGNORED_INDEX_FAILURES, ignored.to_string());
         }
     }
-    pod["metadata"]["labels"][INDEX] = text;
+
     // The index stays in the name of the pod.
     let suffix = format!("-{index}-");
     let prefix = job.get(..MAX_PREFIX - suffix.len()).unwrap_or(job);
-    pod["metadata"]["generateName"] = json!(format!("{prefix}{suffix}"));
-    pod["spec"]["hostname"] = json!(format!("{job}-{index}"));
-    pod
+    metadata.set_generate_name(format!("{prefix}{suffix}"));
+    pod.spec_mut().set_hostname(format!("{job}-{index}"));
+    pod.into()
 }

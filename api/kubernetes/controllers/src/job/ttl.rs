@@ -58,7 +58,7 @@ impl Controller for FinishedJobs {
         // The resource version protects a Job whose time was just extended.
         let options = json!({
             "propagationPolicy": "Foreground",
-            "preconditions": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+            "preconditions": control::guard(meta),
         });
         control::ignore_gone(self.context.client.delete(&Gvr::JOBS, &meta.namespace, &meta.name, &options).await)?;
         Ok(None)

@@ -252,10 +252,7 @@ impl Controller for Nodes {
                     self.events.normal(&Gvr::NODES, &node.metadata, "NodeNotReady", &message);
                 }
                 let meta = &node.metadata;
-                let patch = json!({
-                    "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
-                    "status": {"conditions": conditions},
-                });
+                let patch = json!({"metadata": control::guard(meta), "status": {"conditions": conditions}});
                 let kind = PatchKind::Strategic;
                 self.context.client.patch::<IgnoredAny>(&Gvr::NODES, "", key, "status", kind, &patch).await?;
                 // The event of this write causes the next run.
@@ -270,7 +267,7 @@ impl Controller for Nodes {
         if let Some(taints) = health::taints(&node, self.eviction(key), now) {
             let meta = &node.metadata;
             let patch = json!({
-                "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version},
+                "metadata": control::guard(meta),
                 "spec": {"taints": if taints.is_empty() { None } else { Some(taints) }},
             });
             control::patch(&self.context.client, &Gvr::NODES, meta, &patch).await?;

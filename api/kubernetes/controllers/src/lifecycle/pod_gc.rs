@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_common::sort;
+use kelson_objects::core::PodStatus;
 use kelson_wire::kube::{Gvr, PatchKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -107,10 +108,10 @@ impl PodGarbageCollector {
         let client = &self.context.client;
         let meta = &pod.metadata;
         if !pod.is_finished() {
-            let mut status = json!({"phase": "Failed", "observedGeneration": meta.generation});
+            let mut status = PodStatus::from(json!({"phase": "Failed", "observedGeneration": meta.generation}));
             if !pod.node.is_empty() && self.context.nodes.get(&pod.node).is_none() {
-                status["conditions"] =
-                    json!([control::disruption_target(meta, "DeletionByPodGC", "PodGC: node no longer exists")]);
+                let condition = control::disruption_target(meta, "DeletionByPodGC", "PodGC: node no longer exists");
+                status.conditions_mut().push(condition);
             }
             let patch = json!({"metadata": {"uid": meta.uid}, "status": status});
             let kind = PatchKind::Strategic;

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kelson_common::sort;
+use kelson_objects::meta::DeleteOptions;
+use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, ListParams, ObjectMeta};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::context::ControllerContext;
 use crate::control;
@@ -91,7 +93,7 @@ impl Namespaces {
         let mut options = json!({"propagationPolicy": "Background"});
         // Aggregated servers need not give their objects a uid.
         if let Some(object) = object.filter(|object| !object.uid.is_empty()) {
-            options["preconditions"] = json!({"uid": object.uid});
+            DeleteOptions::of_mut(&mut options).preconditions_mut().set_uid(&*object.uid);
         }
         match self.context.client.delete(gvr, namespace, object.map_or("", |object| &object.name), &options).await {
             Err(ApiError::Status { code: 404 | 405, .. }) => Ok(()),
@@ -147,13 +149,11 @@ impl Namespaces {
     /// Removes the finalizer, so that the API server deletes the namespace.
     async fn finalize(&self, name: &str, uid: &str) -> Result<(), Error> {
         let client = &self.context.client;
-        let mut whole: Value = client.get(&Gvr::NAMESPACES, "", name).await?;
-        if whole["metadata"]["uid"] != uid {
+        let mut whole: core::Namespace = client.get(&Gvr::NAMESPACES, "", name).await?;
+        if whole.metadata().uid() != uid {
             return Ok(());
         }
-        if let Some(finalizers) = whole["spec"]["finalizers"].as_array_mut() {
-            finalizers.retain(|finalizer| finalizer != FINALIZER);
-        }
+        whole.spec_mut().finalizers_mut().retain(|finalizer| finalizer != FINALIZER);
         client.update::<IgnoredAny>(&Gvr::NAMESPACES, "", name, "finalize", &whole).await?;
         Ok(())
     }

@@ -1,27 +1,28 @@
 //! Volume claims of the pods of a StatefulSet, and their owners.
 
+use kelson_objects::Object;
+use kelson_objects::core::PersistentVolumeClaim;
 use kelson_wire::kube::{ObjectMeta, OwnerReference};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::kinds::{STATEFUL_SETS, VOLUME_CLAIMS};
 use crate::view::StatefulSet;
 
 /// Returns the volume claims of a pod by volume name.
-pub(super) fn claims(set: &StatefulSet, ordinal: i64) -> Vec<(String, Value)> {
+pub(super) fn claims(set: &StatefulSet, ordinal: i64) -> Vec<(String, PersistentVolumeClaim)> {
     let Value::Array(templates) = set.spec.volume_claim_templates.value() else { return Vec::new() };
-    let claim = |mut claim: Value| {
-        let volume = claim["metadata"]["name"].as_str()?.to_string();
-        claim["apiVersion"] = json!(VOLUME_CLAIMS.api_version());
-        claim["kind"] = json!(VOLUME_CLAIMS.kind);
-        claim["metadata"]["name"] = json!(format!("{volume}-{}-{ordinal}", set.metadata.name));
-        claim["metadata"]["namespace"] = json!(set.metadata.namespace);
-        if !claim["metadata"]["labels"].is_object() {
-            claim["metadata"]["labels"] = json!({});
-        }
+    let claim = |template: Value| {
+        let mut claim = PersistentVolumeClaim::from(template);
+        let volume = Some(claim.metadata().name()).filter(|name| !name.is_empty())?.to_string();
+        claim.set_api_version(VOLUME_CLAIMS.api_version());
+        claim.set_kind(VOLUME_CLAIMS.kind);
+        let metadata = claim.metadata_mut();
+        metadata.set_name(format!("{volume}-{}-{ordinal}", set.metadata.name));
+        metadata.set_namespace(&*set.metadata.namespace);
         for (label, value) in &set.spec.selector.match_labels {
-            claim["metadata"]["labels"][label] = json!(value);
+            metadata.labels_mut().insert(label, value.as_str());
         }
-        if let Some(fields) = claim.as_object_mut() {
+        if let Some(fields) = claim.json_mut().as_object_mut() {
             fields.remove("status");
         }
         Some((volume, claim))
@@ -89,6 +90,8 @@ pub(super) fn new_owners(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn set(when_deleted: &str, when_scaled: &str) -> StatefulSet {
@@ -110,6 +113,7 @@ mod tests {
     #[test]
     fn claims_are_named_by_volume_and_pod() {
         let [(volume, claim)] = <[_; 1]>::try_from(claims(&set("", ""), 3)).unwrap();
+        let claim = claim.json();
         assert_eq!((volume.as_str(), &claim["metadata"]["name"]), ("data", &json!("data-db-3")));
         assert_eq!((&claim["metadata"]["labels"]["app"], &claim["status"]), (&json!("db"), &Value::Null));
         assert!(claims(&StatefulSet::default(), 0).is_empty());

@@ -9,6 +9,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_objects::{List, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Delta, Gvr, PatchKind};
 use parking_lot::Mutex;
@@ -25,6 +26,7 @@ use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::kinds::{STATEFUL_SETS, VOLUME_CLAIMS};
 use crate::ownership;
+use crate::revision::{self, NewRevision};
 use crate::slow_start::slow_start;
 use crate::view::{ControllerRevision, Pod, StatefulSet, StatefulSetStatus, Template, since_epoch};
 use history::UpdateRevision;
@@ -155,10 +157,7 @@ impl StatefulSets {
             UpdateRevision::Existing(revision, number) => {
                 let meta = &revision.metadata;
                 if let Some(number) = number {
-                    let patch = json!({
-                        "metadata": {"uid": meta.uid, "resourceVersion": meta.resource_version}, "revision": number,
-                    });
-                    control::patch(client, &Gvr::CONTROLLER_REVISIONS, meta, &patch).await?;
+                    revision::renumber(client, meta, number).await?;
                 }
                 meta.name.to_string()
             }
@@ -218,49 +217,22 @@ impl StatefulSets {
     /// Creates the revision of the current template and returns its name. `None` if the name is used for another
     /// template; the next run uses another name.
     async fn create_revision(&self, set: &StatefulSet, number: i64) -> Result<Option<String>, Error> {
-        let client = &self.context.client;
         let meta = &set.metadata;
-        let hash = set.spec.template.revision_hash(set.status.collision_count);
+        let template = &set.spec.template;
+        let collisions = set.status.collision_count;
+        let hash = template.revision_hash(collisions);
         let name = format!("{}-{hash}", meta.name.get(..MAX_REVISION_PREFIX).unwrap_or(&meta.name));
-        let mut labels = set.spec.template.value()["metadata"]["labels"].take();
-        if !labels.is_object() {
-            labels = json!({});
-        }
-        labels["controller.kubernetes.io/hash"] = json!(hash);
-        let body = json!({
-            "apiVersion": Gvr::CONTROLLER_REVISIONS.api_version(),
-            "kind": Gvr::CONTROLLER_REVISIONS.kind,
-            "metadata": {
-                "name": name,
-                "namespace": meta.namespace,
-                "labels": labels,
-                "annotations": meta.annotations,
-                "ownerReferences": [control::controller_ref(&STATEFUL_SETS, meta)],
-            },
-            "data": set.spec.template.restoring_patch(),
-            "revision": number,
-        });
-        match client.create::<IgnoredAny>(&Gvr::CONTROLLER_REVISIONS, &meta.namespace, &body).await {
-            Ok(_) => Ok(Some(name)),
-            Err(error) if error.is_already_exists() => {
-                let found: ControllerRevision = client.get(&Gvr::CONTROLLER_REVISIONS, &meta.namespace, &name).await?;
-                if found.template() == set.spec.template.canonical() {
-                    return Ok(Some(name));
-                }
-                let collisions = set.status.collision_count.unwrap_or(0) + 1;
-                let patch = json!({"metadata": {"uid": meta.uid}, "status": {"collisionCount": collisions}});
-                control::patch_status(client, &STATEFUL_SETS, meta, &patch).await?;
-                Ok(None)
-            }
-            Err(error) => Err(error.into()),
-        }
+        let hash_label = ("controller.kubernetes.io/hash", hash.as_str());
+        let new = NewRevision { name: &name, number, template, hash_label, collisions };
+        let exists = revision::create(&self.context.client, &STATEFUL_SETS, meta, new).await?;
+        Ok(exists.then_some(name))
     }
 
     /// Creates the missing volume claims of a pod.
     async fn ensure_claims(&self, set: &StatefulSet, ordinal: i64) -> Result<(), Error> {
         let meta = &set.metadata;
         for (_, mut claim) in claims::claims(set, ordinal) {
-            let name = claim["metadata"]["name"].as_str().unwrap_or_default().to_string();
+            let name = claim.metadata().name().to_string();
             if let Some(found) = self.context.volume_claims.get(&join(&meta.namespace, &name)) {
                 if found.metadata.is_terminating() {
                     return Err(Error::Invalid(format!("pvc {name} is being deleted")));
@@ -268,7 +240,7 @@ impl StatefulSets {
                 continue;
             }
             if let Some(owner) = claims::owner(set, None) {
-                claim["metadata"]["ownerReferences"] = json!([owner]);
+                *claim.metadata_mut().owner_references_mut() = json!([owner]).into();
             }
             match self.context.client.create::<IgnoredAny>(&VOLUME_CLAIMS, &meta.namespace, &claim).await {
                 Err(error) if !error.is_already_exists() => {
@@ -298,7 +270,7 @@ impl StatefulSets {
             let Some(ordinal) = set.ordinal(&pod.metadata.name) else { continue };
             let condemned = (!range.contains(&ordinal)).then_some(&pod.metadata);
             for (_, claim) in claims::claims(set, ordinal) {
-                let name = claim["metadata"]["name"].as_str().unwrap_or_default();
+                let name = claim.metadata().name();
                 let Some(found) = self.context.volume_claims.get(&join(&meta.namespace, name)) else { continue };
                 let owner = claims::owner(set, condemned);
                 let Some(owners) = claims::new_owners(&found.metadata, meta, &pod.metadata, owner) else { continue };
@@ -316,7 +288,7 @@ impl StatefulSets {
         let meta = &set.metadata;
         let name = format!("{}-{}", set.metadata.name, new.ordinal);
         for (_, claim) in claims::claims(set, new.ordinal) {
-            let key = join(&meta.namespace, claim["metadata"]["name"].as_str().unwrap_or_default());
+            let key = join(&meta.namespace, claim.metadata().name());
             if self.context.volume_claims.get(&key).is_some_and(|claim| claims::is_doomed(set, &claim.metadata, &name))
             {
                 return Err(Error::Pending(format!("the claim {key} is not deleted yet")));
@@ -430,32 +402,30 @@ impl Controller for StatefulSets {
 /// Returns the pod with an ordinal. Its volumes include the volume claims.
 fn pod_body(set: &StatefulSet, template: &Value, ordinal: i64, revision: &str) -> Value {
     let name = format!("{}-{ordinal}", set.metadata.name);
-    let mut pod = control::pod_of(template, &STATEFUL_SETS, &set.metadata, &control::pod_prefix(&set.metadata.name));
-    pod["metadata"]["name"] = json!(name);
-    if !pod["metadata"]["labels"].is_object() {
-        pod["metadata"]["labels"] = json!({});
-    }
-    let index = ordinal.to_string();
-    for (label, value) in [(POD_NAME, name.as_str()), (POD_INDEX, index.as_str()), (REVISION_LABEL, revision)] {
-        pod["metadata"]["labels"][label] = json!(value);
-    }
-    pod["spec"]["hostname"] = json!(name);
+    let prefix = control::pod_prefix(&set.metadata.name);
+    let mut pod = core::Pod::from(control::pod_of(template, &STATEFUL_SETS, &set.metadata, &prefix));
+    pod.metadata_mut().set_name(&name);
+    let labels = pod.metadata_mut().labels_mut();
+    labels.insert(POD_NAME, name.as_str());
+    labels.insert(POD_INDEX, ordinal.to_string());
+    labels.insert(REVISION_LABEL, revision);
+
+    let spec = pod.spec_mut();
+    spec.set_hostname(name);
     if !set.spec.service_name.is_empty() {
-        pod["spec"]["subdomain"] = json!(set.spec.service_name);
+        spec.set_subdomain(&set.spec.service_name);
     }
-    let mut volumes = Vec::new();
-    for (volume, claim) in claims::claims(set, ordinal) {
-        let claim_name = &claim["metadata"]["name"];
-        volumes.push(json!({"name": volume, "persistentVolumeClaim": {"claimName": claim_name}}));
+
+    let claims = claims::claims(set, ordinal);
+    let mut volumes = List::<core::Volume>::default();
+    for (volume, claim) in &claims {
+        volumes.push(json!({"name": volume, "persistentVolumeClaim": {"claimName": claim.metadata().name()}}));
     }
-    let own = volumes.len();
-    for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
-        if volumes[..own].iter().all(|claim| claim["name"] != volume["name"]) {
-            volumes.push(volume.clone());
-        }
+    for volume in spec.volumes().iter().filter(|volume| claims.iter().all(|(name, _)| name != volume.name())) {
+        volumes.push(volume.clone());
     }
-    if !volumes.is_empty() {
-        pod["spec"]["volumes"] = json!(volumes);
+    if !claims.is_empty() {
+        *spec.volumes_mut() = volumes;
     }
-    pod
+    pod.into()
 }

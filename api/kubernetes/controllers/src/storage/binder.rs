@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::Object;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde_json::{Value, json};
@@ -17,7 +18,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::{VOLUME_CLAIMS, VOLUMES};
-use crate::view::{StorageClass, Volume, VolumeClaim};
+use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
 
 /// Annotation of bound claims.
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
@@ -286,8 +287,9 @@ impl VolumeBinder {
 
     /// Patches an object that must not have changed since it was read. Returns the new version.
     async fn patch<T: Keyed>(&self, gvr: &Gvr, meta: &ObjectMeta, part: &str, mut patch: Value) -> Result<T, Error> {
-        patch["metadata"]["uid"] = json!(meta.uid);
-        patch["metadata"]["resourceVersion"] = json!(meta.resource_version);
+        let metadata = AnyObject::of_mut(&mut patch).metadata_mut();
+        metadata.set_uid(&*meta.uid);
+        metadata.set_resource_version(&*meta.resource_version);
         let patched = self.client().patch(gvr, &meta.namespace, &meta.name, part, PatchKind::Merge, &patch).await?;
         Ok(patched)
     }
@@ -314,7 +316,7 @@ impl VolumeBinder {
                 "uid": meta.uid, "resourceVersion": meta.resource_version,
             }}});
             if volume.spec.claim_ref.is_none() {
-                patch["metadata"]["annotations"] = json!({BOUND_BY_CONTROLLER: "yes"});
+                AnyObject::of_mut(&mut patch).metadata_mut().annotations_mut().insert(BOUND_BY_CONTROLLER, "yes");
             }
             written = self.patch::<Volume>(&VOLUMES, &volume.metadata, "", patch).await?;
             &written
@@ -336,12 +338,15 @@ impl VolumeBinder {
             &written
         };
         if claim.status.phase != "Bound" || claim.status.access_modes != volume.spec.access_modes {
-            let mut status = json!({"phase": "Bound", "accessModes": volume.spec.access_modes});
-            if claim.status.phase != "Bound" {
+            let spec = &volume.spec;
+            let status = match claim.status.phase.as_str() {
                 // Later changes of the capacity are reported by the component that resizes the volume.
-                status["capacity"] = json!(volume.spec.capacity);
-                status["currentVolumeAttributesClassName"] = json!(volume.spec.volume_attributes_class_name);
-            }
+                "Bound" => json!({"phase": "Bound", "accessModes": spec.access_modes}),
+                _ => json!({
+                    "phase": "Bound", "accessModes": spec.access_modes, "capacity": spec.capacity,
+                    "currentVolumeAttributesClassName": spec.volume_attributes_class_name,
+                }),
+            };
             self.patch::<VolumeClaim>(&VOLUME_CLAIMS, &claim.metadata, "status", json!({"status": status})).await?;
         }
         Ok(())
@@ -362,7 +367,7 @@ impl VolumeBinder {
         }
         let mut patch = json!({"metadata": {"annotations": {PROVISIONER: provisioner, PROVISIONER_BETA: provisioner}}});
         if self.storage.classes.get(claim.class()).is_some_and(|class| class.provisioner != provisioner) {
-            patch["metadata"]["annotations"][MIGRATED_TO] = json!(provisioner);
+            AnyObject::of_mut(&mut patch).metadata_mut().annotations_mut().insert(MIGRATED_TO, provisioner);
         }
         let written = self.patch::<VolumeClaim>(&VOLUME_CLAIMS, &claim.metadata, "", patch).await?;
         let message = format!(
@@ -474,7 +479,7 @@ impl VolumeBinder {
                 // Only the object goes: the path names a folder of a node, not of this machine.
                 None if volume.status.phase == "Released" && host_path_to_delete(volume).is_some() => {
                     // The policy or the claim can have changed since.
-                    let options = json!({"preconditions": {"uid": meta.uid, "resourceVersion": meta.resource_version}});
+                    let options = json!({"preconditions": control::guard(meta)});
                     match self.storage.context.client.delete(&VOLUMES, "", &meta.name, &options).await {
                         Err(error) if error.is_not_found() => Ok(()),
                         outcome => Ok(outcome?),

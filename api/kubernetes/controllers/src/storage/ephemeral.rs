@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ObjectMeta};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::informers::StorageInformers;
 use crate::context::join;
@@ -52,18 +53,18 @@ impl EphemeralVolumes {
 }
 
 /// Returns the claim for an ephemeral volume of a pod.
-fn claim_body(pod: &ObjectMeta, volume: &Value) -> Option<Value> {
-    let template = volume["ephemeral"]["volumeClaimTemplate"].as_object()?;
-    let metadata = template.get("metadata").cloned().unwrap_or_default();
-    Some(json!({
+fn claim_body(pod: &ObjectMeta, volume: &core::Volume) -> Option<core::PersistentVolumeClaim> {
+    let template = volume.ephemeral().volume_claim_template();
+    let claim = json!({
         "apiVersion": "v1", "kind": VOLUME_CLAIMS.kind,
         "metadata": {
-            "name": format!("{}-{}", pod.name, volume["name"].as_str()?), "namespace": pod.namespace,
-            "labels": metadata["labels"], "annotations": metadata["annotations"],
+            "name": format!("{}-{}", pod.name, volume.name()), "namespace": pod.namespace,
+            "labels": template.metadata().labels(), "annotations": template.metadata().annotations(),
             "ownerReferences": [control::controller_ref(&Gvr::PODS, pod)],
         },
-        "spec": template.get("spec")?,
-    }))
+        "spec": template.spec().present()?,
+    });
+    Some(claim.into())
 }
 
 impl Controller for EphemeralVolumes {
@@ -77,16 +78,13 @@ impl Controller for EphemeralVolumes {
         let Some(pod) = self.storage.context.pods.get(key).filter(|pod| pod.deleted == 0) else { return Ok(None) };
         let client = &self.storage.context.client;
         let meta = &pod.metadata;
-        let full: Value = match client.get(&Gvr::PODS, &meta.namespace, &meta.name).await {
-            Ok(full) => full,
-            Err(error) if error.is_not_found() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        for volume in full["spec"]["volumes"].as_array().into_iter().flatten() {
+        let full = control::get_live::<core::Pod>(client, &Gvr::PODS, &meta.namespace, &meta.name).await?;
+        let Some(full) = full else { return Ok(None) };
+        for volume in full.spec().volumes() {
             let Some(body) = claim_body(meta, volume) else { continue };
-            let name = body["metadata"]["name"].as_str().unwrap_or_default();
+            let name = body.metadata().name();
             let fail = |message: String| {
-                let message = format!("ephemeral volume {}: {message}", volume["name"].as_str().unwrap_or_default());
+                let message = format!("ephemeral volume {}: {message}", volume.name());
                 self.events.warning(&Gvr::PODS, meta, "FailedBinding", &message);
                 Error::Invalid(message)
             };
@@ -115,10 +113,11 @@ mod tests {
         let pod = ObjectMeta { name: "web".into(), namespace: "n".into(), uid: "u".into(), ..ObjectMeta::default() };
         let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"accessModes": ["ReadWriteOnce"]}});
         let volume = json!({"name": "cache", "ephemeral": {"volumeClaimTemplate": template}});
-        let claim = claim_body(&pod, &volume).unwrap();
+        let claim = claim_body(&pod, &volume.into()).unwrap();
+        let claim = claim.json();
         assert_eq!((&claim["metadata"]["name"], &claim["metadata"]["labels"]["a"]), (&json!("web-cache"), &json!("b")));
         assert_eq!(claim["metadata"]["ownerReferences"][0]["uid"], "u");
         assert_eq!(claim["spec"]["accessModes"][0], "ReadWriteOnce");
-        assert_eq!(claim_body(&pod, &json!({"name": "x", "emptyDir": {}})), None);
+        assert_eq!(claim_body(&pod, &json!({"name": "x", "emptyDir": {}}).into()), None);
     }
 }

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Client, Gvr, ObjectMeta};
+use kelson_wire::kube::{Client, Gvr};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::binder::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE, delete_volume};
 use super::expansion::wants_more;
 use super::informers::{StorageInformers, is_claim};
-use crate::control;
+use crate::control::{self, guard};
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::{CSI_DRIVERS, STORAGE_CLASSES, VOLUME_ATTACHMENTS, VOLUME_CLAIMS, VOLUMES};
-use crate::view::{StorageClass, Volume, VolumeClaim};
+use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
 
 /// Name of the driver.
 const DRIVER: &str = "disk.sim.kelson.dev";
@@ -131,9 +131,10 @@ impl SimulatedDriver {
         self.queue.add(INSTALL.into());
     }
 
-    async fn create_if_absent(&self, gvr: &Gvr, mut object: Value) -> Result<(), Error> {
-        object["apiVersion"] = json!(gvr.api_version());
-        object["kind"] = json!(gvr.kind);
+    async fn create_if_absent(&self, gvr: &Gvr, object: Value) -> Result<(), Error> {
+        let mut object = AnyObject::from(object);
+        object.set_api_version(gvr.api_version());
+        object.set_kind(gvr.kind);
         match self.client().create::<IgnoredAny>(gvr, "", &object).await {
             // An API server without storage resources needs no driver.
             Err(error) if !error.is_already_exists() && !error.is_not_found() => Err(error.into()),
@@ -221,10 +222,6 @@ impl SimulatedDriver {
         let patch = json!({"metadata": {"uid": attachment.metadata.uid}, "status": {"attached": true}});
         control::patch_status(self.client(), &VOLUME_ATTACHMENTS, &attachment.metadata, &patch).await
     }
-}
-
-fn guard(meta: &ObjectMeta) -> Value {
-    json!({"uid": meta.uid, "resourceVersion": meta.resource_version})
 }
 
 fn is_own(volume: &Volume) -> bool {

@@ -9,13 +9,12 @@ use crate::kinds::{
     AUTOSCALERS, CERTIFICATE_REQUESTS, CSI_DRIVERS, RESOURCE_CLAIMS, SERVICE_CIDRS, STORAGE_CLASSES,
     VOLUME_ATTACHMENTS, VOLUME_CLAIMS, VOLUMES,
 };
-use crate::resource_claim::ResourceClaim;
 use crate::service_account_token::TokenSecret;
 use crate::service_cidr::ServiceCidr;
 use crate::view::{
     Autoscaler, CertificateRequest, ConfigMap, ControllerRevision, CsiDriver, DaemonSet, Deployment, EndpointSlice,
-    Endpoints, Job, Lease, Namespace, Node, PartialObject, ReplicaSet, Service, StorageClass, Volume, VolumeAttachment,
-    VolumeClaim,
+    Endpoints, Job, Lease, Namespace, Node, PartialObject, ReplicaSet, ResourceClaim, Service, StorageClass, Volume,
+    VolumeAttachment, VolumeClaim,
 };
 
 /// Parses extreme objects of a resource.
@@ -32,7 +31,6 @@ fn read<T: Keyed>(gvr: Gvr) {
 fn views_accept_whatever_the_types_of_the_api_hold() {
     read::<Pod>(Gvr::PODS);
     read::<crate::device_taint::TaintedSlice>(crate::kinds::RESOURCE_SLICES);
-    read::<crate::device_taint::AllocatedClaim>(RESOURCE_CLAIMS);
     read::<ReplicaSet>(Gvr::REPLICA_SETS);
     read::<Deployment>(Gvr::DEPLOYMENTS);
     read::<DaemonSet>(Gvr::DAEMON_SETS);

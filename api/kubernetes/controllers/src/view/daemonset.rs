@@ -1,5 +1,6 @@
 //! DaemonSets and ControllerRevisions.
 
+use kelson_objects::apps;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{LabelSelector, ObjectMeta};
 use serde::{Deserialize, Serialize};
@@ -71,9 +72,15 @@ pub(crate) struct ControllerRevision {
 }
 
 impl ControllerRevision {
+    /// Returns the pod template with the directive of the patch.
+    pub(crate) fn restoring_template(&self) -> Value {
+        let mut patch = apps::DaemonSet::from(self.data.value());
+        std::mem::take(patch.spec_mut().template_mut()).into()
+    }
+
     /// Returns the pod template of this revision.
     pub(crate) fn template_value(&self) -> Value {
-        let mut template = self.data.value()["spec"]["template"].take();
+        let mut template = self.restoring_template();
         if let Some(fields) = template.as_object_mut() {
             fields.remove("$patch");
         }

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use kelson_wire::kube::timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// Port number. The type is that of the API, because not all fields with ports are validated.
 pub(crate) type Port = i32;
@@ -56,11 +57,23 @@ pub(crate) fn condition<'a>(conditions: &'a [Condition], kind: &str) -> Option<&
 }
 
 /// Number or percentage.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(untagged)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(try_from = "Value")]
 pub(crate) enum IntOrPercent {
     Int(i64),
     Percent(String),
+}
+
+// An untagged enum would compile serde's own tree of values.
+impl TryFrom<Value> for IntOrPercent {
+    type Error = &'static str;
+
+    fn try_from(value: Value) -> Result<IntOrPercent, &'static str> {
+        match value {
+            Value::String(text) => Ok(IntOrPercent::Percent(text)),
+            number => number.as_i64().map(IntOrPercent::Int).ok_or("expected a number or a percentage"),
+        }
+    }
 }
 
 impl IntOrPercent {

@@ -14,6 +14,7 @@ mod partial_object;
 mod pod;
 mod pod_decoding;
 mod replicaset;
+mod resource_claim;
 mod service;
 mod statefulset;
 mod template;
@@ -34,11 +35,12 @@ pub(crate) use disruption_budget::{ClusterRole, DisruptionBudget, DisruptionBudg
 pub(crate) use fields::{Condition, IntOrPercent, Port, Seconds, condition, rfc3339, seconds, since_epoch};
 pub(crate) use job::{Job, JobStatus, PodFailurePolicyRule, Uncounted};
 pub(crate) use node::{Lease, Node, Taint};
-pub(crate) use partial_object::{ConfigMap, Namespace, PartialObject, digest};
+pub(crate) use partial_object::{AnyObject, ConfigMap, Namespace, PartialObject, digest};
 #[cfg(test)]
 pub(crate) use pod::{JobPodFailure, NamedPort};
 pub(crate) use pod::{Owners, Phase, Pod};
 pub(crate) use replicaset::{ReplicaSet, ReplicaSetStatus};
+pub(crate) use resource_claim::{AllocatedDevice, Consumer, ResourceClaim};
 pub(crate) use service::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, EndpointSubset, Endpoints, HintTarget,
     Service, ServicePort, SubsetAddress, SubsetPort, TargetRef,
@@ -74,6 +76,7 @@ keyed!(
     Namespace,
     Node,
     ReplicaSet,
+    ResourceClaim,
     Service,
     StatefulSet,
     PartialObject,

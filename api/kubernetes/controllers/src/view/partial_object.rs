@@ -1,10 +1,19 @@
 //! Objects of which controllers use little more than the metadata.
 
+use kelson_objects::{json_object, meta};
 use kelson_wire::kube::ObjectMeta;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use serde::{Deserialize, Serialize};
 
 use super::fields::Condition;
+
+/// The fields that all objects have, in a whole object or in a patch.
+#[json_object]
+pub(crate) struct AnyObject {
+    api_version: String,
+    kind: String,
+    metadata: meta::ObjectMeta,
+}
 
 /// Metadata of any object, for the garbage collector. Labels and annotations are dropped.
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -3,6 +3,7 @@
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::{LabelSelector, ObjectMeta};
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
 
 use super::Template;
 use super::fields::Condition;
@@ -42,17 +43,13 @@ pub(crate) struct ReplicaSetStatus {
 
 /// Reads a label selector, or a map of labels as in ReplicationControllers.
 fn selector<'de, D: Deserializer<'de>>(deserializer: D) -> Result<LabelSelector, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Selector {
-        Labels(StringMap),
-        Full(LabelSelector),
-    }
-    Ok(match Option::<Selector>::deserialize(deserializer)? {
-        None => LabelSelector::default(),
-        Some(Selector::Labels(match_labels)) => LabelSelector { match_labels, ..LabelSelector::default() },
-        Some(Selector::Full(selector)) => selector,
-    })
+    let text = Box::<RawValue>::deserialize(deserializer)?;
+    // The members of a label selector are no strings, so only an empty one is also a map of labels.
+    let selector = match serde_json::from_str::<Option<StringMap>>(text.get()) {
+        Ok(labels) => LabelSelector { match_labels: labels.unwrap_or_default(), ..LabelSelector::default() },
+        Err(_) => serde_json::from_str(text.get()).map_err(serde::de::Error::custom)?,
+    };
+    Ok(selector)
 }
 
 impl ReplicaSet {

@@ -3,6 +3,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use kelson_objects::core::PodTemplateSpec;
 use kelson_wire::kube::Interner;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use ring::digest::{SHA256, digest};
@@ -88,6 +89,11 @@ impl Template {
     /// Returns the parsed template, or `null` if it is nested too deeply.
     pub(crate) fn value(&self) -> Value {
         serde_json::from_str(self.0.text.get()).unwrap_or_default()
+    }
+
+    /// Like [`Template::value`], for the template of a pod.
+    pub(crate) fn pod(&self) -> PodTemplateSpec {
+        self.value().into()
     }
 
     /// Whether two templates differ only by fields that one of them does not have. This is the case if one was stored

@@ -1,0 +1,66 @@
+//! Writes to the ControllerRevisions of DaemonSets and StatefulSets.
+
+use kelson_wire::kube::{Client, Gvr, ObjectMeta};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use crate::control;
+use crate::error::Error;
+use crate::view::{ControllerRevision, Template};
+
+/// The revision of the current template of an owner.
+pub(crate) struct NewRevision<'a> {
+    pub name: &'a str,
+    pub number: i64,
+    pub template: &'a Template,
+    /// Key and value of the label with the hash of the template.
+    pub hash_label: (&'a str, &'a str),
+    /// `status.collisionCount` of the owner.
+    pub collisions: Option<i64>,
+}
+
+/// Creates a revision. Returns whether it exists afterwards. If its name is used for another template, the collision
+/// is counted in the status of the owner, so that the next run uses another name.
+pub(crate) async fn create(
+    client: &Client,
+    gvr: &Gvr,
+    owner: &ObjectMeta,
+    new: NewRevision<'_>,
+) -> Result<bool, Error> {
+    let mut labels = new.template.pod().metadata().labels().clone();
+    let (label, hash) = new.hash_label;
+    labels.insert(label, hash);
+    let body = json!({
+        "apiVersion": Gvr::CONTROLLER_REVISIONS.api_version(),
+        "kind": Gvr::CONTROLLER_REVISIONS.kind,
+        "metadata": {
+            "name": new.name,
+            "namespace": owner.namespace,
+            "labels": labels,
+            "annotations": owner.annotations,
+            "ownerReferences": [control::controller_ref(gvr, owner)],
+        },
+        "data": new.template.restoring_patch(),
+        "revision": new.number,
+    });
+    match client.create::<IgnoredAny>(&Gvr::CONTROLLER_REVISIONS, &owner.namespace, &body).await {
+        Ok(_) => return Ok(true),
+        Err(error) if error.is_already_exists() => {}
+        Err(error) => return Err(error.into()),
+    }
+
+    let found: ControllerRevision = client.get(&Gvr::CONTROLLER_REVISIONS, &owner.namespace, new.name).await?;
+    if found.template() == new.template.canonical() {
+        return Ok(true);
+    }
+    let collisions = new.collisions.unwrap_or(0) + 1;
+    let patch = json!({"metadata": {"uid": owner.uid}, "status": {"collisionCount": collisions}});
+    control::patch_status(client, gvr, owner, &patch).await?;
+    Ok(false)
+}
+
+/// Gives a revision another number.
+pub(crate) async fn renumber(client: &Client, revision: &ObjectMeta, number: i64) -> Result<(), Error> {
+    let patch = json!({"metadata": control::guard(revision), "revision": number});
+    control::patch(client, &Gvr::CONTROLLER_REVISIONS, revision, &patch).await
+}

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use kelson_objects::{Object, core, meta};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
+use serde::Serialize;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::view::{rfc3339, since_epoch};
+use crate::view::{PartialObject, rfc3339, since_epoch};
 
 /// Label of pods with the revision of their template.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
@@ -27,25 +28,29 @@ pub(crate) fn controller_ref(gvr: &Gvr, owner: &ObjectMeta) -> Value {
     })
 }
 
+/// Returns the metadata of a write that fails with a conflict if the object has changed.
+pub(crate) fn guard(object: &ObjectMeta) -> meta::ObjectMeta {
+    json!({"uid": object.uid, "resourceVersion": object.resource_version}).into()
+}
+
 /// Returns the pod for a template, owned by `owner`. Labels, annotations and finalizers of the template are kept.
 pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta, generate_name: &str) -> Value {
-    let from = |field: &str| template.get("metadata").and_then(|metadata| metadata.get(field)).cloned();
-    let mut metadata = json!({
+    let template = core::PodTemplateSpec::of(template);
+    let mut metadata = meta::ObjectMeta::from(json!({
         "generateName": generate_name,
         "namespace": owner.namespace,
         "ownerReferences": [controller_ref(gvr, owner)],
-    });
-    for field in ["labels", "annotations", "finalizers"] {
-        if let Some(value) = from(field).filter(|value| !value.is_null()) {
-            metadata[field] = value;
-        }
+    }));
+    if let Some(labels) = template.metadata().labels().present() {
+        *metadata.labels_mut() = labels.clone();
     }
-    json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": metadata,
-        "spec": template.get("spec").cloned().unwrap_or_default(),
-    })
+    if let Some(annotations) = template.metadata().annotations().present() {
+        *metadata.annotations_mut() = annotations.clone();
+    }
+    if let Some(finalizers) = template.metadata().finalizers().present() {
+        *metadata.finalizers_mut() = finalizers.clone();
+    }
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template.spec()})
 }
 
 /// Returns the prefix for generated pod names: the owner's name and a dash.
@@ -98,11 +103,7 @@ pub(crate) async fn release(client: &Client, gvr: &Gvr, object: &ObjectMeta, own
 
 /// Whether an owner may adopt objects. A request to the API checks that it still exists and is not terminating.
 pub(crate) async fn may_adopt(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<bool, Error> {
-    #[derive(Deserialize)]
-    struct Fresh {
-        metadata: ObjectMeta,
-    }
-    match client.get::<Fresh>(gvr, &owner.namespace, &owner.name).await {
+    match client.get::<PartialObject>(gvr, &owner.namespace, &owner.name).await {
         Ok(fresh) => Ok(fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()),
         Err(error) if error.is_not_found() => Ok(false),
         Err(error) => Err(error.into()),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kelson_common::sort;
 use serde_json::{Value, json};
 
 use super::revision::{OWN, REVISION, ROLLBACK_TO};
@@ -25,7 +26,7 @@ pub(super) fn requested(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Op
     }
     let numbered = |set| Some((revision_of(set)?, set));
     let mut revisions: Vec<(i64, &Arc<ReplicaSet>)> = sets.iter().filter_map(numbered).collect();
-    revisions.sort_by_key(|(number, _)| std::cmp::Reverse(*number));
+    sort::by_key(&mut revisions, |(number, _)| std::cmp::Reverse(*number));
     let found = if wanted == 0 { revisions.get(1) } else { revisions.iter().find(|(number, _)| *number == wanted) };
     let mut annotations = meta.annotations.clone();
     annotations.remove(ROLLBACK_TO);
@@ -41,12 +42,10 @@ pub(super) fn requested(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Op
             annotations.retain(|name, _| OWN.contains(&name.as_str()));
             annotations
                 .extend(set.metadata.annotations.clone().into_iter().filter(|(name, _)| !OWN.contains(&name.as_str())));
-            let mut template = set.spec.template.value();
-            if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-                labels.remove(TEMPLATE_HASH);
-            }
+            let mut template = set.spec.template.pod();
+            template.metadata_mut().labels_mut().remove(TEMPLATE_HASH);
             (
-                Some(template),
+                Some(template.into()),
                 "DeploymentRollback",
                 format!("Rolled back deployment {:?} to revision {number}", meta.name),
             )

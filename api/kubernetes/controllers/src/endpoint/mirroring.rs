@@ -5,9 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_common::sort;
+use kelson_objects::{List, discovery};
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ObjectKey, ObjectMeta};
+use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -168,11 +171,11 @@ fn plan(source: &Source, mut existing: Vec<Arc<EndpointSlice>>, limit: usize) ->
     let mut plan = Plan::default();
     let listed = source.subsets.iter().flat_map(|subset| subset.addresses.iter().chain(&subset.not_ready_addresses));
     // The first entry of an address describes it.
-    let addresses: BTreeMap<_, _> = listed.rev().map(|address| (address_key(address), address)).collect();
+    let addresses: FxHashMap<_, _> = listed.rev().map(|address| (address_key(address), address)).collect();
     let mut wanted: BTreeMap<(&'static str, Vec<EndpointPort>), Vec<Endpoint>> = BTreeMap::new();
     for (readiness, ports) in repack(&source.subsets) {
         let mut entries: Vec<_> = readiness.into_iter().collect();
-        entries.sort_by_key(|(_, ready)| !ready);
+        sort::by_key(&mut entries, |(_, ready)| !ready);
         let mut valid: Vec<_> =
             entries.iter().filter_map(|(key, ready)| endpoint_of(addresses.get(key)?, *ready)).collect();
         plan.invalid += entries.len() - valid.len();
@@ -184,7 +187,7 @@ fn plan(source: &Source, mut existing: Vec<Arc<EndpointSlice>>, limit: usize) ->
             }
         }
     }
-    existing.sort_unstable_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    sort::by(&mut existing, |one, other| one.metadata.name.cmp(&other.metadata.name));
     let (labels, annotations) = metadata(&source.metadata);
     for ((family, ports), endpoints) in wanted {
         let is_same = |slice: &Arc<EndpointSlice>| {
@@ -208,11 +211,11 @@ fn plan(source: &Source, mut existing: Vec<Arc<EndpointSlice>>, limit: usize) ->
 
 /// Returns the endpoints as JSON. Mirrored endpoints have no condition beside `ready`.
 fn endpoints_value(endpoints: &[Endpoint]) -> Value {
-    let mut value = json!(endpoints);
-    for endpoint in value.as_array_mut().into_iter().flatten() {
-        endpoint["conditions"] = json!({"ready": endpoint["conditions"]["ready"]});
+    let mut list = List::<discovery::Endpoint>::from(json!(endpoints));
+    for endpoint in list.iter_mut() {
+        *endpoint.conditions_mut() = json!({"ready": endpoint.conditions().ready()}).into();
     }
-    value
+    list.into()
 }
 
 /// The mirroring controller.
@@ -290,24 +293,24 @@ impl EndpointMirror {
     async fn write(&self, key: &Key, source: &ObjectMeta, slice: &Mirrored) -> Result<(), Error> {
         let client = &self.context.client;
         let (labels, annotations) = metadata(source);
-        let mut body = json!({
+        let mut body = discovery::EndpointSlice::from(json!({
             "apiVersion": Gvr::ENDPOINT_SLICES.api_version(), "kind": Gvr::ENDPOINT_SLICES.kind,
             "metadata": {
                 "namespace": source.namespace, "labels": labels, "annotations": annotations,
                 "ownerReferences": [control::controller_ref(&Gvr::ENDPOINTS, source)],
             },
             "addressType": slice.family, "ports": slice.ports, "endpoints": endpoints_value(&slice.endpoints),
-        });
+        }));
         if let Some(existing) = &slice.existing {
             let meta = &existing.metadata;
-            body["metadata"]["name"] = json!(meta.name);
-            body["metadata"]["uid"] = json!(meta.uid);
-            body["metadata"]["resourceVersion"] = json!(meta.resource_version);
+            body.metadata_mut().set_name(&*meta.name);
+            body.metadata_mut().set_uid(&*meta.uid);
+            body.metadata_mut().set_resource_version(&*meta.resource_version);
             let namespace = &meta.namespace;
             client.update::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, namespace, &meta.name, "", &body).await?;
             return Ok(());
         }
-        body["metadata"]["generateName"] = json!(format!("{}-", source.name));
+        body.metadata_mut().set_generate_name(format!("{}-", source.name));
         self.expectations.expect(key, 1, []);
         match client.create::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, &source.namespace, &body).await {
             Ok(_) => Ok(()),

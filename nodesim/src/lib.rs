@@ -2,7 +2,7 @@
 //!
 //! Each agent behaves like a kubelet as seen from the API. It registers a Node with the size of its VM, renews a Lease,
 //! admits and runs the pods that are bound to it, reports their status and serves their logs. No container is started;
-//! its behaviour is derived from the image, the command and the probes (see `docs/nodesim.md`).
+//! its behaviour is derived from the image, the command and the probes (see `docs/reference/nodesim.md`).
 //!
 //! The core (`agents/`) is a state machine without I/O. Inputs are API objects and the time, and outputs are API
 //! calls. All pseudo-random values depend on a seed, so runs are repeatable. The driver has one event loop, two watches

@@ -1,8 +1,8 @@
 //! Every flag of `kelson apiserver` and of the program under the name `kube-apiserver`, in one table: name, kind of
 //! value, default and effect. Parser, help, shell completion and documentation use it.
 //!
-//! To add a flag, add its row here and in `docs/kube-apiserver.md`, and read it in `settings.rs`, in `access.rs`
-//! (authentication, authorization, audit) or in `serving.rs` (TLS).
+//! To add a flag, add its row here and in `docs/reference/kube-apiserver.md`, and read it in `settings.rs`, in
+//! `access.rs` (authentication, authorization, audit) or in `serving.rs` (TLS).
 
 use crate::components::TOKEN_ISSUER;
 use crate::flags::table::{Flag, FlagEffect, Program, Section, flag};

@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn the_documented_table_is_this_one() {
-        let documentation = include_str!("../../docs/kube-apiserver.md");
+        let documentation = include_str!("../../docs/reference/kube-apiserver.md");
         let table = table(Program::from(ProgramName::KubeApiserver).tables[0]);
-        assert!(documentation.contains(&table), "docs/kube-apiserver.md should hold:\n{table}");
+        assert!(documentation.contains(&table), "docs/reference/kube-apiserver.md should hold:\n{table}");
     }
 }

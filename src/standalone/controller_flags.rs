@@ -1,6 +1,7 @@
 //! The flags of `kube-controller-manager` that `kube-scheduler` does not have, or has with another default.
 //!
-//! To add a flag, add its row here and in `docs/kube-controller-manager.md`, and read it in `controller_manager.rs`.
+//! To add a flag, add its row here and in `docs/reference/kube-controller-manager.md`, and read it in
+//! `controller_manager.rs`.
 
 use crate::flags::table::FlagEffect::{None as Nothing, Refused, Same};
 use crate::flags::table::Section::{Authentication, Controllers, Election, Generic, Kelson, Serving};

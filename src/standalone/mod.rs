@@ -62,10 +62,13 @@ mod tests {
 
     #[test]
     fn the_documented_tables_are_these_and_all_defaults_can_be_read() {
-        let documentation = include_str!("../../docs/kube-controller-manager.md");
+        let documentation = include_str!("../../docs/reference/kube-controller-manager.md");
         for program in [controller_manager::PROGRAM, scheduler::PROGRAM] {
             for table in program.tables.iter().map(|flags| help::table(flags)) {
-                assert!(documentation.contains(&table), "docs/kube-controller-manager.md should hold:\n{table}");
+                assert!(
+                    documentation.contains(&table),
+                    "docs/reference/kube-controller-manager.md should hold:\n{table}"
+                );
             }
             for flag in program.flags() {
                 assert!(flag.kind.parse(flag.default).is_ok(), "{}", flag.name);

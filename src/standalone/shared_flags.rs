@@ -1,5 +1,5 @@
-//! The flags that `kube-controller-manager` and `kube-scheduler` share. `docs/kube-controller-manager.md` has the same
-//! table; a test compares them.
+//! The flags that `kube-controller-manager` and `kube-scheduler` share. `docs/reference/kube-controller-manager.md` has
+//! the same table; a test compares them.
 
 use crate::flags::table::FlagEffect::{None as Nothing, Same};
 use crate::flags::table::Section::{Authentication, Authorization, Election, Generic, Global, Logs, Metrics, Serving};

@@ -1,7 +1,7 @@
 package robustness
 
 // Follows the raft logs of all members while they run, because a member drops entries after a snapshot.
-// docs/storage.md has the format.
+// docs/design/storage.md has the format.
 
 import (
 	"bytes"

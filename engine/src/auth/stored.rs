@@ -1,6 +1,6 @@
 //! Users and roles in the backend: one record each in [`Space::Meta`], keyed by name.
 //!
-//! `docs/storage.md` describes the layout.
+//! `docs/design/storage.md` describes the layout.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The records that the backend stores for each revision: puts with their values, and tombstones.
 //!
-//! `docs/storage.md` describes the layout. A record contains the revision of the live version that it replaced, so a
-//! watch finds the previous value of an event with one lookup.
+//! `docs/design/storage.md` describes the layout. A record contains the revision of the live version that it replaced,
+//! so a watch finds the previous value of an event with one lookup.
 
 pub(crate) mod blocks;
 pub(crate) mod cache;

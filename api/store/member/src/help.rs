@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn the_documented_table_is_this_one() {
-        let documentation = include_str!("../../../../docs/flags.md");
-        assert!(documentation.contains(&table()), "docs/flags.md should hold:\n{}", table());
+        let documentation = include_str!("../../../../docs/reference/store-flags.md");
+        assert!(documentation.contains(&table()), "docs/reference/store-flags.md should hold:\n{}", table());
     }
 }

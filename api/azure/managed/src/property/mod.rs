@@ -1,7 +1,7 @@
 //! Every property of clusters and pools, with its type and what a region does with it.
 //!
 //! `data/properties.csv` is the only source. `tests/managed/specification.py` compares it with the models of Azure's
-//! SDK, and `docs/cloud-properties.md` is written from it.
+//! SDK, and `docs/reference/cloud-properties.md` is written from it.
 
 mod keys;
 mod request;

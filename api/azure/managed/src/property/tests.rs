@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::cluster::tests::merged;
 use crate::error::ArmResult;
 
-const PAGE: &str = "../../../docs/cloud-properties.md";
+const PAGE: &str = "../../../docs/reference/cloud-properties.md";
 /// The page is written from here on.
 const FIRST_HEADING: &str = "## Top level of a cluster";
 const SECTIONS: [(Section, &str); 3] = [

@@ -1,7 +1,7 @@
 //! References from one resource to another, and the right on the target that each one needs.
 //!
 //! Any id in a document is a reference, whatever its property is, so a new property cannot be forgotten here.
-//! `docs/cloud-identity.md` has the same table, and a test compares them.
+//! `docs/reference/cloud-roles.md` has the same table, and a test compares them.
 
 use std::collections::{BTreeSet, HashMap};
 

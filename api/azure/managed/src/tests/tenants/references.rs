@@ -42,7 +42,7 @@ fn the_documentation_has_the_rules_in_their_order() {
     let rows =
         RULES.map(|(source, target, operation)| format!("| {} | {} | `{operation}` |\n", cell(source), cell(target)));
     let table = rows.concat();
-    assert!(include_str!("../../../../../../docs/cloud-identity.md").contains(&table), "{table}");
+    assert!(include_str!("../../../../../../docs/reference/cloud-roles.md").contains(&table), "{table}");
 }
 
 #[tokio::test]

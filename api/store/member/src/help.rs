@@ -86,7 +86,7 @@ pub fn table() -> String {
         text.push_str(&format!(
             "| `--{}` | {takes} | {default} | {none}{} |\n",
             flag.name,
-            flag.help.replace('|', "\\|")
+            flag.help.replace('|', "\\|").replace('<', "\\<")
         ));
     }
     text

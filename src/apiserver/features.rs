@@ -70,9 +70,9 @@ fn emulated_minor(values: &FlagValues) -> Result<u32, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::commandline::parse_line;
     use super::super::flags::ProgramName;
     use super::*;
+    use crate::flags::commandline::parse_line;
 
     fn read(line: &str) -> FlagValues {
         parse_line(ProgramName::KubeApiserver, line)

@@ -20,8 +20,6 @@ use std::process::ExitCode;
 pub use embedded::api_settings;
 pub use flags::ProgramName;
 
-#[cfg(test)]
-use crate::flags::commandline;
 use crate::flags::run::{refuse_usage, run_as_upstream, with_flags};
 use crate::flags::values::{self, FlagValues};
 use crate::flags::{help, log};

@@ -120,9 +120,9 @@ pub fn strict_transport_security(values: &FlagValues) -> Result<Option<http::Hea
 
 #[cfg(test)]
 mod tests {
-    use super::super::commandline::parse_line;
     use super::super::flags::ProgramName;
     use super::*;
+    use crate::flags::commandline::parse_line;
 
     fn values(flag: &str) -> FlagValues {
         parse_line(ProgramName::KubeApiserver, flag)

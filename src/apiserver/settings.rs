@@ -143,9 +143,9 @@ pub fn service_ranges(values: &FlagValues) -> Result<Vec<IpNet>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::commandline::parse_line;
     use super::super::flags::ProgramName;
     use super::*;
+    use crate::flags::commandline::parse_line;
 
     fn read(line: &str) -> FlagValues {
         parse_line(ProgramName::KubeApiserver, line)

@@ -201,9 +201,9 @@ fn ignored(values: &FlagValues) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::commandline::parse_line;
     use super::super::flags::ProgramName;
     use super::*;
+    use crate::flags::commandline::parse_line;
 
     fn checked(line: &str) -> String {
         let values = parse_line(ProgramName::KubeApiserver, line);

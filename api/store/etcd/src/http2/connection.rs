@@ -241,6 +241,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         }
         if received {
+            self.session.forgive(limits::FREE_STRIKES_PER_ROUND);
             if let Some(keep_alive) = &mut self.keep_alive {
                 keep_alive.record_activity();
             }

@@ -20,6 +20,9 @@ pub(super) const MAX_PENDING_RESPONSE_BYTES: usize = 8 << 20;
 pub(super) const MIN_BACKLOG: usize = 64 << 10;
 /// Maximum size of incomplete request messages, in bytes. Beyond it they are refused.
 pub(super) const MAX_PARTIAL_REQUEST_BYTES: usize = 256 << 20;
+/// Strikes that are taken back in each round with input. A client that cancels its calls at once gets no responses, and
+/// keeps its connection for days. Only a flood may end it.
+pub(super) const FREE_STRIKES_PER_ROUND: u32 = 128;
 
 /// Starts a session with these limits. Its first frames are written to `out`.
 pub(super) fn start_session(max_streams: u32, out: &mut Vec<u8>) -> Session {

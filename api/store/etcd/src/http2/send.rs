@@ -47,7 +47,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Closes a stream after its response was sent.
     fn finish_stream(&mut self, id: u32) {
-        self.session.count_response();
+        self.session.forgive(1);
         match self.streams.get(&id).is_none_or(|stream| stream.protocol.has_received_all()) {
             true => self.remove_stream(id),
             // The rest of the request is not needed.
@@ -208,13 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.detect_stalls(id, &place);
         }
         self.write_headers(id, Some(head.status), &head.headers, ended);
-        if ended {
-            return self.finish_stream(id);
-        }
-
-        // A watch ends with a reset, so its beginning has to count.
-        self.session.count_response();
-        self.read_body(id);
+        if ended { self.finish_stream(id) } else { self.read_body(id) }
     }
 
     /// Handles a frame of a response body.

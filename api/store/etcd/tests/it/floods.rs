@@ -15,6 +15,7 @@ use crate::harness::{Server, within};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const ENHANCE_YOUR_CALM: u32 = 11;
 
 fn others(server: &Server) -> KvClient<Channel> {
@@ -163,6 +164,30 @@ async fn immediately_reset_calls_end_their_connection() {
     server.stop().await;
 }
 
+/// Cancelled calls, new settings and empty frames do not add up over the life of a connection without responses.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_keeps_cancelling_calls_keeps_its_connection() {
+    const BATCHES: u8 = 100;
+    const CALLS_PER_BATCH: usize = 50;
+    let server = Server::start(ServerOptions::default()).await;
+    let mut raw = Raw::open(&server).await;
+    let mut streams = (1..).step_by(2);
+    for number in 0..BATCHES {
+        let mut batch = frame(frames::SETTINGS, 0, 0, &[0, 4, 0, 1, 0, number]);
+        for (stream, path) in streams.by_ref().take(CALLS_PER_BATCH).zip([PUT, WATCH].into_iter().cycle()) {
+            batch.extend(frame(frames::HEADERS, frames::END_HEADERS, stream, &frames::call(path)));
+            batch.extend(frame(frames::DATA, 0, stream, &[]));
+            batch.extend(frame(frames::RST_STREAM, 0, stream, &[0, 0, 0, 8]));
+        }
+        batch.extend(frame(frames::PING, 0, 0, &[7; 8]));
+
+        raw.send(&batch).await.unwrap();
+        assert!(raw.next_of(frames::PING).await.is_some(), "the connection ended in batch {number}");
+    }
+    drop(raw);
+    server.stop().await;
+}
+
 /// Many incomplete calls only use the memory of the received data, and other calls continue.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn incomplete_calls_do_not_block_others() {
@@ -207,7 +232,7 @@ async fn random_frames_do_not_affect_other_connections() {
             let stream = [0, next, rng.random_range(0..next + 4)][rng.random_range(0..3)];
             let flags = [0, frames::END_HEADERS, frames::END_STREAM, rng.random()][rng.random_range(0..4)];
             let payload = match rng.random_range(0..6) {
-                0 => frames::call([PUT, RANGE, "/etcdserverpb.Watch/Watch", "/health"][rng.random_range(0..4)]),
+                0 => frames::call([PUT, RANGE, WATCH, "/health"][rng.random_range(0..4)]),
                 1 => put[..rng.random_range(0..=put.len())].to_vec(),
                 2 => rng.random::<u32>().to_be_bytes()[..rng.random_range(0..=4)].to_vec(),
                 3 => [[0, 4, 0, 0].to_vec(), rng.random::<[u8; 2]>().to_vec()].concat(),

@@ -237,7 +237,7 @@ impl State {
     }
 
     fn end_sending(&mut self, id: u32) {
-        self.session.count_response();
+        self.session.forgive(1);
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.send.has_ended = true;
         }

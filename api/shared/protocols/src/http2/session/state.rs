@@ -262,10 +262,10 @@ impl Session {
         self.strikes = self.strikes.saturating_add(count);
     }
 
-    /// Takes one strike back.
+    /// Takes strikes back. A driver takes at least one for each response.
     #[inline]
-    pub fn count_response(&mut self) {
-        self.strikes = self.strikes.saturating_sub(1);
+    pub fn forgive(&mut self, count: u32) {
+        self.strikes = self.strikes.saturating_sub(count);
     }
 }
 

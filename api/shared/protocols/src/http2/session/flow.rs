@@ -36,6 +36,7 @@ impl ReceiveWindow {
 }
 
 /// Changes a window for data to the peer. New settings can make it negative.
+#[inline]
 pub(super) fn adjust(window: &mut i64, change: i64) -> Result<(), Reason> {
     *window += change;
     if *window > i64::from(MAX_WINDOW) { Err(Reason::FlowControl) } else { Ok(()) }

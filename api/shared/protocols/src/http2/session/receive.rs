@@ -108,10 +108,9 @@ impl<S: AsMut<StreamState>, F: FieldSink> Reception<'_, S, F> {
         Event::StreamError { id, reason }
     }
 
-    /// Handles data, trailers or a response for a closed stream. Those may have crossed a reset.
+    /// Handles data, trailers or a response for a closed stream. They are ignored if they may have crossed a reset.
     fn after_close(&mut self, id: u32) -> Event {
-        let was_reset = self.session.recent_resets.iter().rev().any(|reset| *reset == id);
-        if was_reset || self.session.role == Role::Client {
+        if id <= self.session.newest_reset || self.session.role == Role::Client {
             return Event::Handled;
         }
         self.reset(id, Reason::StreamClosed)

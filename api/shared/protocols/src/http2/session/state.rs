@@ -13,8 +13,6 @@ use crate::http2::{DEFAULT_FRAME, DEFAULT_WINDOW, Decoder, Head, MAX_WINDOW, PRE
 
 /// Payload of the ping behind a server's first GOAWAY frame. Its answer shows that the client opens no more streams.
 pub(super) const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
-/// Most streams in [`Session::recent_resets`].
-const MAX_RECENT_RESETS: usize = 1_024;
 
 /// A header block that continues in the next frame.
 pub(super) struct PartialBlock {
@@ -53,8 +51,8 @@ pub struct Session {
     pub(crate) open: u32,
     /// Highest stream that the client has opened.
     pub(crate) newest: u32,
-    /// Streams that a server has reset. Frames that the client sent before it knew are ignored.
-    pub(super) recent_resets: VecDeque<u32>,
+    /// Highest stream that this end has reset.
+    pub(super) newest_reset: u32,
     /// Whether no further streams are opened.
     pub(crate) is_closing: bool,
     /// Highest stream that a server has named in a GOAWAY frame.
@@ -92,7 +90,7 @@ impl Session {
             confirms_no_table: false,
             open: 0,
             newest: 0,
-            recent_resets: VecDeque::new(),
+            newest_reset: 0,
             is_closing: false,
             last_processed: MAX_WINDOW,
             strikes: 0,
@@ -232,12 +230,7 @@ impl Session {
         if !matches!(reason, Reason::NoError | Reason::Cancel | Reason::Internal) {
             self.strike(1);
         }
-        if self.role == Role::Server {
-            if self.recent_resets.len() == MAX_RECENT_RESETS {
-                self.recent_resets.pop_front();
-            }
-            self.recent_resets.push_back(id);
-        }
+        self.newest_reset = self.newest_reset.max(id);
         frame::short(kind::RST_STREAM, 0, id, (reason as u32).to_be_bytes(), out);
     }
 

@@ -223,6 +223,48 @@ fn data_on_a_closed_stream_is_an_error_unless_the_server_has_reset_it() {
 }
 
 #[test]
+fn headers_after_the_clients_own_reset_are_an_error() {
+    let cancelled = || {
+        let mut server = Server::new();
+        server.headers(1, 0, &POST);
+        server.frame(kind::RST_STREAM, 0, 1, &[0, 0, 0, Reason::Cancel as u8]);
+        server
+    };
+
+    // Trailers concern only their stream. Their field enters the table, where the next request finds it.
+    let mut server = cancelled();
+    let flags = flag::END_HEADERS | flag::END_STREAM;
+    assert_eq!(server.frame(kind::HEADERS, flags, 1, &[0x40, 1, b'x', 1, b'y']), stream_error(Reason::StreamClosed));
+    let reset = Head { length: 4, kind: kind::RST_STREAM, flags: 0, stream: 1 };
+    assert_eq!(server.sent(), [(reset, vec![0, 0, 0, Reason::StreamClosed as u8])]);
+    let next_request = [&block(&POST)[..], &[0xbe]].concat();
+    assert!(matches!(server.frame(kind::HEADERS, flags, 3, &next_request), Event::Request(_)));
+
+    // A request uses the number of the stream again, which ends the connection.
+    let Server { mut session, mut streams, mut fields, mut out } = cancelled();
+    let request = block(&POST);
+    let input = [&Head { length: request.len(), kind: kind::HEADERS, flags, stream: 1 }.bytes()[..], &request].concat();
+    assert_eq!(session.receive(&input, &mut streams, &mut fields, &mut out), Err(Reason::Protocol));
+}
+
+#[test]
+fn data_that_crosses_any_number_of_resets_only_returns_to_the_window() {
+    let mut server = Server::new();
+    let ids = (0..2 * MAX_STRIKES).map(|number| 2 * number + 1);
+    for id in ids.clone() {
+        server.headers(id, 0, &POST);
+        server.session.write_reset(id, Reason::NoError, &mut Vec::new());
+        server.close(id);
+    }
+
+    // Together the frames exceed the window of the connection.
+    for id in ids {
+        assert_eq!(server.frame(kind::DATA, 0, id, &[0; 1_000]), Event::Handled);
+    }
+    assert!(server.sent().iter().all(|(head, _)| (head.kind, head.stream) == (kind::WINDOW_UPDATE, 0)));
+}
+
+#[test]
 fn padding_returns_to_the_window_of_its_stream() {
     let mut server = Server::new();
     server.headers(1, 0, &POST);

@@ -1,17 +1,9 @@
 //! Access to the metadata of an object.
 
-use kelson_objects::json_object;
-use kelson_objects::meta::ObjectMeta;
 pub(crate) use kelson_schema::table::selector_text;
 use serde_json::{Map, Value, json};
 
 use crate::status::{ApiResult, StatusError};
-
-/// An object of any kind.
-#[json_object]
-pub(crate) struct PartialObjectMetadata {
-    metadata: ObjectMeta,
-}
 
 /// A string member of `metadata`, empty if it is absent.
 pub(crate) fn metadata_text<'a>(value: &'a Value, field: &str) -> &'a str {

@@ -4,13 +4,13 @@
 use std::collections::HashSet;
 
 use kelson_objects::Object;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_objects::meta::OwnerReference;
 use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
 
 use super::Attributes;
 use crate::auth::{self, Authorizer, Decision, ResourceAttributes};
-use crate::object::PartialObjectMetadata;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;

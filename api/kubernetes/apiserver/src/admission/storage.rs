@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use kelson_objects::Object;
 use kelson_objects::core::PersistentVolumeClaim;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_objects::meta::ObjectMeta;
 use kelson_objects::networking::Ingress;
 use kelson_objects::storage::StorageClass;
@@ -11,7 +12,6 @@ use kelson_wire::kube::amount::Amount;
 use serde_json::Value;
 
 use super::Attributes;
-use crate::object::PartialObjectMetadata;
 use crate::registry::Storage;
 use crate::status::ApiResult;
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kelson_objects::Object;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_schema::custom::status;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
 use super::hooks::{DeletionStep, KindHooks};
-use crate::object::{PartialObjectMetadata, has_finalizers};
+use crate::object::has_finalizers;
 use crate::request::ApiRequest;
 
 pub(super) const HOOKS: KindHooks =

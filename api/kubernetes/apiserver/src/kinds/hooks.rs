@@ -3,9 +3,9 @@
 use futures_util::future::BoxFuture;
 use kelson_objects::Object;
 use kelson_objects::core::Pod;
+use kelson_objects::documents::PartialObjectMetadata;
 use serde_json::Value;
 
-use crate::object::PartialObjectMetadata;
 use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::ApiResult;
 

@@ -86,3 +86,53 @@ fn spread(spread: &core::TopologySpreadConstraint, labels: &Labels) -> SpreadCon
 fn int32(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constraints_on_other_pods_are_read_in_full() {
+        let pod: raw::Pod<'_> = serde_json::from_str(
+            r#"{"metadata":{"name":"web-1","namespace":"shop","labels":{"tier":"front","app":"web"}},
+              "spec":{
+                "topologySpreadConstraints":[
+                  {"maxSkew":2,"topologyKey":"zone","whenUnsatisfiable":"DoNotSchedule","minDomains":3,"nodeTaintsPolicy":"Honor",
+                   "labelSelector":{"matchLabels":{"app":"web"}},"matchLabelKeys":["tier","absent"]},
+                  {"maxSkew":1,"topologyKey":"host","whenUnsatisfiable":"ScheduleAnyway","nodeAffinityPolicy":"Ignore"}],
+                "affinity":{
+                  "podAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[
+                    {"topologyKey":"zone","labelSelector":{"matchExpressions":[{"key":"app","operator":"Exists"}]}}]},
+                  "podAntiAffinity":{
+                    "requiredDuringSchedulingIgnoredDuringExecution":[
+                      {"topologyKey":"host","namespaces":["b","a"],"labelSelector":{"matchLabels":{"app":"web"}},"mismatchLabelKeys":["tier"]}],
+                    "preferredDuringSchedulingIgnoredDuringExecution":[
+                      {"weight":7,"podAffinityTerm":{"topologyKey":"host","namespaceSelector":{},"labelSelector":{}}}]}}}}"#,
+        )
+        .unwrap();
+        let template = template(&pod.metadata, &pod.spec);
+        assert_eq!(template.labels, [("app".into(), "web".into()), ("tier".into(), "front".into())]);
+        let [hard, soft] = template.spread.as_slice() else { panic!("two constraints") };
+        assert_eq!(hard.selector, Some(LabelSelector::of_pairs([("app", "web"), ("tier", "front")])));
+        assert_eq!(
+            (hard.max_skew, hard.min_domains, hard.hard, hard.honor_affinity, hard.honor_taints),
+            (2, 3, true, true, true)
+        );
+        assert_eq!((soft.selector.is_none(), soft.min_domains, soft.hard), (true, 1, false));
+        assert_eq!((soft.honor_affinity, soft.honor_taints), (false, false));
+        assert_eq!(template.affinity[0].namespaces, ["shop".into()]);
+        let anti = &template.anti_affinity[0];
+        assert_eq!(anti.namespaces, ["a".into(), "b".into()]);
+        assert_eq!(anti.selector.as_ref().unwrap().requirements[1].operator, Operator::NotIn);
+        let (weight, preferred) = &template.preferred_anti_affinity[0];
+        assert_eq!((*weight, preferred.namespaces.len()), (7, 0));
+        assert_eq!(preferred.namespace_selector, Some(LabelSelector::default()));
+    }
+
+    #[test]
+    fn unknown_operators_select_nothing() {
+        let raw: kelson_objects::meta::LabelSelector =
+            serde_json::from_str(r#"{"matchExpressions":[{"key":"a","operator":"Like","values":["b"]}]}"#).unwrap();
+        assert!(!selector(&raw).unwrap().matches(&[("a".into(), "b".into())]));
+    }
+}

@@ -95,8 +95,10 @@ pub(crate) async fn revisions(
     let Candidates { owned, orphans } = context.revisions_by_owner.candidates(owner);
     let claims = compare(owner, selector, owned, orphans);
     let mut revisions = apply(&context.client, &Gvr::CONTROLLER_REVISIONS, owner_gvr, owner, claims).await?;
-    sort::by_key(&mut revisions, |one| {
-        (one.revision, one.metadata.creation_timestamp.clone(), one.metadata.name.clone())
+    sort::by(&mut revisions, |one, other| {
+        let first = (one.revision, &one.metadata.creation_timestamp, &one.metadata.name);
+        let second = (other.revision, &other.metadata.creation_timestamp, &other.metadata.name);
+        first.cmp(&second)
     });
     Ok(revisions)
 }

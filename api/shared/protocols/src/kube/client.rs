@@ -1,5 +1,6 @@
 //! A Kubernetes client over raw JSON: paths, verbs, errors. Types are the caller's own views.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -499,13 +500,13 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
         return Ok(nothing);
     }
     // Watches decode from `str`. With `from_slice` here, the parser of each view would be compiled twice.
-    Ok(serde_json::from_str(utf8(body)?)?)
+    Ok(serde_json::from_str(&utf8(body))?)
 }
 
-/// Returns a response as text, or else the error of a JSON parser for it.
-fn utf8(body: &[u8]) -> serde_json::Result<&str> {
-    let malformed = || serde_json::from_slice::<serde_json::Value>(body).err();
-    std::str::from_utf8(body).map_err(|error| malformed().unwrap_or_else(|| serde::de::Error::custom(error)))
+/// Returns a response as text. Invalid UTF-8 is replaced, as in Go, so that one object cannot fail a whole list.
+fn utf8(body: &[u8]) -> Cow<'_, str> {
+    // `from_utf8` is faster for valid text.
+    std::str::from_utf8(body).map_or_else(|_| String::from_utf8_lossy(body), Cow::Borrowed)
 }
 
 /// Returns the name of an object. Compact text is read only up to there.
@@ -523,7 +524,7 @@ fn name_of(body: &[u8]) -> serde_json::Result<String> {
     };
     match scan() {
         Some(name) => Ok(name.to_string()),
-        None => Ok(serde_json::from_str::<Named>(utf8(body)?)?.metadata.name.to_string()),
+        None => Ok(serde_json::from_str::<Named>(&utf8(body))?.metadata.name.to_string()),
     }
 }
 
@@ -573,5 +574,11 @@ mod tests {
             assert_eq!(name_of(text.as_bytes()).unwrap(), "a-1", "{text}");
         }
         assert!(name_of(b"<html>").is_err());
+    }
+
+    #[test]
+    fn invalid_utf8_does_not_fail_a_response() {
+        let meta: crate::kube::ObjectMeta = decode(b"{\"name\":\"a\",\"other\":\"\xff\"}").unwrap();
+        assert_eq!(&*meta.name, "a");
     }
 }

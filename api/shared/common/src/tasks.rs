@@ -9,6 +9,9 @@ use tokio_util::sync::CancellationToken;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
+/// The name and the result of a task.
+type Outcome = (&'static str, Result<(), BoxError>);
+
 /// Why a task ended. The format `{:#}` appends all causes.
 #[derive(Debug)]
 pub enum TaskError {
@@ -53,7 +56,7 @@ impl Error for TaskError {
 /// Tasks that stop together. The first one that fails stops the process.
 #[derive(Default)]
 pub struct Tasks {
-    running: JoinSet<(&'static str, Result<(), BoxError>)>,
+    running: JoinSet<Outcome>,
     stop: CancellationToken,
 }
 
@@ -72,7 +75,7 @@ impl Tasks {
     }
 
     /// Takes a boxed future, so that tokio's code for a task is compiled once.
-    fn spawn(&mut self, task: Pin<Box<dyn Future<Output = (&'static str, Result<(), BoxError>)> + Send>>) {
+    fn spawn(&mut self, task: Pin<Box<dyn Future<Output = Outcome> + Send>>) {
         self.running.spawn(task);
     }
 

@@ -164,7 +164,6 @@ impl LeaseService {
         let count = renewed.iter().flatten().count() as u64;
         self.context.metrics.counters().leases_renewed.fetch_add(count, Relaxed);
         let answer = |(id, ttl): (i64, Option<i64>)| {
-            let header = header;
             let ttl = ttl.unwrap_or(0);
             LeaseKeepAliveResponse { header, id, ttl }
         };

@@ -39,7 +39,7 @@ run: build ## a cluster of 100 nodes; ARGS="--nodes 1000" and so on are passed o
 	@$(CARGO_TARGET_DIR)/debug/kelson dev $(ARGS)
 
 build: setup
-	@echo "compiling kelson (a first build takes about 7 minutes on two cores)"
+	@echo "compiling kelson"
 	@cargo build
 
 .PHONY: editor screenshots
@@ -53,7 +53,7 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 # What is installed finds the library in lib/kelson beside bin, and never in the cache.
 compile: export RUSTFLAGS =
 compile: setup
-	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about 20 minutes on two cores)"
+	@echo "compiling kelson with the profile $(PROFILE) (a first build takes half an hour or more on two cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --locked --profile $(PROFILE))
 

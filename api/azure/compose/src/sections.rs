@@ -4,20 +4,26 @@
 ///
 /// The first line has the type of any value, and the function that reads one of its keys. Each type dereferences to
 /// that value. A key is `name`, with `= "key"` if the document spells it differently, and `: Type` if it holds a map.
+/// A map that is checked for unknown keys ends with a list in brackets: further valid keys that have no method.
 macro_rules! sections {
     (@type $value:ident $n:lifetime) => { $value<$n> };
     (@type $value:ident $n:lifetime $inner:ident) => { $inner<$n> };
+    (@keys [$($key:expr),*]) => {};
+    (@keys [$($key:expr),*] [$($other:ident),*]) => {
+        pub const KEYS: &'static [&'static str] = &[$($key,)* $(stringify!($other)),*];
+    };
     (
         $value:ident, $member:path;
-        $($(#[$doc:meta])* $name:ident { $($key:ident $(= $text:literal)? $(: $inner:ident)?),* $(,)? })*
+        $(
+            $(#[$doc:meta])* $name:ident { $($key:ident $(= $text:literal)? $(: $inner:ident)?),* $(,)? }
+            $([$($other:ident),*])?
+        )*
     ) => {$(
         $(#[$doc])*
         pub(crate) struct $name<'n>(pub $value<'n>);
 
-        // Some keys are only checked, and never read.
-        #[allow(dead_code)]
         impl<'n> $name<'n> {
-            pub const KEYS: &'static [&'static str] = &[$([$($text,)? stringify!($key)][0]),*];
+            sections!(@keys [$([$($text,)? stringify!($key)][0]),*] $([$($other),*])?);
 
             $(pub fn $key(&self) -> sections!(@type $value 'n $($inner)?) {
                 $($inner)?($member(&self.0, [$($text,)? stringify!($key)][0]))

@@ -22,7 +22,9 @@ def write(served: list[str], directory: str) -> None:
     modules = sorted(name.removesuffix(".rs") for name in entries)
     for kind in served:
         if module_name(kind) not in modules:
-            sys.exit(f"{kind} needs api/kubernetes/schema/{directory}/{module_name(kind)}.rs; src/strategy.rs has an example")
+            sys.exit(
+                f"{kind} needs api/kubernetes/schema/{directory}/{module_name(kind)}.rs; src/strategy.rs has an example"
+            )
     with open(f"{directory}/mod.rs", "w") as out:
         out.write(HEAD + "\n")
         out.writelines(f"pub(crate) mod {name};\n" for name in modules)

@@ -4,6 +4,9 @@
 
 #![allow(deprecated, unused_imports)]
 
+use kelson_wire::kube::informer::Informer;
+use kelson_wire::kube::{Cache, Keyed};
+
 /// Names methods and associated constants of a type.
 macro_rules! methods {
     ($type:path: $($name:ident)+) => {
@@ -53,6 +56,11 @@ macro_rules! all_variants {
             }
         };
     };
+}
+
+/// The auto traits of a future belong to its function's signature, and cargo-semver-checks does not compare them.
+fn _futures_are_sync<T: Keyed>(cache: &Cache<T>, informer: &Informer<T>) -> impl Send + Sync {
+    (cache.wait_synced(), informer.wait_synced())
 }
 
 #[path = "70dc292/items.rs"]

@@ -7,9 +7,9 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -136,6 +136,9 @@ impl<T: Keyed> Cache<T> {
     }
 }
 
+/// The wait for a first list. The public futures that contain it are `Sync`.
+pub(super) type SyncedFuture<'a> = Pin<Box<dyn Future<Output = ()> + Send + Sync + 'a>>;
+
 /// A [`Cache`] of any view.
 pub(super) struct AnyCache {
     by_key: RwLock<HashMap<Arc<str>, AnyObject>>,
@@ -156,7 +159,7 @@ impl AnyCache {
     }
 
     #[inline(never)]
-    pub fn wait_synced(&self) -> BoxFuture<'_, ()> {
+    pub fn wait_synced(&self) -> SyncedFuture<'_> {
         Box::pin(async {
             // The sender lives in `self`, so the wait can only end with the value.
             let _ = self.synced.subscribe().wait_for(|synced| *synced).await;

@@ -15,7 +15,7 @@ use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::cache::{self, AnyCache, AnyDelta, AnyObject, Decode, Delta, Keyed, downcast, downcast_all};
+use super::cache::{self, AnyCache, AnyDelta, AnyObject, Decode, Delta, Keyed, SyncedFuture, downcast, downcast_all};
 use super::client::{ApiError, Client, Gvr, ListParams};
 use super::meta::ObjectMeta;
 use super::reflector::Reflector;
@@ -155,7 +155,7 @@ impl AnyInformer {
     }
 
     #[inline(never)]
-    fn wait_synced(&self) -> BoxFuture<'_, ()> {
+    fn wait_synced(&self) -> SyncedFuture<'_> {
         Box::pin(async {
             let _ = self.absent.run_until_cancelled(self.cache.wait_synced()).await;
         })

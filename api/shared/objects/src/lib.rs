@@ -38,6 +38,7 @@
 
 extern crate self as kelson_objects;
 
+pub mod azure;
 mod collections;
 pub mod documents;
 mod object;

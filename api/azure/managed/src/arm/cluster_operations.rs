@@ -1,12 +1,13 @@
 //! `operations` of a cluster and of a pool, which `az aks operation` reads. The region keeps them for 24 hours.
 
+use kelson_objects::azure::OperationStatusResult;
 use serde_json::Value;
 
 use super::changes::existing;
 use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationStatus, Region, Target};
-use crate::resource::documents::container_service::{OperationStatusResult, POOLS};
+use crate::resource::documents::container_service::POOLS;
 
 /// Whether a path below a cluster is one of these.
 pub fn serves(path: &[&str]) -> bool {

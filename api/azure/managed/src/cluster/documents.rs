@@ -2,6 +2,7 @@
 //!
 //! An earlier release may have stored any value. A field is a `Value` where one of another type has a meaning.
 
+use kelson_objects::azure::{PowerState, ResourceReference};
 use kelson_objects::{List, Map, Object, json_object};
 use serde_json::Value;
 
@@ -199,11 +200,6 @@ pub(crate) struct ManagedOutboundIps {
 }
 
 #[json_object]
-pub(crate) struct ResourceReference {
-    id: Option<String>,
-}
-
-#[json_object]
 pub(crate) struct NodeProvisioningProfile {
     mode: String,
 }
@@ -266,11 +262,6 @@ pub(crate) struct AgentPoolProfile {
     upgrade_settings: Value,
     virtual_machines_profile: Value,
     virtual_machine_nodes_status: Value,
-}
-
-#[json_object]
-pub(crate) struct PowerState {
-    code: String,
 }
 
 #[json_object]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use kelson_objects::azure::OperationStatusResult;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::clock::now;
 use crate::error::ArmError;
-use crate::resource::documents::container_service::OperationStatusResult;
 
 /// What an operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ impl Operation {
         }));
         document.set_end_time(self.ended.map(time));
         if let Some(error) = &self.error {
-            *document.error_mut() = error.detail();
+            *document.error_mut() = error.detail().into();
         }
         document.into()
     }

@@ -31,7 +31,7 @@ impl Clusters<'_> {
         let Ok(Some(sleeping)) = self.session.client.find("/providers/Kelson.Clusters/sleeping").await else { return };
         let policies = ResourceList::of(&sleeping).value().iter();
         let ids: HashSet<&str> =
-            policies.filter_map(|policy| policy.id().strip_suffix("/sleepPolicies/default")).collect();
+            policies.filter_map(|policy| policy.id()?.strip_suffix("/sleepPolicies/default")).collect();
         for cluster in clusters.iter_mut().map(ManagedCluster::of_mut).filter(|cluster| ids.contains(cluster.id())) {
             cluster.properties_mut().power_state_mut().set_code("Sleeping");
         }

@@ -8,11 +8,12 @@ use futures_util::future::BoxFuture;
 use http::{Method, Request};
 use http_body_util::BodyExt;
 use kelson_objects::Object;
+use kelson_objects::azure::{OperationStatusResult, TokenResponse};
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::documents::{OperationStatusResult, ResourceList, TokenResponse};
+use super::documents::ResourceList;
 
 /// First and longest pause between two looks at an operation. It grows by a tenth each time.
 const POLL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));

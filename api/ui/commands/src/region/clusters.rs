@@ -13,12 +13,13 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kelson_common::text::closest;
 use kelson_objects::Object;
+use kelson_objects::azure::CredentialResults;
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::cluster_file::Tier;
-use super::documents::{CredentialResults, ManagedCluster};
+use super::documents::ManagedCluster;
 use super::session::RegionSession;
 use crate::kubeconfig::{self, RemovedContexts, SearchPath};
 use crate::manifest::{self, Manifest};

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
+use kelson_objects::Object;
+use kelson_objects::azure::{CredentialResults, ResourceReference, TokenResponse};
 use kelson_wire::kube::{ApiError, Body, BoxError, Https, Kubeconfig, Transport};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::documents::{Cluster, Collection, Credentials, Scope, TokenResponse};
+use super::documents::{Cluster, Collection};
 use crate::account::{ClusterAccount, ClusterAddress};
 use crate::api::{Api, JSON, collect, escape};
 use crate::config::RegionAccess;
@@ -65,8 +67,8 @@ impl RegionAccount {
         if !known.is_empty() {
             return Ok(known + rest);
         }
-        let all: Collection<Scope> = self.api.get("/subscriptions").await?;
-        let id = all.value.first().and_then(Scope::id);
+        let all: Collection<ResourceReference> = self.api.get("/subscriptions").await?;
+        let id = all.value.first().and_then(ResourceReference::id);
         let id = id.ok_or_else(|| ApiError::Transport("the region has no subscription".into()))?.to_string();
         self.subscription.lock().clone_from(&id);
         Ok(id + rest)
@@ -139,8 +141,8 @@ impl RegionAccount {
     }
 
     async fn kubeconfig(&self, cluster: &str, action: &str) -> Result<String, ApiError> {
-        let answer: Credentials = self.send(Method::POST, &format!("{cluster}/{action}"), &json!({})).await?.into();
-        let encoded = answer.kubeconfigs()[0].value();
+        let answer = self.send(Method::POST, &format!("{cluster}/{action}"), &json!({})).await?;
+        let encoded = CredentialResults::of(&answer).kubeconfigs()[0].value().unwrap_or_default();
         let decoded = base64::engine::general_purpose::STANDARD.decode(encoded).unwrap_or_default();
         Ok(String::from_utf8_lossy(&decoded).into_owned())
     }

@@ -2,6 +2,7 @@
 
 use maud::html;
 
+use super::documents::pool_state;
 use super::request::RegionRequest;
 use super::view::{bounds, grid, state};
 use crate::format::{counted, number};
@@ -31,7 +32,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         tr data-key={ (cluster.id()) "/" (pool.name()) } {
             td { a href=(cluster.managed_url()) { (pool.name()) } }
             td { a href=(cluster.url()) { (cluster.name()) } }
-            td { (state(pool.state())) @if pool.max_count().is_some_and(|most| pool.count() >= most) { " " span.s.wrn { "! at its maximum" } } }
+            td { (state(pool_state(pool))) @if pool.max_count().is_some_and(|most| pool.count() >= most) { " " span.s.wrn { "! at its maximum" } } }
             td.n { (number(pool.count() as usize)) }
             td.n { (bounds(pool)) }
             td { a href=(Query::default().with("do", "autoscale").with("pool", pool.name()).to_url(&cluster.managed_url())) { "Change" } }

@@ -2,12 +2,13 @@
 
 use http::Method;
 use kelson_objects::Object;
+use kelson_objects::azure::PowerState;
 use maud::{Markup, html};
 use serde_json::json;
 
 use super::account::managed_path;
 use super::confirmation;
-use super::documents::{Cluster, Pool, Power, Simulation};
+use super::documents::{Cluster, Pool, Simulation, node_kind};
 use super::header::head;
 use super::request::RegionRequest;
 use super::view::pool_cost;
@@ -186,7 +187,7 @@ pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Mar
     sizes.sort_by_key(|size| size.on_demand);
     sizes.truncate(MAX_OFFERED);
     let pool = Pool::from(json!({"vmSize": size}));
-    let one = prices.and_then(|prices| prices.node(pool.kind(location)));
+    let one = prices.and_then(|prices| prices.node(node_kind(&pool, location)));
     let fields = html! {
         p.field { label for="size" { "VM size " } input #size name="size" list="sizes" value=(size) required autocomplete="off" spellcheck="false"; " "
             a href=(Query::default().with("location", location).to_url("/sizes")) { "Compare sizes" } }
@@ -304,7 +305,7 @@ fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
 fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
     // What it costs while it runs, also if it is stopped now.
     let mut running = cluster.clone();
-    *running.properties_mut().power_state_mut() = Power::default();
+    *running.properties_mut().power_state_mut() = PowerState::default();
     let nodes: i64 =
         running.pools().iter().filter_map(|pool| pool_cost(request, &running, pool)).sum::<i64>() / NANOS_PER_CENT;
     let prices = request.shared.config.prices.as_ref();

@@ -83,5 +83,5 @@ async fn last_error(request: &RegionRequest, cluster: &Cluster) -> Result<String
         let of = operation.properties();
         of.cluster().eq_ignore_ascii_case(cluster.name()) && of.resource_group().eq_ignore_ascii_case(cluster.group())
     });
-    Ok(own.map(|operation| operation.error().message().into()).unwrap_or_default())
+    Ok(own.map(|operation| operation.error().message().unwrap_or_default().into()).unwrap_or_default())
 }

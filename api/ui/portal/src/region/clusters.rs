@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use kelson_objects::azure::OperationStatusResult;
 use maud::html;
 
-use super::documents::{Cluster, Invoice, Operation};
+use super::documents::{Cluster, Invoice, pool_state};
 use super::request::RegionRequest;
 use super::view::{cards, grid, invoice, month, pool_cells, state};
 use crate::format::{count, number};
@@ -84,7 +85,7 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
     let mut pools: Vec<_> =
         clusters.iter().flat_map(|cluster| cluster.pools().iter().map(move |pool| (cluster, pool))).collect();
     pools.sort_by(|(a, one), (b, other)| {
-        (one.state().0, a.name(), one.name()).cmp(&(other.state().0, b.name(), other.name()))
+        (pool_state(one).0, a.name(), one.name()).cmp(&(pool_state(other).0, b.name(), other.name()))
     });
     let rows = html! { @for (cluster, pool) in &pools {
         tr data-key={ (cluster.id()) "/" (pool.name()) } {
@@ -112,9 +113,9 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
 }
 
 /// Changes of the last day, the newest first.
-pub async fn operations(request: &RegionRequest) -> Result<Vec<Operation>, Failure> {
+pub async fn operations(request: &RegionRequest) -> Result<Vec<OperationStatusResult>, Failure> {
     let path = "/providers/Microsoft.ContainerService/locations/global/operations";
-    let mut all = request.account.list::<Operation>(path).await?;
+    let mut all = request.account.list::<OperationStatusResult>(path).await?;
     all.sort_by(|a, b| b.start_time().cmp(a.start_time()));
     Ok(all)
 }
@@ -130,13 +131,14 @@ pub async fn activity_page(request: &RegionRequest) -> Result<Reply, Failure> {
     };
     let rows = html! { @for operation in &operations {
         @let of = operation.properties();
+        @let status = operation.status().unwrap_or_default();
         tr data-key=(operation.name()) {
             td { (of.kind()) }
             td { a href=(managed_url(of.resource_group(), of.cluster())) { (of.cluster()) } }
-            td { (level(operation.status()).mark(operation.status())) }
+            td { (level(status).mark(status)) }
             td.n { @if let Some(at) = time::parse(operation.start_time()) { (time::age(at, request.now)) } }
             td.n { @if let (Some(from), Some(to)) = (time::parse(operation.start_time()), time::parse(operation.end_time())) { (time::duration(to - from)) } }
-            td.why { (operation.error().message()) }
+            td.why { (operation.error().message().unwrap_or_default()) }
         }
     } };
     let columns = [("Change", ""), ("Cluster", ""), ("Result", ""), ("Started", "n"), ("Took", "n"), ("Why", "")];

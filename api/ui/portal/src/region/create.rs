@@ -1,13 +1,13 @@
 //! A new cluster, with its cost before it exists.
 
 use http::Method;
+use kelson_objects::azure::ResourceReference;
 use maud::html;
 use serde_json::json;
 
 use super::account::managed_path;
 use super::change::{NANOS_PER_CENT, cost, size_fields};
 use super::confirmation;
-use super::documents::Scope;
 use super::request::RegionRequest;
 use crate::api::{code, escape};
 use crate::reply::{Failure, Page, Reply};
@@ -89,7 +89,7 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
     }
     let account = &request.account;
     let folder = format!("/resourceGroups/{}", escape(group));
-    match account.get::<Scope>(&folder).await {
+    match account.get::<ResourceReference>(&folder).await {
         Err(error) if code(&error) == 404 => {
             account.send(Method::PUT, &folder, &json!({"location": form.get("location")})).await?;
         }

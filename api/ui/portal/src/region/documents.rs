@@ -1,5 +1,6 @@
 //! Documents of the Resource Manager API, as far as the pages show them.
 
+use kelson_objects::azure::{AgentPoolProfile, ManagedClusterProperties};
 use kelson_objects::{List, Map, json_object};
 use serde::Deserialize;
 
@@ -7,16 +8,12 @@ use crate::prices::NodeKind;
 use crate::status::StatusLevel;
 use crate::urls::{cluster_url, managed_url};
 
+pub type Pool = AgentPoolProfile;
+
 /// `{"value": [...]}`.
 #[derive(Deserialize)]
 pub struct Collection<T> {
     pub value: Vec<T>,
-}
-
-/// A subscription or a resource group.
-#[json_object]
-pub struct Scope {
-    id: Option<String>,
 }
 
 /// A managed cluster.
@@ -27,48 +24,12 @@ pub struct Cluster {
     location: String,
     sku: Sku,
     tags: Map<String>,
-    properties: Properties,
+    properties: ManagedClusterProperties,
 }
 
 #[json_object]
 pub struct Sku {
     tier: String,
-}
-
-#[json_object]
-pub struct Properties {
-    provisioning_state: String,
-    power_state: Power,
-    current_kubernetes_version: String,
-    kubernetes_version: String,
-    agent_pool_profiles: List<Pool>,
-}
-
-#[json_object]
-pub struct Power {
-    code: String,
-}
-
-/// A node pool.
-#[json_object]
-pub struct Pool {
-    name: String,
-    count: u64,
-    enable_auto_scaling: bool,
-    min_count: Option<u64>,
-    max_count: Option<u64>,
-    vm_size: String,
-    os_type: String,
-    scale_set_priority: String,
-    orchestrator_version: String,
-    current_orchestrator_version: String,
-    provisioning_state: String,
-    upgrade_settings: UpgradeSettings,
-}
-
-#[json_object]
-pub struct UpgradeSettings {
-    max_surge: String,
 }
 
 impl Cluster {
@@ -118,31 +79,14 @@ fn state_of<'a>(state: &'a str, fine: &'a str) -> (StatusLevel, &'a str) {
     }
 }
 
-impl Pool {
-    pub fn state(&self) -> (StatusLevel, &str) {
-        state_of(self.provisioning_state(), "Ready")
-    }
+pub fn pool_state(pool: &Pool) -> (StatusLevel, &str) {
+    state_of(pool.provisioning_state(), "Ready")
+}
 
-    /// The same pool with another number of nodes.
-    pub fn with_count(&self, count: u64) -> Pool {
-        let mut pool = self.clone();
-        pool.set_count(count);
-        pool
-    }
-
-    pub fn is_spot(&self) -> bool {
-        self.scale_set_priority() == "Spot"
-    }
-
-    /// What its nodes cost depends on.
-    pub fn kind<'a>(&'a self, location: &'a str) -> NodeKind<'a> {
-        NodeKind {
-            size: self.vm_size(),
-            location,
-            is_windows: self.os_type().eq_ignore_ascii_case("windows"),
-            is_spot: self.is_spot(),
-        }
-    }
+/// What the cost of a pool's nodes depends on.
+pub fn node_kind<'a>(pool: &'a Pool, location: &'a str) -> NodeKind<'a> {
+    let is_windows = pool.os_type().eq_ignore_ascii_case("windows");
+    NodeKind { size: pool.vm_size(), location, is_windows, is_spot: pool.is_spot() }
 }
 
 /// What a month costs.
@@ -181,30 +125,6 @@ pub struct Simulation {
 pub struct CostChange {
     now: String,
     then: String,
-}
-
-/// A long-running change of a cluster.
-#[json_object]
-pub struct Operation {
-    name: String,
-    status: String,
-    start_time: String,
-    end_time: String,
-    error: OperationError,
-    properties: OperationProperties,
-}
-
-#[json_object]
-pub struct OperationError {
-    message: String,
-}
-
-#[json_object]
-pub struct OperationProperties {
-    /// `Upgrade`, `Scale`, …
-    kind: String,
-    resource_group: String,
-    cluster: String,
 }
 
 /// One limit of a location.
@@ -254,30 +174,4 @@ pub struct ControlPlaneProfile {
 #[json_object]
 pub struct Upgrade {
     kubernetes_version: String,
-}
-
-/// The answer to `listClusterUserCredential`.
-#[json_object]
-pub struct Credentials {
-    kubeconfigs: List<Credential>,
-}
-
-#[json_object]
-pub struct Credential {
-    /// A kubeconfig in base64.
-    value: String,
-}
-
-/// The answer of the OAuth 2.0 token endpoint.
-#[json_object]
-pub struct TokenResponse {
-    #[json("access_token")]
-    access_token: Option<String>,
-    #[json("refresh_token")]
-    refresh_token: Option<String>,
-    /// Seconds.
-    #[json("expires_in")]
-    expires_in: u64,
-    #[json("error_description")]
-    error_description: Option<String>,
 }

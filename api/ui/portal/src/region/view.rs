@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::documents::{Cluster, Invoice, Pool};
+use super::documents::{Cluster, Invoice, Pool, node_kind, pool_state};
 use super::request::RegionRequest;
 use crate::format::number;
 use crate::money::usd;
@@ -33,7 +33,7 @@ pub async fn invoice(request: &RegionRequest, month: &str, is_forecast: bool) ->
 
 /// What a pool's nodes cost in a month at list prices.
 pub fn pool_cost(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Option<NanoUsd> {
-    let node = request.shared.config.prices.as_ref()?.node(pool.kind(cluster.location()))?;
+    let node = request.shared.config.prices.as_ref()?.node(node_kind(pool, cluster.location()))?;
     let count = if cluster.is_stopped() { 0 } else { pool.count() as i64 };
     Some(node.saturating_mul(count))
 }
@@ -45,7 +45,7 @@ pub fn price(cost: Option<NanoUsd>) -> Markup {
 /// Cells of a pool in a table, from its state to its price.
 pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Markup {
     html! {
-        td { (state(pool.state())) }
+        td { (state(pool_state(pool))) }
         td { (pool.current_orchestrator_version()) }
         td.n { (number(pool.count() as usize)) }
         td.n { (bounds(pool)) }

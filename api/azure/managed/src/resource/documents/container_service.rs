@@ -1,4 +1,4 @@
-//! `Microsoft.ContainerService`: actions and operations. Clusters and pools themselves are in `cluster`.
+//! `Microsoft.ContainerService`: actions. Clusters and pools themselves are in `cluster`.
 
 use kelson_objects::{List, json_object};
 use serde_json::Value;
@@ -21,13 +21,4 @@ pub struct CommandResultProperties {
 #[json_object]
 pub struct AgentPoolDeleteMachinesParameter {
     machine_names: List<String>,
-}
-
-#[json_object]
-pub struct OperationStatusResult {
-    name: String,
-    resource_id: String,
-    percent_complete: u64,
-    end_time: String,
-    error: Value,
 }

@@ -41,6 +41,7 @@ extern crate self as kelson_objects;
 pub mod azure;
 mod collections;
 pub mod documents;
+pub mod kubeconfig;
 mod object;
 mod scalar;
 #[cfg(test)]

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use base64::Engine as _;
+use kelson_common::yaml;
+use kelson_objects::kubeconfig::{Config, Context, Entry};
 use kelson_wire::kube::{Https, Kubeconfig};
 
 use crate::access::Identity;
 use crate::account::{ClusterAccount, ClusterAddress};
 use crate::api::{Api, code};
-use crate::kubeconfig::KubeconfigFile;
 use crate::table::Tables;
 
 /// Signs in with the text of a kubeconfig, or with a bare token. The address of the server always is that of `server`:
@@ -42,9 +43,19 @@ pub async fn sign_in(server: &Kubeconfig, text: &str, tables: &Arc<Tables>) -> R
     }
 }
 
+pub fn parse_kubeconfig(text: &str) -> Result<Config, String> {
+    let read = yaml::to_json(text.as_bytes()).map_err(|error| format!("This is no kubeconfig: {error}"))?;
+    Ok(read.value.into())
+}
+
+fn current_context(config: &Config) -> Option<&Context> {
+    let name = config.current_context().unwrap_or_default();
+    config.contexts().iter().find(|entry| entry.name() == Some(name)).map(Entry::context)
+}
+
 /// The namespace of the current context of a kubeconfig.
 fn context_namespace(text: &str) -> Option<String> {
-    Some(KubeconfigFile::parse(text).ok()?.context()?.namespace().into())
+    Some(current_context(&parse_kubeconfig(text).ok()?)?.namespace().into())
 }
 
 /// The user of the current context of a kubeconfig. Files that it names are not read: they are on another machine.
@@ -53,9 +64,10 @@ pub fn credentials(text: &str) -> Result<(String, Kubeconfig), String> {
         return Ok(("token".into(), Kubeconfig { token: text.into(), ..Kubeconfig::default() }));
     }
 
-    let config = KubeconfigFile::parse(text)?;
-    let name = config.context().ok_or("The kubeconfig has no current context.")?.user();
-    let user = config.user(name).ok_or_else(|| format!("The kubeconfig has no user {name:?}."))?;
+    let config = parse_kubeconfig(text)?;
+    let name = current_context(&config).ok_or("The kubeconfig has no current context.")?.user().unwrap_or_default();
+    let user = config.users().iter().find(|entry| entry.name() == Some(name)).map(Entry::user);
+    let user = user.ok_or_else(|| format!("The kubeconfig has no user {name:?}."))?;
     if user.impersonates() {
         return Err(format!(
             "The user {name:?} of the kubeconfig impersonates another one. Paste that user's own token."

@@ -21,7 +21,6 @@ mod credentials;
 mod diff;
 mod explain;
 mod format;
-mod kubeconfig;
 mod live;
 mod log_query;
 mod manifest;

@@ -6,10 +6,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use kelson_objects::kubeconfig::{Config, Entry};
 use kelson_objects::{List, Object};
 use serde_json::{Value, json};
 
-use super::file::{Config, Entry, Lock, parse, read, write};
+use super::file::{Lock, parse, read, write};
 
 /// Name of the extension with the context that was current before.
 const PREVIOUS: &str = "kelson.dev/previous-context";

@@ -9,50 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use kelson_common::yaml;
-use kelson_objects::{List, Object, json_object};
+use kelson_objects::Object;
+use kelson_objects::kubeconfig::Config;
 use serde_json::json;
 
 /// How long another program may hold the lock. Each holder syncs the file, and many test clusters may share it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Symbolic links that lead to the file at most, as in Linux.
 const MAX_LINKS: usize = 40;
-
-#[json_object]
-pub struct Config {
-    #[json("current-context")]
-    current_context: Option<String>,
-    clusters: List<Entry>,
-    contexts: List<Entry>,
-    users: List<Entry>,
-}
-
-/// A named cluster, context, user or extension.
-#[json_object]
-pub struct Entry {
-    name: Option<String>,
-    cluster: Cluster,
-    context: Context,
-    extension: Extension,
-}
-
-#[json_object]
-pub struct Cluster {
-    server: Option<String>,
-    #[json("certificate-authority-data")]
-    certificate_authority_data: Option<String>,
-}
-
-#[json_object]
-pub struct Context {
-    cluster: Option<String>,
-    user: Option<String>,
-    extensions: List<Entry>,
-}
-
-#[json_object]
-pub struct Extension {
-    name: String,
-}
 
 /// Reads a kubeconfig; an absent or empty file is an empty one. The result is a map, and so are its entries.
 pub fn read(file: &Path) -> Result<Config> {

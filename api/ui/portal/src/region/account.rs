@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
 use kelson_objects::Object;
@@ -18,8 +19,7 @@ use super::documents::{Cluster, Collection};
 use crate::account::{ClusterAccount, ClusterAddress};
 use crate::api::{Api, JSON, collect, escape};
 use crate::config::RegionAccess;
-use crate::credentials::credentials;
-use crate::kubeconfig::KubeconfigFile;
+use crate::credentials::{credentials, parse_kubeconfig};
 use crate::query::Query;
 use crate::reply::Failure;
 use crate::table::Tables;
@@ -115,20 +115,10 @@ impl RegionAccount {
             Some(known) => known.account,
             None => {
                 let (user, own) = credentials(&kubeconfig).map_err(Failure::Invalid)?;
-                let config = Kubeconfig {
-                    client_certificate: own.client_certificate,
-                    client_key: own.client_key,
-                    token: own.token,
-                    ..server(&kubeconfig)
-                };
+                let config = with_server(own, &kubeconfig);
                 let transport = Https::new(&config).map_err(|error| Failure::Invalid(error.to_string()))?;
-                ClusterAccount::new(
-                    &user,
-                    Arc::new(transport),
-                    None,
-                    ClusterAddress { base: &cluster_url(group, name), server: &config.server },
-                    self.tables.clone(),
-                )
+                let address = ClusterAddress { base: &cluster_url(group, name), server: &config.server };
+                ClusterAccount::new(&user, Arc::new(transport), None, address, self.tables.clone())
             }
         };
         let mut clusters = self.clusters.lock();
@@ -143,7 +133,7 @@ impl RegionAccount {
     async fn kubeconfig(&self, cluster: &str, action: &str) -> Result<String, ApiError> {
         let answer = self.send(Method::POST, &format!("{cluster}/{action}"), &json!({})).await?;
         let encoded = CredentialResults::of(&answer).kubeconfigs()[0].value().unwrap_or_default();
-        let decoded = base64::engine::general_purpose::STANDARD.decode(encoded).unwrap_or_default();
+        let decoded = STANDARD.decode(encoded).unwrap_or_default();
         Ok(String::from_utf8_lossy(&decoded).into_owned())
     }
 
@@ -153,17 +143,12 @@ impl RegionAccount {
     }
 }
 
-/// Where a cluster's API server is: the region wrote the kubeconfig, so its address can be trusted.
-fn server(kubeconfig: &str) -> Kubeconfig {
-    let config = KubeconfigFile::parse(kubeconfig).unwrap_or_default();
+/// Adds where a cluster's API server is: the region wrote the kubeconfig, so its address can be trusted.
+fn with_server(credentials: Kubeconfig, kubeconfig: &str) -> Kubeconfig {
+    let config = parse_kubeconfig(kubeconfig).unwrap_or_default();
     let cluster = config.clusters()[0].cluster();
-    Kubeconfig {
-        server: cluster.server().into(),
-        certificate_authority: base64::engine::general_purpose::STANDARD
-            .decode(cluster.authority())
-            .unwrap_or_default(),
-        ..Kubeconfig::default()
-    }
+    let authority = STANDARD.decode(cluster.certificate_authority_data().unwrap_or_default()).unwrap_or_default();
+    Kubeconfig { server: cluster.server().unwrap_or_default().into(), certificate_authority: authority, ..credentials }
 }
 
 /// Path of a cluster below the subscription.

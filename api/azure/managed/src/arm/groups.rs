@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::Method;
 use kelson_objects::Object;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::request::{Reply, Request, no_such_path};
 use crate::catalogue::normalize_region;
@@ -133,11 +133,5 @@ fn new_group(region: &Region, name: &str, location: Option<&str>) -> ArmResult<G
         );
         return Err(ArmError::bad("LocationNotAvailableForResourceGroup", message));
     }
-    Ok(Group {
-        name: name.into(),
-        location: location.into(),
-        tags: Map::new(),
-        deleting: false,
-        managed_by: String::new(),
-    })
+    Ok(Group { name: name.into(), location: location.into(), ..Group::default() })
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties};
 use super::version::Version;
-use super::{Cluster, Rotations, automatic};
+use super::{Cluster, automatic};
 use crate::catalogue::{Catalogue, normalize_region};
 use crate::error::{ArmError, ArmResult};
 use crate::pool;
@@ -158,25 +158,11 @@ impl Cluster {
             group: request.group.into(),
             name: name.into(),
             location: location.into(),
-            uid: String::new(),
-            port: 0,
             envelope: Map::from_iter([("sku".into(), json!({"name": "Base", "tier": "Free"}))]),
             properties: properties.as_object().cloned().unwrap_or_default(),
-            pools: Vec::new(),
-            asked_version: String::new(),
-            target_version: String::new(),
-            version: String::new(),
             provisioning_state: "Creating".into(),
-            stopped: false,
-            deleting: false,
-            operation: None,
-            generation: 0,
             created: request.now,
-            started: 0,
-            tier_since: 0,
-            extensions: super::Extensions::default(),
-            tenant: String::new(),
-            rotations: Rotations::default(),
+            ..Cluster::default()
         })
     }
 

@@ -51,7 +51,7 @@ pub use secrets_store::SECRETS_STORE_DRIVER;
 const PAID_MEMBERS: usize = 3;
 
 /// A managed cluster.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub subscription: String,
     /// Resource group and name, as spelled at the creation.

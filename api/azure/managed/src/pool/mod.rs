@@ -122,7 +122,7 @@ impl Default for PowerState {
 }
 
 /// A pool and what the region keeps of it beside the public properties.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PoolRecord {
     pub pool: Pool,
     /// Version that all nodes are to have.
@@ -174,23 +174,7 @@ pub enum PoolOwner {
 impl PoolRecord {
     /// A pool without nodes yet.
     pub fn new(pool: Pool, target_version: String, target_image: String) -> PoolRecord {
-        PoolRecord {
-            pool,
-            target_version,
-            target_image,
-            next_node: 0,
-            deleting: false,
-            paused: false,
-            applied_labels: Vec::new(),
-            applied_taints: Vec::new(),
-            operation: None,
-            revision: String::new(),
-            unset_settings: Vec::new(),
-            ignores_budgets: false,
-            lost_machines: Vec::new(),
-            is_real: false,
-            owner: PoolOwner::User,
-        }
+        PoolRecord { pool, target_version, target_image, ..PoolRecord::default() }
     }
 }
 

@@ -34,6 +34,7 @@ struct Options<'a> {
 }
 
 /// What happens to one object.
+#[derive(Default)]
 struct Change {
     kind: String,
     namespace: String,
@@ -110,14 +111,7 @@ async fn change(
     let name = manifest.object.metadata().name();
     let namespace =
         Some(manifest.object.metadata().namespace()).filter(|name| !name.is_empty()).unwrap_or(options.namespace);
-    let mut change = Change {
-        kind: kind.into(),
-        namespace: namespace.into(),
-        name: name.into(),
-        url: String::new(),
-        before: None,
-        after: None,
-    };
+    let mut change = Change { kind: kind.into(), namespace: namespace.into(), name: name.into(), ..Change::default() };
 
     let is_defined_here =
         earlier.iter().any(|one| one.object.cast::<CustomResourceDefinition>().spec().names().kind() == kind);

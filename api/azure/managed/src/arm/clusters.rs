@@ -10,9 +10,9 @@ use super::credentials::{self, ADMIN, USER};
 use super::request::{Reply, Request, boxed, no_such_path};
 use super::{generic, groups, pools, run_command};
 use crate::cluster::version::{self, Version};
-use crate::cluster::{Cluster, ClusterRequest, Rotations};
+use crate::cluster::{Cluster, Rotations};
 use crate::error::{ArmError, ArmResult};
-use crate::region::{OperationKind, Region, now};
+use crate::region::{OperationKind, Region};
 use crate::resource::documents::container_service::CLUSTERS;
 use crate::resource::documents::{Properties, Resource};
 use crate::upgrade::removed_apis;
@@ -87,20 +87,11 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
     let group = groups::existing(region, key.split('/').next().unwrap_or_default())?;
     throttle(region, key)?;
     let before = region.clusters.get(key);
-    let subscription = region.identity().subscription.clone();
     let caller = &request.caller;
     let change = |record: &mut Option<Cluster>| {
         request.check_etag(record.as_ref().map(Cluster::etag).as_deref())?;
         check_running(record.as_ref())?;
-        let request = ClusterRequest {
-            subscription: &subscription,
-            group: &group.name,
-            name: request.segment(7),
-            location: &group.location,
-            body: &body,
-            catalogue: region.catalogue,
-            now: now(),
-        };
+        let request = region.cluster_request(&group.name, request.segment(7), &group.location, &body);
         let mut cluster = Cluster::merged(record.as_ref(), &request)?;
         region.authorize_cluster(caller, &cluster, record.as_ref(), &body)?;
         region.check_provisioning(&cluster, record.as_ref())?;

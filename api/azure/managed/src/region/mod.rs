@@ -44,7 +44,7 @@ use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
 use crate::catalogue::Catalogue;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::ArmError;
 use crate::login::{Identity, Login};
 use crate::pool::NodeVm;
@@ -199,6 +199,18 @@ impl Region {
     async fn start(&self, id: &str) {
         // Without a receiver the region stops: the next start finds the record.
         let _ = self.started.send(id.into()).await;
+    }
+
+    /// A request to create or change a cluster of this region now.
+    pub(crate) fn cluster_request<'a>(
+        &'a self,
+        group: &'a str,
+        name: &'a str,
+        location: &'a str,
+        body: &'a Value,
+    ) -> ClusterRequest<'a> {
+        let subscription = &self.identity().subscription;
+        ClusterRequest { subscription, group, name, location, body, catalogue: self.catalogue, now: now() }
     }
 
     /// Gives a new cluster the names and the port that it keeps for life.

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use super::window;
+use crate::cluster::Cluster;
 use crate::cluster::documents::ManagedClusterProperties;
 use crate::cluster::version::{VERSIONS, Version};
-use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::ArmResult;
 use crate::pool;
 use crate::region::{OperationKind, Region, now};
@@ -93,15 +93,7 @@ async fn to_version(region: &Region, key: &str, next: Version) -> ArmResult<()> 
             .map(|record| json!({"name": record.pool.name, "orchestratorVersion": next.to_string()}))
             .collect();
         let body = json!({"properties": {"kubernetesVersion": next.to_string(), "agentPoolProfiles": pools}});
-        let request = ClusterRequest {
-            subscription: &before.subscription,
-            group: &before.group,
-            name: &before.name,
-            location: &before.location,
-            body: &body,
-            catalogue: region.catalogue,
-            now: now(),
-        };
+        let request = region.cluster_request(&before.group, &before.name, &before.location, &body);
         *record = Some(Cluster::merged(Some(before), &request)?);
         Ok(())
     });

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::arm::generic::merge;
 use crate::catalogue::normalize_region;
-use crate::cluster::{Cluster, ClusterRequest};
+use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::region::{Region, now};
@@ -138,15 +138,7 @@ impl Preview {
                 Some(predicted) => Resource::of(&predicted).location().map(String::from),
                 None => region.groups.get(&group.to_lowercase()).map(|found| found.location.clone()),
             };
-            let request = ClusterRequest {
-                subscription: &region.identity().subscription,
-                group: &group,
-                name: id.name(),
-                location: &location.unwrap_or_default(),
-                body,
-                catalogue: region.catalogue,
-                now: now(),
-            };
+            let request = region.cluster_request(&group, id.name(), location.as_deref().unwrap_or_default(), body);
             let mut cluster = Cluster::merged(stored.as_deref(), &request)?;
             region.authorize_cluster(caller, &cluster, region.clusters.get(&key).as_deref(), body)?;
             region.check_quota(&key, &cluster)?;

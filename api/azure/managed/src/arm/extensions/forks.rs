@@ -11,11 +11,11 @@ use crate::arm::changes::{check_running, throttle};
 use crate::arm::request::{Reply, Request};
 use crate::arm::{dispatch, groups};
 use crate::backup::{Seed, UploadPart, remove_secret_values};
-use crate::cluster::{Cluster, ClusterRequest, adoption};
+use crate::cluster::{Cluster, adoption};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::pool::PoolOwner;
-use crate::region::{Group, OperationKind, Region, now};
+use crate::region::{Group, OperationKind, Region};
 
 const CLUSTERS: &str = "microsoft.containerservice/managedclusters";
 
@@ -71,15 +71,7 @@ impl<'a> NewCluster<'a> {
     /// The record that a `PUT` with this body would give. No channel upgrades it: a copy changes only on request.
     fn record(&self, region: &Region, mut body: Value) -> ArmResult<Cluster> {
         body["properties"]["autoUpgradeProfile"] = json!({"upgradeChannel": "none", "nodeOSUpgradeChannel": "None"});
-        let request = ClusterRequest {
-            subscription: &region.identity().subscription,
-            group: &self.group.name,
-            name: self.name,
-            location: &self.group.location,
-            body: &body,
-            catalogue: region.catalogue,
-            now: now(),
-        };
+        let request = region.cluster_request(&self.group.name, self.name, &self.group.location, &body);
         Cluster::merged(None, &request)
     }
 

@@ -48,4 +48,5 @@ pub struct ApiResource {
 #[json_object]
 pub struct VersionInfo {
     minor: String,
+    git_version: Option<String>,
 }

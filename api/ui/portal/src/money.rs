@@ -2,7 +2,7 @@
 
 use crate::prices::NanoUsd;
 
-const NANOS_PER_CENT: i64 = 10_000_000;
+pub const NANOS_PER_CENT: i64 = 10_000_000;
 
 /// `$1,234.50`, rounded to the cent.
 pub fn usd(amount: NanoUsd) -> String {

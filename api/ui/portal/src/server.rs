@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use kelson_wire::kube::{Body, BoxError, Transport, full};
+use kelson_wire::kube::{Body, BoxError, Transport};
 use kelson_wire::serve::{ConnectionLimits, Listener, ResponseBudget, ResponseFuture};
 use percent_encoding::percent_decode_str;
 use rustls::pki_types::pem::PemObject;
@@ -26,7 +26,7 @@ use crate::query::Query;
 use crate::region::{self, RegionAccount, RegionRequest};
 use crate::reply::{Failure, Reply};
 use crate::request::{Call, Request, cookie};
-use crate::response::{html, text};
+use crate::response::{html, text, typed};
 use crate::session::{Sessions, User};
 use crate::state::PortalState;
 use crate::store_access::StoreAccess;
@@ -325,8 +325,7 @@ impl Visit {
             }
             Reply::Switch(response) => response,
             Reply::File { media_type, name, bytes } => {
-                let mut response = Response::new(full(bytes));
-                response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+                let mut response = typed(StatusCode::OK, media_type, bytes);
                 if let Some(Ok(value)) = name.map(|name| format!("attachment; filename=\"{name}\"").parse()) {
                     response.headers_mut().insert(header::CONTENT_DISPOSITION, value);
                 }

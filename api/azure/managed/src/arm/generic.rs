@@ -128,9 +128,7 @@ pub fn get(region: &Region, request: &Request) -> ArmResult<Reply> {
     let mut found = if is_deep || id.is("Microsoft.Authorization/locks") {
         region.resources_of(&id.kind())
     } else {
-        let mut children = region.resources.list(&format!("{key}/"));
-        children.retain(|(child, _)| !child[key.len() + 1..].contains('/'));
-        children
+        region.children(&format!("{key}/"))
     };
     found.retain(|(child, _)| child.starts_with(&scope));
     Ok(Reply::list(found.iter().map(|(_, resource)| Value::clone(resource)).collect()))

@@ -70,11 +70,7 @@ pub async fn one(region: &Arc<Region>, request: &Request, name: &str) -> ArmResu
         },
         Method::DELETE => {
             let location = existing(region, name)?.location.clone();
-            let marked = region.groups.change(name, |group| {
-                group.iter_mut().for_each(|group| group.deleting = true);
-                Ok(())
-            });
-            marked.await?;
+            region.groups.update(name, |group| group.deleting = true).await?;
             let operation = region.begin_group_deletion(name).await?;
             Ok(Reply::empty(202).started(region, &location, &operation))
         }

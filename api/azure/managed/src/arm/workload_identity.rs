@@ -12,6 +12,7 @@ use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::cluster::addons::cluster_scoped;
 use crate::cluster::kubernetes::{Kubernetes, failed};
 use crate::error::ArmResult;
 use crate::login::{TokenResponse, refused};
@@ -21,13 +22,7 @@ use crate::resource::documents::managed_identity::{
     FederatedIdentityCredentialProperties, IDENTITIES, TOKEN_EXCHANGE, UserAssignedIdentityProperties,
 };
 
-const TOKEN_REVIEWS: Gvr = Gvr {
-    group: "authentication.k8s.io",
-    version: "v1",
-    resource: "tokenreviews",
-    kind: "TokenReview",
-    namespaced: false,
-};
+const TOKEN_REVIEWS: Gvr = cluster_scoped("authentication.k8s.io", "tokenreviews", "TokenReview");
 /// Longest wait for a cluster's review of a token.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 const VOLUME: &str = "azure-identity-token";

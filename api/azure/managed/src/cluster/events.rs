@@ -1,7 +1,5 @@
 //! Events about the work of the region in a cluster, with the sources and reasons of AKS.
 
-use std::time::SystemTime;
-
 use kelson_wire::kube::{Gvr, ObjectMeta, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -27,7 +25,7 @@ impl Event<'_> {
 
     /// Records it for an object of the core group. A failure is only logged: no operation depends on an event.
     pub async fn record(self, kubernetes: &Kubernetes, kind: &str, object: &ObjectMeta) {
-        let now = timestamp::format(SystemTime::now());
+        let now = timestamp::now();
         let event = json!({
             "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{}.{}", self.source, random_guid())},
             "involvedObject": {

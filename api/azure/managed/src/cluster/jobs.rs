@@ -2,7 +2,7 @@
 
 use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
-use kelson_objects::batch::CronJob;
+use kelson_objects::batch::{CronJob, JobStatus};
 use kelson_wire::kube::{Gvr, ListParams, timestamp};
 use serde::Deserialize;
 
@@ -20,17 +20,11 @@ struct Job {
     status: JobStatus,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct JobStatus {
-    active: u32,
-}
-
 impl Kubernetes {
     /// Whether a Job has pods that are not finished.
     pub(crate) async fn has_active_job(&self) -> ArmResult<bool> {
         let jobs = self.client.list::<Job>(&Gvr::JOBS, "", &ListParams::default()).await.map_err(failed)?;
-        Ok(jobs.items.iter().any(|job| job.status.active > 0))
+        Ok(jobs.items.iter().any(|job| job.status.active() > 0))
     }
 
     /// The first run of a CronJob that has not started yet. Times are seconds since 1970.

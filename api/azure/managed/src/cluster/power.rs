@@ -1,7 +1,5 @@
 //! What VMs that stop and start mean for the Nodes and the pods of their cluster.
 
-use std::time::SystemTime;
-
 use futures_util::FutureExt;
 use kelson_wire::kube::{Gvr, ListParams, PatchKind, timestamp};
 use serde::de::IgnoredAny;
@@ -43,7 +41,7 @@ impl Kubernetes {
         let condition = json!({
             "type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown",
             "message": "Kubelet stopped posting node status.",
-            "lastTransitionTime": timestamp::format(SystemTime::now()),
+            "lastTransitionTime": timestamp::now(),
         });
         let patch = json!({"status": {"conditions": [condition]}});
         let patched = self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "status", PatchKind::Strategic, &patch);

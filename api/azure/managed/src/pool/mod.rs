@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::error::{ArmError, ArmResult};
+use crate::property::overlay;
 
 pub(crate) use limits::check_new_settings;
 pub use node::{NodePhase, NodeSpec, NodeVm, SimulatedVm, SizeSpec, latest_image, node_name, node_options, node_spec};
@@ -194,8 +195,14 @@ impl Pool {
         };
         for (name, value) in request {
             let is_open = value.is_null() || value == "" || (*value == 0 && CHOSEN.contains(&name.as_str()));
-            if !READ_ONLY.contains(&name.as_str()) && !is_open {
+            if READ_ONLY.contains(&name.as_str()) || is_open {
+                continue;
+            }
+            // Settings of upgrades are merged one by one; all other values are replaced.
+            if name == "upgradeSettings" {
                 overlay(&mut merged, name, value);
+            } else {
+                merged.insert(name.clone(), value.clone());
             }
         }
         if merged.get("enableAutoScaling") != Some(&Value::Bool(true)) {
@@ -269,21 +276,6 @@ impl Pool {
     /// Nodes that the pool is to have now.
     pub fn wanted_nodes(&self) -> usize {
         if self.is_stopped() { 0 } else { self.count as usize }
-    }
-}
-
-/// Objects of settings are merged, all else is replaced: labels, taints and tags as a whole, so that they can be
-/// removed.
-fn overlay(merged: &mut Map<String, Value>, name: &str, value: &Value) {
-    match (merged.get_mut(name), value) {
-        (Some(Value::Object(known)), Value::Object(new)) if name == "upgradeSettings" => {
-            known.extend(
-                new.iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key.clone(), value.clone())),
-            );
-        }
-        _ => {
-            merged.insert(name.into(), value.clone());
-        }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, app_routing, node_guard, real_vms, safeguards, sec
 use crate::error::{ArmError, ArmResult};
 use crate::login::ClusterKey;
 
-pub(super) fn host_failed(error: HostError) -> ArmError {
+pub(crate) fn host_failed(error: HostError) -> ArmError {
     ArmError::internal(error.0)
 }
 

@@ -58,6 +58,7 @@ use usage_record::UsageRecord;
 pub use async_trait::async_trait;
 pub(crate) use authorization::GROUPS;
 pub use clock::now;
+pub(crate) use control_plane::host_failed;
 pub use extension_hosts::{BackupHost, PortUse, SleepHost};
 pub use group::Group;
 pub use host::{ControlPlane, Host, HostError, ReviewService};
@@ -228,7 +229,7 @@ impl Region {
         while cluster.uid.is_empty() || taken(&cluster.uid) {
             cluster.uid = format!("{:08}", uuid::Uuid::new_v4().as_u128() % 100_000_000);
         }
-        cluster.port = self.host.free_port().map_err(|error| ArmError::internal(error.0))?;
+        cluster.port = self.host.free_port().map_err(host_failed)?;
         Ok(())
     }
 

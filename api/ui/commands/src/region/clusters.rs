@@ -104,8 +104,7 @@ impl Clusters<'_> {
 
     /// Posts an action, such as `stop`.
     pub async fn act(&self, name: &str, action: &str, body: Option<&Value>) -> Result<Value> {
-        self.get(name).await?;
-        self.session.client.call(Method::POST, &format!("{}/{action}", self.path(name)), body).await
+        self.call(Method::POST, name, action, body).await
     }
 
     /// Changes the number of nodes. The pool may be left out if there is one only.

@@ -123,12 +123,9 @@ impl<'a> Grid<'a> {
     }
 
     fn value(&self, request: &Request, row: &Row, column: &Column, at: usize, text: &str) -> Markup {
-        let object = |group: &str, plural: &str, namespace: &str, name: &str| {
-            request.resources.find(group, plural).map(|resource| resource.object_url(namespace, name))
-        };
         let link = match column.name.as_str() {
             "Name" => Some(self.resource.object_url(&row.namespace, &row.name)),
-            "Node" if text != "<none>" => object("", "nodes", "", text),
+            "Node" if text != "<none>" => request.link("", "nodes", "", text),
             "Object" => text.split_once('/').and_then(|(kind, name)| {
                 let resource = request.resources.named(kind)?;
                 Some(resource.object_url(if resource.namespaced { &row.namespace } else { "" }, name))

@@ -1,6 +1,6 @@
 //! The start page: the cluster in numbers, what needs attention, and the namespaces.
 
-use kelson_objects::json_object;
+use kelson_objects::documents::VersionInfo;
 use maud::{Markup, html};
 
 use super::attention::{self, Share, Survey};
@@ -18,11 +18,6 @@ use crate::usage::ResourceLoad;
 const MAX_NAMESPACES: usize = 12;
 /// The sum of requests needs a second watch of all pods. With more pods or nodes it is left to the node map.
 const MAX_SUMMED: usize = 10_000;
-
-#[json_object]
-struct Version {
-    git_version: Option<String>,
-}
 
 /// Answers `/`.
 pub async fn page(request: &Request) -> Result<Reply, Failure> {
@@ -47,7 +42,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
             share(used.memory, all.memory, format::memory),
         ));
     }
-    let version: Version = request.account.api.get("/version").await.unwrap_or_default();
+    let version: VersionInfo = request.account.api.get("/version").await.unwrap_or_default();
     let chooser = namespace_chooser(request, &request.at("/"), request.resources.find("", "pods")).await;
     let create = create_button(request, request.resources.find("apps", "deployments"), "").await;
     let body = html! {

@@ -173,8 +173,7 @@ fn name(request: &Request, groups: &[Group]) -> Result<Reply, Failure> {
     let at = request.query.get("at").parse::<usize>().unwrap_or(usize::MAX);
     let node = groups.iter().flat_map(|group| &group.nodes).nth(at);
     let node = node.ok_or_else(|| Failure::NotFound("There is no such node.".into()))?;
-    let resource = request.resources.find("", "nodes");
-    let url = resource.map(|resource| resource.object_url("", &node.view.metadata.name)).unwrap_or_default();
+    let url = request.link("", "nodes", "", &node.view.metadata.name).unwrap_or_default();
     Ok(Reply::Fragment(html! { a href=(url) { (node.view.metadata.name) } " " (node.load) "% requested" }))
 }
 

@@ -14,12 +14,11 @@ use super::request::RegionRequest;
 use super::view::pool_cost;
 use crate::blockers;
 use crate::format::{self, counted};
-use crate::money::{cents, parse, usd};
+use crate::money::{NANOS_PER_CENT, cents, parse, usd};
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::cluster_url;
 
-pub const NANOS_PER_CENT: i64 = 10_000_000;
 /// Most nodes of a pool, as the service has it.
 const MAX_NODES: u32 = 1000;
 

@@ -6,10 +6,11 @@ use maud::html;
 use serde_json::json;
 
 use super::account::managed_path;
-use super::change::{NANOS_PER_CENT, cost, size_fields};
+use super::change::{cost, size_fields};
 use super::confirmation;
 use super::request::RegionRequest;
 use crate::api::{code, escape};
+use crate::money::NANOS_PER_CENT;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::managed_url;
 

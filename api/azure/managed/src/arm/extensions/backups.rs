@@ -13,7 +13,7 @@ use crate::arm::request::{Reply, Request};
 use crate::backup::{Backup, Micros, RestorePoint, SCHEDULED, Seed, format_time, micros};
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
-use crate::region::{HostError, OperationKind, Region};
+use crate::region::{OperationKind, Region, host_failed};
 
 /// Most named backups of a cluster, and the highest limit for its scheduled ones.
 const MAX_NAMED: usize = 64;
@@ -37,13 +37,9 @@ struct RestoreRequest {
     time: Option<String>,
 }
 
-fn failed(error: HostError) -> ArmError {
-    ArmError::internal(error.0)
-}
-
 /// The backups, and the time up to which a journal that is still written is complete.
 async fn all(region: &Region, cluster: &Cluster) -> ArmResult<(Vec<Backup>, Micros)> {
-    let backups = region.backup_host()?.backups(&cluster.uid).await.map_err(failed)?;
+    let backups = region.backup_host()?.backups(&cluster.uid).await.map_err(host_failed)?;
     Ok((backups, micros(SystemTime::now())))
 }
 
@@ -93,18 +89,18 @@ pub async fn create(region: &Region, cluster: &Cluster, name: &str) -> ArmResult
         return Err(ArmError::conflict("QuotaExceeded", format!("A cluster has at most {MAX_NAMED} named backups.")));
     }
     region.wake(&cluster.key()).await?;
-    let backup = region.backup_host()?.back_up(&cluster.uid, name).await.map_err(failed)?;
+    let backup = region.backup_host()?.back_up(&cluster.uid, name).await.map_err(host_failed)?;
     Ok(Reply::json(201, document(cluster, &backup, now)))
 }
 
 pub async fn delete(region: &Region, cluster: &Cluster, name: &str) -> ArmResult<Reply> {
     check_name(name)?;
-    region.backup_host()?.delete_backup(&cluster.uid, name).await.map_err(failed)?;
+    region.backup_host()?.delete_backup(&cluster.uid, name).await.map_err(host_failed)?;
     Ok(Reply::empty(204))
 }
 
 pub async fn policy(region: &Region, cluster: &Cluster) -> ArmResult<Reply> {
-    let policy = region.backup_host()?.backup_policy(&cluster.uid).map_err(failed)?;
+    let policy = region.backup_host()?.backup_policy(&cluster.uid).map_err(host_failed)?;
     let (mut backups, now) = all(region, cluster).await?;
     backups.retain(Backup::is_scheduled);
     Ok(Reply::ok(json!({
@@ -125,7 +121,7 @@ pub async fn policy(region: &Region, cluster: &Cluster) -> ArmResult<Reply> {
 pub async fn set_policy(region: &Region, request: &Request, cluster: &Cluster) -> ArmResult<Reply> {
     let change: PolicyChange = body::properties(request, &["earliestRestoreTime", "latestRestoreTime"])?;
     let host = region.backup_host()?;
-    let mut changed = host.backup_policy(&cluster.uid).map_err(failed)?;
+    let mut changed = host.backup_policy(&cluster.uid).map_err(host_failed)?;
     changed.is_enabled = change.enabled.unwrap_or(changed.is_enabled);
     if let Some(text) = change.interval {
         changed.interval = body::duration("interval", &text, SECOND..=YEAR)?;
@@ -142,7 +138,7 @@ pub async fn set_policy(region: &Region, request: &Request, cluster: &Cluster) -
         return Err(ArmError::parameter("maxSizeMiB", "maxSizeMiB must be at least 1."));
     }
     changed.max_bytes = change.max_size_mib.map_or(changed.max_bytes, |size| u64::from(size) << 20);
-    host.set_backup_policy(&cluster.uid, changed).await.map_err(failed)?;
+    host.set_backup_policy(&cluster.uid, changed).await.map_err(host_failed)?;
     policy(region, cluster).await
 }
 

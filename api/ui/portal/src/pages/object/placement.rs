@@ -27,7 +27,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
             table.grid {
                 thead { tr { th.n scope="col" { "Nodes" } th scope="col" { "Reason" } th scope="col" { "For example" } } }
                 tbody { @for reason in reasons.iter().take(MAX_REASONS) {
-                    tr { td.n { (number(reason.nodes)) } td.why { (reason.text) } td { (node(subject, &reason.example)) } }
+                    tr { td.n { (number(reason.nodes)) } td.why { (reason.text) } td { a href=[subject.request.link("", "nodes", "", &reason.example)] { (reason.example) } } }
                 } }
             }
         }
@@ -59,11 +59,6 @@ fn wishes(spec: &PodSpec) -> Vec<(&'static str, String)> {
     ];
     let given = wishes.into_iter().filter(|(_, parts, _)| !parts.is_empty());
     given.map(|(name, parts, separator)| (name, parts.join(separator))).collect()
-}
-
-fn node(subject: &Subject, name: &str) -> maud::Markup {
-    let resource = subject.request.resources.find("", "nodes");
-    html! { a href=[resource.map(|resource| resource.object_url("", name))] { (name) } }
 }
 
 #[cfg(test)]

@@ -56,10 +56,8 @@ fn document(region: &Region, cluster: &Cluster, pool: &Pool) -> Value {
     // A stopped cluster keeps only the VMs that it can deallocate.
     let has_vms = !cluster.stopped || pool.deallocates_surplus();
     let capacity = if has_vms { region.machines_of(cluster, &pool.name).len() } else { 0 };
-    let subscription = &cluster.subscription;
-    let group = cluster.node_resource_group();
     json!({
-        "id": format!("/subscriptions/{subscription}/resourceGroups/{group}/providers/{KIND}/{name}"),
+        "id": cluster.node_resource(KIND, &name),
         "name": name, "type": KIND, "location": cluster.location, "tags": tags, "zones": pool.availability_zones,
         "sku": {"name": pool.vm_size, "tier": "Standard", "capacity": capacity},
         "identity": {"type": "UserAssigned", "userAssignedIdentities": Map::from_iter(identities)},

@@ -7,6 +7,7 @@ use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties, Poo
 use super::version::Version;
 use crate::guid::guid;
 use crate::pool::{NodeVm, Pool, PoolRecord};
+use crate::resource::documents::container_service::CLUSTERS;
 
 /// Most pools, as the service says it.
 const MAX_AGENT_POOLS: u32 = 100;
@@ -14,12 +15,7 @@ const MAX_AGENT_POOLS: u32 = 100;
 impl Cluster {
     /// Id of the resource.
     pub fn id(&self) -> String {
-        let subscription = &self.subscription;
-        let group = &self.group;
-        let name = &self.name;
-        format!(
-            "/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.ContainerService/managedClusters/{name}"
-        )
+        format!("/subscriptions/{}/resourceGroups/{}/providers/{CLUSTERS}/{}", self.subscription, self.group, self.name)
     }
 
     /// Tag of its present state.
@@ -30,6 +26,12 @@ impl Cluster {
     /// Group of the VMs, disks and networks behind the cluster.
     pub fn node_resource_group(&self) -> &str {
         self.properties.node_resource_group().as_str().unwrap_or_default()
+    }
+
+    /// The id of a resource of this type in the node resource group.
+    pub(crate) fn node_resource(&self, kind: &str, name: &str) -> String {
+        let group = self.node_resource_group();
+        format!("/subscriptions/{}/resourceGroups/{group}/providers/{kind}/{name}", self.subscription)
     }
 
     /// The resource, as `GET` returns it.
@@ -167,10 +169,7 @@ impl Cluster {
             "type": "Microsoft.ContainerService/managedClusters/agentPools/machines",
             "zones": zones,
             "properties": {
-                "resourceId": format!(
-                    "/subscriptions/{}/resourceGroups/{}/providers/Microsoft.Compute/virtualMachines/{}",
-                    self.subscription, self.node_resource_group(), vm.name
-                ),
+                "resourceId": self.node_resource("Microsoft.Compute/virtualMachines", &vm.name),
                 "network": {"ipAddresses": [{"family": "IPv4", "ip": "127.0.0.1"}]},
                 "hardware": {"vmSize": pool.vm_size},
                 "kubernetes": {"orchestratorVersion": vm.version, "currentOrchestratorVersion": vm.version},

@@ -34,9 +34,7 @@ impl Cluster {
 
     /// Id of a network resource in the node resource group.
     pub(crate) fn network_resource(&self, kind: &str, name: &str) -> String {
-        let subscription = &self.subscription;
-        let group = self.node_resource_group();
-        format!("/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.Network/{kind}/{name}")
+        self.node_resource(&format!("Microsoft.Network/{kind}"), name)
     }
 
     /// Id of the NAT gateway that the service keeps for it.

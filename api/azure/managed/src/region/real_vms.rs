@@ -122,12 +122,11 @@ impl Region {
         if !spec.zone.is_empty() {
             node.labels.insert("topology.kubernetes.io/zone".into(), format!("{}-{}", cluster.location, spec.zone));
         }
-        let group = format!("/subscriptions/{}/resourceGroups/{}", cluster.subscription, cluster.node_resource_group());
         Some(RealVm {
             node,
             created: spec.created,
             version: spec.version,
-            provider_id: format!("azure://{group}/providers/Microsoft.Compute/virtualMachines/{}", spec.name),
+            provider_id: format!("azure://{}", cluster.node_resource("Microsoft.Compute/virtualMachines", &spec.name)),
             vcpus: size.vcpus,
             memory_mib: size.memory_mib,
             data_disks: size.max_data_disks,

@@ -50,21 +50,13 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + Sync> RecordTable<T> {
                 let value = value.map_err(|error| StoreError::Rejected(format!("record {prefix}{key}: {error}")))?;
                 rows.insert(key, Row { value: Arc::new(value), revision: object.mod_revision });
             }
-            start_key = listed.objects.last().filter(|_| listed.more).map(|last| {
-                let mut next = last.key.to_vec();
-                next.push(0);
-                next.into()
-            });
+            start_key =
+                listed.objects.last().filter(|_| listed.more).map(|last| [&last.key[..], b"\0"].concat().into());
             if start_key.is_none() {
-                return Ok(RecordTable {
-                    store,
-                    prefix,
-                    rows: RwLock::new(rows),
-                    writer: Mutex::new(()),
-                    changed: None,
-                });
+                break;
             }
         }
+        Ok(RecordTable { store, prefix, rows: RwLock::new(rows), writer: Mutex::new(()), changed: None })
     }
 
     /// Notifies `changed` of each change from now on.
@@ -115,11 +107,7 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + Sync> RecordTable<T> {
     /// # Errors
     /// If the store fails.
     pub async fn put(&self, key: &str, value: T) -> ArmResult<()> {
-        self.change(key, |record| {
-            *record = Some(value);
-            Ok(())
-        })
-        .await
+        self.replace(key, Some(value)).await
     }
 
     /// Deletes a record, if it is there.
@@ -127,11 +115,13 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + Sync> RecordTable<T> {
     /// # Errors
     /// If the store fails.
     pub async fn delete(&self, key: &str) -> ArmResult<()> {
-        self.change(key, |record| {
-            *record = None;
-            Ok(())
-        })
-        .await
+        self.replace(key, None).await
+    }
+
+    async fn replace(&self, key: &str, value: Option<T>) -> ArmResult<()> {
+        let _writer = self.writer.lock().await;
+        let revision = self.rows.read().get(key).map_or(0, |row| row.revision);
+        self.write(key, value, revision).await
     }
 
     /// The future is boxed, so that it is compiled once and not with each caller of [`RecordTable::change`].
@@ -164,7 +154,8 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + Sync> RecordTable<T> {
                         Some((value, revision)) => rows.insert(key.into(), Row { value: Arc::new(value), revision }),
                         None => rows.remove(key),
                     };
-                    return Err(ArmError::internal(format!("{} changed meanwhile", path_name(key))));
+                    let name = key.rsplit('/').next().unwrap_or(key);
+                    return Err(ArmError::internal(format!("{name} changed meanwhile")));
                 }
             }
             if let Some(changed) = &self.changed {
@@ -173,10 +164,6 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + Sync> RecordTable<T> {
             Ok(())
         })
     }
-}
-
-fn path_name(key: &str) -> &str {
-    key.rsplit('/').next().unwrap_or(key)
 }
 
 #[cfg(test)]

@@ -151,12 +151,7 @@ pub async fn run(subject: &Subject<'_>, action: &str, uid: &str) -> Result<Reply
     Ok(Reply::Redirect(subject.url()))
 }
 
-async fn patch(
-    subject: &Subject<'_>,
-    subresource: &str,
-    media_type: &'static str,
-    change: Value,
-) -> Result<(), ApiError> {
+async fn patch(subject: &Subject<'_>, subresource: &str, media_type: &str, change: Value) -> Result<(), ApiError> {
     let path = format!("{}{subresource}", subject.path());
     subject.request.account.api.send(Method::PATCH, &path, media_type, &change).await.map(drop)
 }

@@ -11,6 +11,7 @@ use kelson_wire::kube::{ApiError, Body, LabelSelector, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 pub const JSON: &str = "application/json";
 pub const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -64,7 +65,7 @@ impl Api {
     }
 
     /// Reads JSON of the media type `accept`.
-    pub async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &'static str) -> Result<T, ApiError> {
+    pub async fn get_as<T: DeserializeOwned>(&self, path: &str, accept: &str) -> Result<T, ApiError> {
         Ok(serde_json::from_slice(&self.read(path, accept).await?)?)
     }
 
@@ -73,54 +74,30 @@ impl Api {
         self.read(path, "*/*").await
     }
 
-    async fn read(&self, path: &str, accept: &'static str) -> Result<Bytes, ApiError> {
-        collect(self.stream(Method::GET, path, accept, "", Bytes::new()).await?).await
+    async fn read(&self, path: &str, accept: &str) -> Result<Bytes, ApiError> {
+        collect(self.stream(path, accept).await?).await
     }
 
     /// Sends a body and returns the answer.
-    pub async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        media_type: &'static str,
-        body: &serde_json::Value,
-    ) -> Result<serde_json::Value, ApiError> {
+    pub async fn send(&self, method: Method, path: &str, media_type: &str, body: &Value) -> Result<Value, ApiError> {
         let body = serde_json::to_vec(body)?.into();
-        let answer = self.stream(method, path, JSON, media_type, body).await?;
-        let bytes = collect(answer).await?;
+        let response = self.call(method, path, JSON, media_type, body).await?;
+        let bytes = collect(successful(response).await?).await?;
         // What was accepted, but not done yet, has no document.
-        if bytes.is_empty() { Ok(serde_json::Value::Null) } else { Ok(serde_json::from_slice(&bytes)?) }
+        if bytes.is_empty() { Ok(Value::Null) } else { Ok(serde_json::from_slice(&bytes)?) }
     }
 
-    /// Sends a request and returns the body of a successful answer unread.
-    pub async fn stream(
-        &self,
-        method: Method,
-        path: &str,
-        accept: &'static str,
-        media_type: &'static str,
-        body: Bytes,
-    ) -> Result<Body, ApiError> {
-        let response = self.call(method, path, accept, media_type, body).await?;
-        if response.status().is_success() {
-            return Ok(response.into_body());
-        }
-        let code = response.status().as_u16();
-        Err(failure(code, &collect(response.into_body()).await?))
+    /// Sends a GET and returns the body of a successful answer unread.
+    pub async fn stream(&self, path: &str, accept: &str) -> Result<Body, ApiError> {
+        successful(self.call(Method::GET, path, accept, "", Bytes::new()).await?).await
     }
 
     /// Like [`Api::send`], with the fields that a refusal is about.
-    pub async fn write(
-        &self,
-        method: Method,
-        path: &str,
-        media_type: &'static str,
-        body: &serde_json::Value,
-    ) -> Result<serde_json::Value, Refusal> {
+    pub async fn write(&self, method: Method, path: &str, media_type: &str, body: &Value) -> Result<Value, Refusal> {
         let response = self.call(method, path, JSON, media_type, body.to_string().into()).await?;
         let status = response.status();
         let bytes = collect(response.into_body()).await?;
-        let answer: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         if status.is_success() {
             return Ok(answer);
         }
@@ -132,8 +109,8 @@ impl Api {
         &self,
         method: Method,
         path: &str,
-        accept: &'static str,
-        media_type: &'static str,
+        accept: &str,
+        media_type: &str,
         body: Bytes,
     ) -> Result<http::Response<Body>, ApiError> {
         let mut request = http::Request::builder()
@@ -147,6 +124,12 @@ impl Api {
         let request = request.body(body).map_err(|error| ApiError::Transport(error.into()))?;
         self.0.call(request).await.map_err(ApiError::Transport)
     }
+}
+
+async fn successful(response: http::Response<Body>) -> Result<Body, ApiError> {
+    let status = response.status();
+    let body = response.into_body();
+    if status.is_success() { Ok(body) } else { Err(failure(status.as_u16(), &collect(body).await?)) }
 }
 
 /// Reads a body to its end, up to 64 MiB.

@@ -236,7 +236,7 @@ impl Visit {
             "/sign-in" => return self.sign_in_page(&query, session),
             "/sign-out" if parts.method == Method::POST => {
                 session.inspect(|cookie| self.shared.sessions.end(cookie));
-                return self.go(StatusCode::SEE_OTHER, "/sign-in", Some(""));
+                return self.go("/sign-in", Some(""));
             }
             _ => {}
         }
@@ -317,7 +317,7 @@ impl Visit {
             Reply::Page(page) if self.is_fragment => html(StatusCode::OK, pages::layout::fragment(&page)),
             Reply::Page(page) => html(StatusCode::OK, pages::layout::page(frame, &page, self.theme)),
             Reply::Fragment(markup) => html(StatusCode::OK, markup),
-            Reply::Redirect(to) => self.go(StatusCode::SEE_OTHER, &to, None),
+            Reply::Redirect(to) => self.go(&to, None),
             Reply::Events(body) => {
                 let mut response = Response::new(body);
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -354,7 +354,7 @@ impl Visit {
         if self.is_fragment || url.split('?').next().is_some_and(|path| path.ends_with("/live")) {
             return text(StatusCode::UNAUTHORIZED, "Signed out\n");
         }
-        self.go(StatusCode::SEE_OTHER, &Query::default().with("next", url).to_url("/sign-in"), None)
+        self.go(&Query::default().with("next", url).to_url("/sign-in"), None)
     }
 
     fn sign_in_page(&self, query: &Query, session: Option<&str>) -> Response<Body> {
@@ -363,11 +363,11 @@ impl Visit {
             return html(StatusCode::OK, pages::sign_in::page(&self.shared, query.get("next"), "", self.theme));
         }
         if let Some(account) = self.shared.sessions.redeem(code) {
-            return self.go(StatusCode::SEE_OTHER, "/", Some(&self.shared.sessions.begin(account)));
+            return self.go("/", Some(&self.shared.sessions.begin(account)));
         }
         // The link is clicked again in the same browser.
         if session.is_some_and(|cookie| self.shared.sessions.find(cookie).is_some()) {
-            return self.go(StatusCode::SEE_OTHER, "/", None);
+            return self.go("/", None);
         }
         let message =
             "This link was used before, or is from an earlier start. \"kelson portal link\" prints a new one.";
@@ -391,7 +391,7 @@ impl Visit {
             }
         };
         match signed_in {
-            Ok(user) => self.go(StatusCode::SEE_OTHER, next, Some(&self.shared.sessions.begin(user))),
+            Ok(user) => self.go(next, Some(&self.shared.sessions.begin(user))),
             Err(message) => {
                 html(StatusCode::UNAUTHORIZED, pages::sign_in::page(&self.shared, next, &message, self.theme))
             }
@@ -399,8 +399,8 @@ impl Visit {
     }
 
     /// Sends the browser to a page of this portal, with a new session cookie if there is one; an empty one ends it.
-    fn go(&self, status: StatusCode, to: &str, cookie: Option<&str>) -> Response<Body> {
-        let mut response = text(status, "");
+    fn go(&self, to: &str, cookie: Option<&str>) -> Response<Body> {
+        let mut response = text(StatusCode::SEE_OTHER, "");
         let headers = response.headers_mut();
         headers.insert(header::LOCATION, local_location(to));
         if let Some(value) = cookie {

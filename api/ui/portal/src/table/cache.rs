@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use http::Method;
 use http_body_util::BodyExt;
 use kelson_wire::kube::ApiError;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -226,7 +225,7 @@ struct Event<'a> {
 /// Applies changes until the server ends the watch.
 async fn watch(api: &Api, path: &str, state: &State, version: &mut String) -> Result<(), ApiError> {
     let path = format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={}", escape(version));
-    let mut body = api.stream(Method::GET, &path, TABLE, "", bytes::Bytes::new()).await?;
+    let mut body = api.stream(&path, TABLE).await?;
     let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(ApiError::Transport)?.into_data() else { continue };

@@ -3,7 +3,6 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, StreamExt, select_all};
-use http::Method;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use kelson_wire::kube::{Body, BoxError};
@@ -190,7 +189,7 @@ async fn follow(subject: &Subject<'_>, sources: Vec<Source>) -> Body {
     let since = since.as_str();
     let opened = sources.into_iter().map(|source| async move {
         let path = source.path(&format!("timestamps=true&follow=true&{since}"));
-        let body = api.stream(Method::GET, &path, "*/*", "", Bytes::new()).await.ok()?;
+        let body = api.stream(&path, "*/*").await.ok()?;
         Some(lines(body, source.pod))
     });
     let streams: Vec<BoxStream<'static, LogLine>> = join_all(opened).await.into_iter().flatten().collect();

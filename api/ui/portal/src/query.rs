@@ -24,6 +24,11 @@ impl Query {
         self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
 
+    /// The first value of a name, or `default` if it is absent or empty.
+    pub fn get_or<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
+        Some(self.get(name)).filter(|value| !value.is_empty()).unwrap_or(default)
+    }
+
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
     }

@@ -59,10 +59,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
         }
         return key_page(access, key).await;
     }
-    let prefix = match request.query.get("prefix") {
-        "" => "/",
-        prefix => prefix,
-    };
+    let prefix = request.query.get_or("prefix", "/");
     let (entries, is_cut) = entries(&*access.store, prefix).await?;
     let (_, revision) = access.store.count(Bytes::copy_from_slice(prefix.as_bytes())).await?;
     let body = html! {

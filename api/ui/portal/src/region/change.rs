@@ -146,12 +146,9 @@ async fn scale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failu
 fn autoscale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let query = &request.query;
     let pool = pool(cluster, query.get("pool"))?;
-    let value = |name: &str, known: Option<u64>, usual: u64| match query.get(name) {
-        "" => known.unwrap_or(usual).to_string(),
-        asked => asked.to_string(),
-    };
-    let least = value("min", pool.min_count(), pool.count());
-    let most = value("max", pool.max_count(), pool.count().saturating_mul(2).max(1));
+    let value = |name: &str, usual: u64| query.get_or(name, &usual.to_string()).to_string();
+    let least = value("min", pool.min_count().unwrap_or(pool.count()));
+    let most = value("max", pool.max_count().unwrap_or(pool.count().saturating_mul(2).max(1)));
     let number = |text: &str| text.parse::<u32>().ok().filter(|number| *number <= MAX_NODES);
     let problem = match (number(&least), number(&most)) {
         (Some(least), Some(most)) if least <= most => String::new(),
@@ -230,10 +227,7 @@ fn add_pool(request: &RegionRequest, cluster: &Cluster) -> Plan {
 
 async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let versions = super::upgrades::next_versions(request, cluster).await?;
-    let chosen = match request.query.get("version") {
-        "" => versions.last().cloned().unwrap_or_default(),
-        version => version.to_string(),
-    };
+    let chosen = request.query.get_or("version", versions.last().map_or("", String::as_str)).to_string();
     let surges = cluster.pools().iter().map(|pool| pool.with_count(surge(pool))).collect::<Vec<_>>();
     let extra: u64 = surges.iter().map(|pool| pool.count()).sum();
     let hourly: i64 = surges.iter().filter_map(|pool| pool_cost(request, cluster, pool)).sum::<i64>() / 730;
@@ -277,11 +271,7 @@ fn surge(pool: &Pool) -> u64 {
 }
 
 fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
-    let chosen = match request.query.get("tier") {
-        "" if cluster.sku().tier() == "Free" => "Standard",
-        "" => "Free",
-        tier => tier,
-    };
+    let chosen = request.query.get_or("tier", if cluster.sku().tier() == "Free" { "Standard" } else { "Free" });
     let prices = request.shared.config.prices.as_ref();
     let price = |tier: &str| Some(prices?.control_plane(tier)? / NANOS_PER_CENT);
     Plan {

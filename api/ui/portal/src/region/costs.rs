@@ -33,15 +33,12 @@ struct Sum {
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let query = &request.query;
     let present = month(request.now, 0);
-    let chosen = if query.get("month").is_empty() { present.clone() } else { query.get("month").to_string() };
+    let chosen = query.get_or("month", &present).to_string();
     let so_far = invoice(request, &chosen, false).await?;
     // A month that is over has no forecast.
     let forecast = if chosen == present { invoice(request, &chosen, true).await? } else { so_far.clone() };
     let tags: BTreeSet<&str> = forecast.lines().iter().flat_map(|line| line.tags().keys()).collect();
-    let tag = match query.get("tag") {
-        "" => tags.first().copied().unwrap_or_default(),
-        tag => tag,
-    };
+    let tag = query.get_or("tag", tags.first().copied().unwrap_or_default());
     let by = query.get("by");
     let sums = sums(&so_far, &forecast, by, tag);
     if query.get("format") == "csv" {

@@ -21,10 +21,7 @@ const USUAL_LOCATION: &str = "westus2";
 /// Answers `/create?name=shop&location=westus2&size=…&count=3`.
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let query = &request.query;
-    let or = |name: &str, usual: &str| match query.get(name) {
-        "" => usual.to_string(),
-        value => value.trim().to_string(),
-    };
+    let or = |name: &str, usual: &str| query.get_or(name, usual).trim().to_string();
     let name = query.get("name").trim();
     let group = or("group", "default");
     let location = or("location", USUAL_LOCATION);

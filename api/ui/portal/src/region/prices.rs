@@ -17,7 +17,7 @@ pub fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let query = &request.query;
     let prices = request.shared.config.prices.as_ref();
     let prices = prices.ok_or_else(|| Failure::NotFound("This region has no prices.".into()))?;
-    let location = if query.get("location").is_empty() { "westus2" } else { query.get("location") };
+    let location = query.get_or("location", "westus2");
     let wanted = query.get("q").to_lowercase();
     let least = |name: &str| query.get(name).parse::<u64>().unwrap_or(0);
     let cpus = least("cpus");

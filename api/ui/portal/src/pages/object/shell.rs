@@ -31,10 +31,7 @@ fn path(subject: &Subject, container: &str, command: &str) -> String {
 pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let query = &subject.request.query;
     let containers = super::logs::containers(subject);
-    let chosen = match query.get("container") {
-        "" => subject.pod().spec().containers()[0].name(),
-        container => container,
-    };
+    let chosen = query.get_or("container", subject.pod().spec().containers()[0].name());
     let command = if query.get("command").trim().is_empty() { SHELL } else { query.get("command").trim() };
     let path = path(subject, chosen, command);
     if subject.request.upgrade.is_some() && subject.request.headers.contains_key(header::UPGRADE) {

@@ -32,31 +32,19 @@ pub enum Reply {
 }
 
 /// Why there is no page.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Failure {
+    #[error("{0}")]
     NotFound(String),
+    #[error("{0}")]
     Invalid(String),
-    Api(ApiError),
-}
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Failure::NotFound(text) | Failure::Invalid(text) => f.write_str(text),
-            Failure::Api(error) => error.fmt(f),
-        }
-    }
+    #[error(transparent)]
+    Api(#[from] ApiError),
 }
 
 impl Failure {
     /// The user lacks a right that a page needs.
     pub fn forbidden(message: String) -> Failure {
         Failure::Api(ApiError::Status { code: 403, reason: "Forbidden".into(), message })
-    }
-}
-
-impl From<ApiError> for Failure {
-    fn from(error: ApiError) -> Failure {
-        Failure::Api(error)
     }
 }

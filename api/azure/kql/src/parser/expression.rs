@@ -45,26 +45,36 @@ const COMPARISONS: &[(&str, Binary)] = &[
 
 impl Parser {
     pub fn expression(&mut self) -> Result<Expr, KqlError> {
-        self.nested(|parser| {
-            let mut left = parser.conjunction()?;
-            while let Some(place) = parser.accept_at("or") {
-                left = binary(Binary::Or, left, parser.conjunction()?, place);
-            }
-            Ok(left)
-        })
+        self.nested(|parser| parser.chain(&[("or", Binary::Or)], Parser::conjunction))
     }
 
-    fn accept_at(&mut self, wanted: &str) -> Option<Place> {
-        let place = self.place();
-        self.accept(wanted).then_some(place)
+    /// The expression behind a word or sign that must come next.
+    pub fn expression_after(&mut self, wanted: &str) -> Result<Expr, KqlError> {
+        self.expect(wanted)?;
+        self.expression()
+    }
+
+    /// The expression behind a word, if that comes next.
+    pub fn clause(&mut self, word: &str) -> Result<Option<Expr>, KqlError> {
+        self.accept(word).then(|| self.expression()).transpose()
+    }
+
+    /// Operands with left-associative operators of one precedence between them.
+    fn chain(
+        &mut self,
+        operators: &[(&str, Binary)],
+        operand: fn(&mut Parser) -> Result<Expr, KqlError>,
+    ) -> Result<Expr, KqlError> {
+        let mut left = operand(self)?;
+        loop {
+            let place = self.place();
+            let Some((_, operator)) = operators.iter().find(|(sign, _)| self.accept(sign)) else { return Ok(left) };
+            left = binary(*operator, left, operand(self)?, place);
+        }
     }
 
     fn conjunction(&mut self) -> Result<Expr, KqlError> {
-        let mut left = self.comparison()?;
-        while let Some(place) = self.accept_at("and") {
-            left = binary(Binary::And, left, self.comparison()?, place);
-        }
-        Ok(left)
+        self.chain(&[("and", Binary::And)], Parser::comparison)
     }
 
     fn comparison(&mut self) -> Result<Expr, KqlError> {
@@ -129,32 +139,11 @@ impl Parser {
     }
 
     fn sum(&mut self) -> Result<Expr, KqlError> {
-        let mut left = self.product()?;
-        loop {
-            let place = self.place();
-            let operator = match self.peek() {
-                Token::Sign("+") => Binary::Add,
-                Token::Sign("-") => Binary::Subtract,
-                _ => return Ok(left),
-            };
-            self.at += 1;
-            left = binary(operator, left, self.product()?, place);
-        }
+        self.chain(&[("+", Binary::Add), ("-", Binary::Subtract)], Parser::product)
     }
 
     fn product(&mut self) -> Result<Expr, KqlError> {
-        let mut left = self.unary()?;
-        loop {
-            let place = self.place();
-            let operator = match self.peek() {
-                Token::Sign("*") => Binary::Multiply,
-                Token::Sign("/") => Binary::Divide,
-                Token::Sign("%") => Binary::Modulo,
-                _ => return Ok(left),
-            };
-            self.at += 1;
-            left = binary(operator, left, self.unary()?, place);
-        }
+        self.chain(&[("*", Binary::Multiply), ("/", Binary::Divide), ("%", Binary::Modulo)], Parser::unary)
     }
 
     fn unary(&mut self) -> Result<Expr, KqlError> {

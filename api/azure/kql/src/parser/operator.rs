@@ -183,13 +183,7 @@ impl Parser {
             kind = if default == JoinKind::Lookup && found == JoinKind::LeftOuter { default } else { found };
         }
         self.options()?;
-        let right = if self.is_sign("(") {
-            self.query_in_parentheses()?
-        } else {
-            let place = self.place();
-            let origin = crate::ast::Origin::Name(self.name()?, place);
-            crate::ast::Query { origin, operators: Vec::new() }
-        };
+        let right = self.table_operand()?;
         self.expect("on")?;
         let on = self.list(Parser::join_key)?;
         Ok(Operator::Join { kind, right, on })
@@ -241,45 +235,28 @@ impl Parser {
             }
             Ok(Expand { item, to })
         })?;
-        let limit = if self.accept("limit") { Some(self.expression()?) } else { None };
+        let limit = self.clause("limit")?;
         Ok(Operator::MvExpand { columns, index, limit })
     }
 
     fn make_series(&mut self) -> Result<Operator, KqlError> {
         let aggregates = self.list(|parser| {
             let item = parser.item()?;
-            let default = if parser.accept("default") {
-                parser.expect("=")?;
-                Some(parser.expression()?)
-            } else {
-                None
-            };
+            let default = if parser.accept("default") { Some(parser.expression_after("=")?) } else { None };
             Ok((item, default))
         })?;
         self.expect("on")?;
         let on = self.item()?;
-        let mut from = None;
-        let mut to = None;
-        let step;
-        if self.accept("in") {
+        let (from, to, step) = if self.accept("in") {
             self.expect("range")?;
-            self.expect("(")?;
-            from = Some(self.expression()?);
-            self.expect(",")?;
-            to = Some(self.expression()?);
-            self.expect(",")?;
-            step = self.expression()?;
+            let from = self.expression_after("(")?;
+            let to = self.expression_after(",")?;
+            let step = self.expression_after(",")?;
             self.expect(")")?;
+            (Some(from), Some(to), step)
         } else {
-            if self.accept("from") {
-                from = Some(self.expression()?);
-            }
-            if self.accept("to") {
-                to = Some(self.expression()?);
-            }
-            self.expect("step")?;
-            step = self.expression()?;
-        }
+            (self.clause("from")?, self.clause("to")?, self.expression_after("step")?)
+        };
         let by = if self.accept("by") { self.list(Parser::item)? } else { Vec::new() };
         let (aggregates, defaults) = aggregates.into_iter().unzip();
         Ok(Operator::MakeSeries(Series { aggregates, defaults, on, from, to, step, by }))

@@ -42,12 +42,9 @@ impl Parser {
             "print" => self.list(Parser::item).map(Origin::Print),
             "range" => {
                 let name = self.name()?;
-                self.expect("from")?;
-                let from = self.expression()?;
-                self.expect("to")?;
-                let to = self.expression()?;
-                self.expect("step")?;
-                Ok(Origin::Range { name, from, to, step: self.expression()? })
+                let from = self.expression_after("from")?;
+                let to = self.expression_after("to")?;
+                Ok(Origin::Range { name, from, to, step: self.expression_after("step")? })
             }
             _ => self.datatable(),
         }
@@ -69,13 +66,16 @@ impl Parser {
             }
             self.at += 2;
         }
-        self.list(|parser| {
-            if parser.is_sign("(") {
-                return parser.query_in_parentheses();
-            }
-            let place = parser.place();
-            Ok(Query { origin: Origin::Name(parser.name()?, place), operators: Vec::new() })
-        })
+        self.list(Parser::table_operand)
+    }
+
+    /// The name of a table, or a query in parentheses.
+    pub fn table_operand(&mut self) -> Result<Query, KqlError> {
+        if self.is_sign("(") {
+            return self.query_in_parentheses();
+        }
+        let place = self.place();
+        Ok(Query { origin: Origin::Name(self.name()?, place), operators: Vec::new() })
     }
 
     fn datatable(&mut self) -> Result<Origin, KqlError> {

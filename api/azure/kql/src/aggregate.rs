@@ -171,9 +171,7 @@ impl Aggregate {
     pub fn results(&self, state: AggregateState) -> Vec<Value> {
         let result = match (self.kind, state) {
             (AggregateKind::Count | AggregateKind::Distinct, AggregateState::Empty) => Value::Long(0),
-            (AggregateKind::Set | AggregateKind::List, AggregateState::Empty) => {
-                Value::dynamic(Vec::<Value>::new().iter().map(Value::to_json).collect())
-            }
+            (AggregateKind::Set | AggregateKind::List, AggregateState::Empty) => Value::dynamic(serde_json::json!([])),
             (AggregateKind::Sum, AggregateState::Empty) if matches!(self.columns[0].kind, Type::Int | Type::Long) => {
                 Value::Long(0)
             }
@@ -181,8 +179,7 @@ impl Aggregate {
             (_, AggregateState::Empty) => return self.columns.iter().map(|column| column.kind.empty()).collect(),
             (_, AggregateState::Count(count)) => Value::Long(count),
             (_, AggregateState::Keys(keys)) => Value::Long(keys.len() as i64),
-            (_, AggregateState::Set(_, kept)) => Value::dynamic(kept.iter().map(Value::to_json).collect()),
-            (AggregateKind::List, AggregateState::Values(kept)) => {
+            (_, AggregateState::Set(_, kept)) | (AggregateKind::List, AggregateState::Values(kept)) => {
                 Value::dynamic(kept.iter().map(Value::to_json).collect())
             }
             (AggregateKind::Percentiles, AggregateState::Values(kept)) => return self.at_percentiles(kept),

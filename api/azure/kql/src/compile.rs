@@ -33,6 +33,12 @@ impl TypedExpr {
         TypedExpr::new(Compiled::Constant(value), kind)
     }
 
+    /// The text of the argument `at` of a function that needs a constant there.
+    fn constant_text(&self, function: &str, at: usize, place: Place) -> Result<String, KqlError> {
+        let text = self.as_constant().map(|value| value.to_text().into_owned());
+        text.ok_or_else(|| place.error(format!("argument {} of {function}() must be the same for all rows", at + 1)))
+    }
+
     /// Its value if that is the same for all rows.
     pub fn as_constant(&self) -> Option<&Value> {
         if let Compiled::Constant(value) = &self.expr { Some(value) } else { None }
@@ -53,43 +59,32 @@ impl<'a> QueryRun<'a> {
                 if is_constant { fold(negated) } else { negated }
             }
             Expr::Binary(operator, left, right, place) => self.binary(*operator, left, right, *place, scope)?,
-            Expr::Match { how, is_negated, ignores_case, value, pattern, place } => {
-                let value = self.compile(value, scope)?;
+            &Expr::Match { how, is_negated, ignores_case, ref value, ref pattern, place } => {
+                let value = Box::new(self.compile(value, scope)?.expr);
                 let pattern = self.compile(pattern, scope)?;
-                if *how == Match::Regex {
-                    let regex = regex(pattern.as_constant(), *place)?;
-                    TypedExpr::new(
-                        Compiled::Regex { is_negated: *is_negated, value: value.expr.into(), regex },
-                        Type::Bool,
-                    )
-                } else {
-                    let value = value.expr.into();
-                    let pattern = pattern.expr.into();
-                    let how = *how;
-                    let is_negated = *is_negated;
-                    let ignores_case = *ignores_case;
-                    TypedExpr::new(Compiled::Match { how, is_negated, ignores_case, value, pattern }, Type::Bool)
-                }
+                let compiled = match how {
+                    Match::Regex => Compiled::Regex { is_negated, value, regex: regex(pattern.as_constant(), place)? },
+                    _ => Compiled::Match { how, is_negated, ignores_case, value, pattern: pattern.expr.into() },
+                };
+                TypedExpr::new(compiled, Type::Bool)
             }
             Expr::HasEach { needs_all, value, list } => {
                 let value = self.compile(value, scope)?.expr.into();
                 let list = self.list(list, scope)?;
                 TypedExpr::new(Compiled::HasEach { needs_all: *needs_all, value, list }, Type::Bool)
             }
-            Expr::In { is_negated, ignores_case, value, list } => {
+            &Expr::In { is_negated, ignores_case, ref value, ref list } => {
                 let value = self.compile(value, scope)?.expr.into();
                 let mut constants = HashSet::new();
                 let mut others = Vec::new();
                 for item in self.list(list, scope)? {
                     match item {
                         Compiled::Constant(item) => {
-                            constants.extend(members(item).iter().map(|item| key(item, *ignores_case)));
+                            constants.extend(members(item).iter().map(|item| key(item, ignores_case)));
                         }
                         other => others.push(other),
                     }
                 }
-                let is_negated = *is_negated;
-                let ignores_case = *ignores_case;
                 TypedExpr::new(Compiled::In { is_negated, ignores_case, value, constants, others }, Type::Bool)
             }
             Expr::Between { is_negated, value, from, to } => {
@@ -257,12 +252,7 @@ impl<'a> QueryRun<'a> {
             if (least..=most).contains(&count) { Ok(()) } else { Err(place.error(message)) }
         };
         let compile = |at: usize| self.compile(&arguments[at], scope);
-        let text = |at: usize| -> Result<String, KqlError> {
-            let typed = compile(at)?;
-            let constant = typed.as_constant().map(|value| value.to_text().into_owned());
-            constant
-                .ok_or_else(|| place.error(format!("argument {} of {name}() must be the same for all rows", at + 1)))
-        };
+        let text = |at: usize| compile(at)?.constant_text(name, at, place);
         let typed = match name {
             "now" | "ago" => {
                 needs(usize::from(name == "ago"), 1)?;
@@ -348,11 +338,7 @@ impl<'a> QueryRun<'a> {
             ("trim" | "trim_start" | "trim_end", 2) => (0, None, 1),
             _ => return Err(place.error(format!("{name}() does not take {} arguments", arguments.len()))),
         };
-        let constant = |at: usize| -> Result<String, KqlError> {
-            let typed = self.compile(&arguments[at], scope)?;
-            let value = typed.as_constant().map(|value| value.to_text().into_owned());
-            value.ok_or_else(|| place.error(format!("argument {} of {name}() must be the same for all rows", at + 1)))
-        };
+        let constant = |at: usize| self.compile(&arguments[at], scope)?.constant_text(name, at, place);
         let pattern = constant(places.0)?;
         let pattern = match name {
             "trim" => format!("^(?:{pattern})|(?:{pattern})$"),

@@ -1,15 +1,13 @@
 //! Expressions whose names are resolved, and their values for one row.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use regex::Regex;
-use serde_json::Value as Json;
 
 use crate::ast::{Binary, Match};
 use crate::functions::Function;
 use crate::matching::matches;
-use crate::value::{Row, Value, key, members};
+use crate::value::{Row, Type, Value, key, members};
 
 /// A row among its neighbours; only ordered rows have any.
 #[derive(Clone, Copy)]
@@ -176,11 +174,7 @@ impl Compiled {
 
 /// Walks into a dynamic value; only what is at the end of the path is copied.
 fn path(base: Value, steps: &[PathStep], cursor: Cursor) -> Value {
-    let json: Arc<Json> = match base {
-        Value::Dynamic(json) => json,
-        _ => return Value::Null,
-    };
-    let mut inner = &*json;
+    let Some(mut inner) = base.json() else { return Value::Null };
     for step in steps {
         let found = match step {
             PathStep::Key(key) => inner.get(key),
@@ -194,10 +188,8 @@ fn path(base: Value, steps: &[PathStep], cursor: Cursor) -> Value {
                 key => inner.get(&*key.to_text()),
             },
         };
-        match found {
-            Some(found) => inner = found,
-            None => return Value::Null,
-        }
+        let Some(found) = found else { return Value::Null };
+        inner = found;
     }
     Value::dynamic(inner.clone())
 }
@@ -287,8 +279,7 @@ pub fn arithmetic(operator: Binary, left: &Value, right: &Value) -> Value {
 }
 
 /// Type of an arithmetic result.
-pub fn arithmetic_type(operator: Binary, left: crate::value::Type, right: crate::value::Type) -> crate::value::Type {
-    use crate::value::Type;
+pub fn arithmetic_type(operator: Binary, left: Type, right: Type) -> Type {
     match (left, right) {
         (Type::DateTime, Type::DateTime) if operator == Binary::Subtract => Type::TimeSpan,
         (Type::DateTime, _) | (_, Type::DateTime) => Type::DateTime,

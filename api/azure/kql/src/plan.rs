@@ -27,6 +27,16 @@ pub struct QueryPlan<'r> {
 }
 
 impl QueryPlan<'_> {
+    /// Replaces the column of this name, or adds it. Returns its position.
+    pub fn set_column(&mut self, column: Column) -> usize {
+        if let Some(at) = self.columns.iter().position(|known| known.name == column.name) {
+            self.columns[at] = column;
+            return at;
+        }
+        self.columns.push(column);
+        self.columns.len() - 1
+    }
+
     /// Marks that the rows are new ones, not those of a table.
     pub fn begin_anew(&mut self) {
         self.table.clear();

@@ -93,6 +93,11 @@ impl Value {
         if number.is_finite() { Value::Real(number) } else { Value::Null }
     }
 
+    /// The content of a dynamic value.
+    pub(crate) fn json(&self) -> Option<&Json> {
+        if let Value::Dynamic(json) = self { Some(&**json) } else { None }
+    }
+
     /// Scalars inside a dynamic value as what they are; everything else as it is.
     pub fn unwrapped(&self) -> Cow<'_, Value> {
         let Value::Dynamic(json) = self else { return Cow::Borrowed(self) };
@@ -169,11 +174,7 @@ impl Value {
         match self {
             Value::Null => true,
             Value::Text(text) => text.is_empty(),
-            Value::Dynamic(json) => match &**json {
-                Json::Null => true,
-                Json::String(text) => text.is_empty(),
-                _ => false,
-            },
+            Value::Dynamic(json) => json.is_null() || json.as_str() == Some(""),
             _ => false,
         }
     }
@@ -269,12 +270,9 @@ pub type Row = Vec<Value>;
 
 /// The members of a dynamic list, or the value itself.
 pub fn members(value: Value) -> Vec<Value> {
-    match &value {
-        Value::Dynamic(json) => match &**json {
-            Json::Array(items) => items.iter().cloned().map(Value::dynamic).collect(),
-            _ => vec![value],
-        },
-        _ => vec![value],
+    match value.json().and_then(Json::as_array) {
+        Some(items) => items.iter().cloned().map(Value::dynamic).collect(),
+        None => vec![value],
     }
 }
 

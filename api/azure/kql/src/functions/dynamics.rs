@@ -23,12 +23,9 @@ pub const FUNCTIONS: &[Function] = &[
         Value::Dynamic(json) => json.as_array().map_or(Value::Null, |items| Value::Long(items.len() as i64)),
         _ => Value::Null,
     }),
-    function("bag_keys", 1, 1, Is(Type::Dynamic), |a| match &a[0] {
-        Value::Dynamic(json) => match json.as_object() {
-            Some(fields) => Value::dynamic(fields.keys().cloned().collect()),
-            None => Value::Null,
-        },
-        _ => Value::Null,
+    function("bag_keys", 1, 1, Is(Type::Dynamic), |a| match a[0].json().and_then(Json::as_object) {
+        Some(fields) => Value::dynamic(fields.keys().cloned().collect()),
+        None => Value::Null,
     }),
     function("bag_has_key", 2, 2, Is(Type::Bool), |a| match &a[0] {
         Value::Dynamic(json) => Value::Bool(json.get(&*text(a, 1)).is_some()),
@@ -36,10 +33,8 @@ pub const FUNCTIONS: &[Function] = &[
     }),
     function("bag_merge", 2, 64, Is(Type::Dynamic), |a| {
         let mut merged = Map::new();
-        for value in a.iter().rev() {
-            if let Value::Dynamic(json) = value {
-                merged.extend(json.as_object().cloned().unwrap_or_default());
-            }
+        for json in a.iter().rev().filter_map(Value::json) {
+            merged.extend(json.as_object().cloned().unwrap_or_default());
         }
         Value::dynamic(merged.into())
     }),
@@ -108,18 +103,15 @@ fn parse_json(arguments: &[Value]) -> Value {
 /// `$.a.b[0]['c']`.
 fn extract_json(path: &str, json: &Value) -> Value {
     let parsed = parse_json(std::slice::from_ref(json));
-    let Value::Dynamic(json) = &parsed else { return Value::Null };
-    let mut inner = &**json;
+    let Some(mut inner) = parsed.json() else { return Value::Null };
     for step in path.trim_start_matches('$').split(['.', '[', ']']).filter(|step| !step.is_empty()) {
         let step = step.trim_matches(['\'', '"']);
         let found = match inner {
             Json::Array(items) => step.parse::<usize>().ok().and_then(|at| items.get(at)),
             inner => inner.get(step),
         };
-        match found {
-            Some(found) => inner = found,
-            None => return Value::Null,
-        }
+        let Some(found) = found else { return Value::Null };
+        inner = found;
     }
     Value::text(Value::dynamic(inner.clone()).to_text())
 }

@@ -8,11 +8,19 @@ mod texts;
 
 pub use signature::{Function, Returns};
 
+use crate::value::Type;
+
 const TABLES: [&[Function]; 4] = [texts::FUNCTIONS, numbers::FUNCTIONS, dates::FUNCTIONS, dynamics::FUNCTIONS];
 
 /// The function with this name.
 pub fn find(name: &str) -> Option<&'static Function> {
     all().find(|function| function.name == name)
+}
+
+/// The function that converts a value to this type.
+pub fn conversion(kind: Type) -> Option<&'static Function> {
+    let name = kind.name();
+    all().find(|function| function.name.strip_prefix("to") == Some(name))
 }
 
 /// All functions.

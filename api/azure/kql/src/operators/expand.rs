@@ -44,22 +44,13 @@ impl<'a> QueryRun<'a> {
         let mut made = Vec::new();
         for expand in columns {
             let (column, list) = self.items(std::slice::from_ref(&expand.item), &scope(plan))?.remove(0);
-            let convert = expand.to.and_then(|kind| functions::find(&format!("to{}", conversion(kind))));
+            let convert = expand.to.and_then(functions::conversion);
             made.push((Column { name: column.name, kind: expand.to.unwrap_or(Type::Dynamic) }, list, convert));
         }
-        let mut place_of = |column: Column| {
-            let known = plan.columns.iter().position(|known| known.name == column.name);
-            let place = known.unwrap_or(plan.columns.len());
-            match known {
-                Some(at) => plan.columns[at] = column,
-                None => plan.columns.push(column),
-            }
-            place
-        };
         for (column, list, convert) in made {
-            members.push(Member { list, place: place_of(column), convert });
+            members.push(Member { list, place: plan.set_column(column), convert });
         }
-        let index = index.map(|name| place_of(Column { name: name.into(), kind: Type::Long }));
+        let index = index.map(|name| plan.set_column(Column { name: name.into(), kind: Type::Long }));
         let limit = limit.unwrap_or(usize::MAX);
         plan.is_plain = false;
         plan.stages.push(Box::new(MvExpand { budget: &self.budget, members, index, limit, width: plan.columns.len() }));
@@ -67,24 +58,11 @@ impl<'a> QueryRun<'a> {
     }
 }
 
-/// The name of a type in its conversion function.
-fn conversion(kind: Type) -> &'static str {
-    match kind {
-        Type::Real => "double",
-        Type::Dynamic => "object",
-        kind => kind.name(),
-    }
-}
-
 /// Members of a list, fields of a map as maps of one field, or the value itself.
 fn members(value: Value) -> Vec<Value> {
-    match &value {
-        Value::Dynamic(json) => match &**json {
-            Json::Array(items) => items.iter().cloned().map(Value::dynamic).collect(),
-            Json::Object(fields) => fields.iter().map(|(name, field)| Value::dynamic(json!({ name: field }))).collect(),
-            _ => vec![value],
-        },
-        _ => vec![value],
+    match value.json().and_then(Json::as_object) {
+        Some(fields) => fields.iter().map(|(name, field)| Value::dynamic(json!({ name: field }))).collect(),
+        None => crate::value::members(value),
     }
 }
 

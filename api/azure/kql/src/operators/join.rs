@@ -87,15 +87,11 @@ impl Join<'_> {
     /// Reads the right side.
     fn read(&mut self) -> Result<(), KqlError> {
         let Some(plan) = self.plan.take() else { return Ok(()) };
-        let keys = &self.right_keys;
-        let by_key = &mut self.by_key;
-        let right = &mut self.right;
-        let budget = &self.run.budget;
         self.run.execute(plan, TimeRange::ALL, &mut |row| {
-            let key = key(keys, &row);
-            budget.keep(row_size(&row) + key.len() + 64)?;
-            by_key.entry(key).or_default().push(right.len());
-            right.push(row);
+            let key = key(&self.right_keys, &row);
+            self.run.budget.keep(row_size(&row) + key.len() + 64)?;
+            self.by_key.entry(key).or_default().push(self.right.len());
+            self.right.push(row);
             Ok(ControlFlow::Continue(()))
         })?;
         self.is_matched = vec![false; self.right.len()];

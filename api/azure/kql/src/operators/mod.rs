@@ -16,7 +16,7 @@ use crate::plan::{QueryPlan, union};
 use crate::run::QueryRun;
 use crate::scope::ColumnScope;
 use crate::source::{Column, TimeRange, time_column};
-use crate::stages::{Count, Distinct, Filter, Groups, OrderedProject, Project, Sort, Summarize, Take};
+use crate::stages::{Count, Distinct, Filter, Groups, Order, OrderedProject, Project, Sort, Summarize, Take};
 use crate::value::{Row, Type, Value};
 
 /// A column and how to compute its values.
@@ -186,9 +186,7 @@ impl<'a> QueryRun<'a> {
         let mut orders = Vec::new();
         for key in keys {
             let typed = self.compile(&key.item.expr, &scope(plan))?;
-            let is_descending = key.is_descending;
-            let nulls_first = key.nulls_first;
-            orders.push(crate::stages::Order { key: typed.expr, is_descending, nulls_first });
+            orders.push(Order { key: typed.expr, is_descending: key.is_descending, nulls_first: key.nulls_first });
         }
         plan.stages.push(Box::new(Sort { orders, most, rows: Vec::new(), budget: &self.budget }));
         (plan.is_ordered, plan.is_plain) = (true, false);

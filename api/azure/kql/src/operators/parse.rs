@@ -42,13 +42,7 @@ impl<'a> QueryRun<'a> {
                 ParsePart::Text(text) => Part::Text(text.clone()),
                 ParsePart::Skip => Part::Skip,
                 ParsePart::Column(name, kind) => {
-                    let known = plan.columns.iter().position(|column| column.name == *name);
-                    let place = known.unwrap_or(plan.columns.len());
-                    let column = Column { name: name.clone(), kind: *kind };
-                    match known {
-                        Some(at) => plan.columns[at] = column,
-                        None => plan.columns.push(column),
-                    }
+                    let place = plan.set_column(Column { name: name.clone(), kind: *kind });
                     Part::Column(place, *kind)
                 }
             });
@@ -85,17 +79,10 @@ impl Parse {
 
 fn value(part: &Part, text: &str) -> Option<(usize, Value)> {
     let Part::Column(place, kind) = part else { return None };
-    let name = match kind {
-        Type::String | Type::Guid => return Some((*place, Value::text(text))),
-        Type::Real => "todouble",
-        Type::Dynamic => "todynamic",
-        Type::Int => "toint",
-        Type::Long => "tolong",
-        Type::Bool => "tobool",
-        Type::DateTime => "todatetime",
-        Type::TimeSpan => "totimespan",
-    };
-    let convert = functions::find(name)?;
+    if matches!(kind, Type::String | Type::Guid) {
+        return Some((*place, Value::text(text)));
+    }
+    let convert = functions::conversion(*kind)?;
     Some((*place, (convert.run)(&[Value::text(text)])))
 }
 

@@ -8,7 +8,7 @@ use kelson_objects::meta::ObjectMeta;
 use kelson_objects::{List, Map, Object, json_object};
 use kelson_wire::kube::{ApiError, quantity};
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::Api;
 use crate::table::TableError;
@@ -96,14 +96,8 @@ fn consumers(answer: &Metrics) -> Vec<Consumer> {
 
 struct Sampler {
     history: Arc<Mutex<History>>,
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
     used: Instant,
-}
-
-impl Drop for Sampler {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 /// The histories of one user, by API path.
@@ -126,7 +120,7 @@ impl Samplers {
             let oldest = samplers.iter().min_by_key(|(_, sampler)| sampler.used).map(|(path, _)| path.clone());
             oldest.and_then(|path| samplers.remove(&path));
         }
-        samplers.insert(path.into(), Sampler { history, task, used: Instant::now() });
+        samplers.insert(path.into(), Sampler { history, _task: AbortOnDropHandle::new(task), used: Instant::now() });
         first
     }
 

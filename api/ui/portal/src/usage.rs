@@ -8,7 +8,7 @@ use kelson_wire::kube::pod_requests::{ContainerRequests, PodRequests, ResourceRe
 use kelson_wire::kube::{Cache, Client, Delta, Gvr, Keyed, ObjectMeta, Reflector, Transport, quantity};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 /// Requests of one pod, or the sum of a node's. CPU in thousandths of a core, memory in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -173,13 +173,7 @@ pub struct NodeUsage {
     pub nodes: Arc<Cache<NodeView>>,
     loads: Arc<Mutex<HashMap<String, ResourceLoad>>>,
     pods: Arc<Cache<PodView>>,
-    tasks: [JoinHandle<()>; 2],
-}
-
-impl Drop for NodeUsage {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
-    }
+    _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 impl NodeUsage {
@@ -196,7 +190,7 @@ impl NodeUsage {
             tokio::spawn(async move { reflector.run(cache, changed).await }),
             tokio::spawn(Reflector::all(client, Gvr::NODES).run(nodes.clone(), |_: Vec<Delta<NodeView>>| {})),
         ];
-        NodeUsage { nodes, loads, pods, tasks }
+        NodeUsage { nodes, loads, pods, _tasks: tasks.map(AbortOnDropHandle::new) }
     }
 
     /// Waits for the first complete list of both.

@@ -10,7 +10,7 @@ use kelson_wire::kube::ApiError;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::Deserialize;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::row::TableResponse;
 use super::snapshot::{Snapshot, TableError};
@@ -47,15 +47,9 @@ pub struct Table {
 }
 
 struct Watcher {
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
     /// The API as the last user that opened the table: the credentials of earlier ones may have ended.
     api: Arc<Mutex<Api>>,
-}
-
-impl Drop for Watcher {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 impl Table {
@@ -63,7 +57,7 @@ impl Table {
         let mut table = Table::fixed(Snapshot::default());
         let api = Arc::new(Mutex::new(api));
         let task = tokio::spawn(follow(path, table.state.clone(), api.clone()));
-        table.watcher = Some(Watcher { task, api });
+        table.watcher = Some(Watcher { _task: AbortOnDropHandle::new(task), api });
         table
     }
 

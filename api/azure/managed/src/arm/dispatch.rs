@@ -9,8 +9,8 @@ use http::Method;
 
 use super::request::{Handling, Reply, Request, boxed, no_such_path};
 use super::{
-    cluster_operations, clusters, compute, extensions, generic, groups, locations, locks, reservations, roles,
-    scale_sets, subscriptions, vaults,
+    cluster_operations, clusters, compute, extensions, generic, groups, locations, reservations, roles, scale_sets,
+    subscriptions, vaults,
 };
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
@@ -27,16 +27,9 @@ pub fn guard(region: &Region, request: &Request) -> ArmResult<()> {
         }
         // Each client reads these at its login.
         ["tenants"] | ["subscriptions"] | ["subscriptions", _] if request.method == Method::GET => return Ok(()),
-        [
-            "subscriptions",
-            _,
-            "providers",
-            "microsoft.containerservice",
-            "locations",
-            _,
-            "operations" | "operationresults",
-            id,
-        ] if request.method == Method::GET => {
+        ["subscriptions", _, "providers", "microsoft.containerservice", "locations", _, kind, id]
+            if request.method == Method::GET && matches!(kind, "operations" | "operationresults") =>
+        {
             return region.authorize_operation(&request.caller, id);
         }
         _ => {}
@@ -52,7 +45,10 @@ pub fn guard(region: &Region, request: &Request) -> ArmResult<()> {
     let kind = ResourceId::parse(&scope).map_or("microsoft.resources/providers".into(), |id| id.kind().to_lowercase());
     region.authorize(&request.caller, &format!("{kind}/{verb}"), &scope)?;
     check_node_group(region, &path, verb, &kind)?;
-    locks::check(region, request, &path)
+
+    // A `ReadOnly` lock also forbids actions, such as listing credentials.
+    let is_for_lock = matches!(path[..], [.., "providers", "microsoft.authorization", "locks", _]);
+    if verb == "read" || is_for_lock { Ok(()) } else { region.check_locks(&request.path(), verb == "delete") }
 }
 
 /// Refuses changes in a node resource group with the restriction level `ReadOnly`. Roles and locks can be assigned.
@@ -85,8 +81,8 @@ pub fn route<'a>(region: &'a Arc<Region>, request: &'a Request) -> Handling<'a> 
             ["providers", "microsoft.capacity", "reservationorders", ..] => {
                 boxed(reservations::route(region, request)).await
             }
-            ["subscriptions"] => Ok(subscriptions::list(region)),
-            ["subscriptions", _] => Ok(subscriptions::show(region)),
+            ["subscriptions"] => Ok(Reply::list(vec![subscriptions::subscription(region)])),
+            ["subscriptions", _] => Ok(Reply::ok(subscriptions::subscription(region))),
             ["subscriptions", _, ref rest @ ..] => in_subscription(region, request, rest).await,
             _ => Err(no_such_path(request)),
         }

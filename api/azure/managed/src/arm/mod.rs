@@ -14,7 +14,6 @@ mod extensions;
 mod generic;
 mod groups;
 mod locations;
-mod locks;
 mod login;
 mod logs;
 mod pools;

@@ -31,7 +31,7 @@ pub fn tenants(region: &Region) -> Reply {
     Reply::list(vec![json!({"id": format!("/tenants/{tenant}"), "tenantId": tenant, "displayName": "Kelson"})])
 }
 
-fn subscription(region: &Region) -> Value {
+pub fn subscription(region: &Region) -> Value {
     let identity = region.identity();
     json!({
         "id": format!("/subscriptions/{}", identity.subscription),
@@ -42,14 +42,6 @@ fn subscription(region: &Region) -> Value {
         "subscriptionPolicies": {"spendingLimit": "Off", "quotaId": "Kelson"},
         "authorizationSource": "RoleBased",
     })
-}
-
-pub fn list(region: &Region) -> Reply {
-    Reply::list(vec![subscription(region)])
-}
-
-pub fn show(region: &Region) -> Reply {
-    Reply::ok(subscription(region))
 }
 
 pub fn locations(region: &Region) -> Reply {

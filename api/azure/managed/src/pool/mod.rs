@@ -198,7 +198,7 @@ impl Pool {
             if READ_ONLY.contains(&name.as_str()) || is_open {
                 continue;
             }
-            // Settings of upgrades are merged one by one; all other values are replaced.
+            // Only these settings are merged. Labels, taints and tags are replaced, so that they can be removed.
             if name == "upgradeSettings" {
                 overlay(&mut merged, name, value);
             } else {

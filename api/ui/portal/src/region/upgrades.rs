@@ -129,13 +129,9 @@ fn card(cluster: &Cluster, pools: &[Progress], blocked: &Result<Vec<Blocker>, Fa
                 Ok(blocked) => { @for blocker in blocked { p { span.s.wrn { "! Waits" } " " (blocker.html(&base)) } } }
                 Err(failure) => { (blockers::unchecked(&failure.to_string())) }
             }
-            p { a.button href=(abort) { "Pause…" } " " a.button href={ (progress_url(cluster)) } { "Nodes" } }
+            p { a.button href=(abort) { "Pause…" } " " a.button href={ (cluster.url()) "list/core/v1/nodes" } { "Nodes" } }
         }
     }
-}
-
-fn progress_url(cluster: &Cluster) -> String {
-    format!("{}list/core/v1/nodes", cluster.url())
 }
 
 #[cfg(test)]

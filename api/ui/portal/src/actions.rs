@@ -110,11 +110,8 @@ pub async fn run(subject: &Subject<'_>, action: &str, uid: &str) -> Result<Reply
     let form = &subject.request.form;
     match action {
         "scale" => {
-            let replicas: u32 = form
-                .get("replicas")
-                .trim()
-                .parse()
-                .map_err(|_| Failure::Invalid("The number of pods is not a number.".into()))?;
+            let invalid = |_| Failure::Invalid("The number of pods is not a number.".into());
+            let replicas = form.get("replicas").trim().parse::<u32>().map_err(invalid)?;
             patch(subject, "/scale", MERGE_PATCH, json!({"spec": {"replicas": replicas}})).await?;
         }
         "restart" => {

@@ -91,13 +91,8 @@ impl Portal {
 
     /// Path and query that sign in as `name` on `transport`, once.
     pub fn sign_in_link(&self, name: &str, transport: Arc<dyn Transport>, store: Option<StoreAccess>) -> String {
-        let user = User::Cluster(ClusterAccount::new(
-            name,
-            transport,
-            store,
-            ClusterAddress::default(),
-            self.shared.tables.clone(),
-        ));
+        let tables = self.shared.tables.clone();
+        let user = User::Cluster(ClusterAccount::new(name, transport, store, ClusterAddress::default(), tables));
         format!("/sign-in?code={}", self.shared.sessions.link(user))
     }
 

@@ -55,10 +55,8 @@ pub async fn evict(region: &Region, group: &str, name: &str) -> ArmResult<Reply>
     let (key, cluster, vm) =
         found.ok_or_else(|| ArmError::no_resource("Microsoft.Compute/virtualMachines", name, group))?;
     if !cluster.pool(&vm.pool).is_some_and(|record| record.pool.is_spot()) {
-        return Err(ArmError::conflict(
-            "OperationNotAllowed",
-            format!("{name} is not a spot VM: it is never evicted."),
-        ));
+        let message = format!("{name} is not a spot VM: it is never evicted.");
+        return Err(ArmError::conflict("OperationNotAllowed", message));
     }
     let lose = |cluster: &mut Cluster| lose_machines(region, cluster, &vm.pool, &[&vm.name]);
     region.begin_on_pool(&key, &vm.pool, OperationKind::Autoscale, lose).await?;

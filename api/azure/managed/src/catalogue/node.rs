@@ -74,10 +74,7 @@ impl VmSize {
     /// say. `None` if no disk is large enough.
     pub fn os_disk(&self, catalogue: &Catalogue, region: &str, gib: u32, ephemeral: Option<bool>) -> Option<OsDisk> {
         let fits = self.ephemeral_os_disk && self.temp_disk_gib >= gib.max(1);
-        let is_ephemeral = match ephemeral {
-            Some(wanted) => wanted,
-            None => fits && self.temp_disk_gib >= MIN_EPHEMERAL_GIB,
-        };
+        let is_ephemeral = ephemeral.unwrap_or(fits && self.temp_disk_gib >= MIN_EPHEMERAL_GIB);
         if is_ephemeral {
             return fits.then_some(OsDisk::Ephemeral { gib: if gib == 0 { self.temp_disk_gib } else { gib } });
         }

@@ -114,12 +114,9 @@ impl CsvRecord<'_> {
     /// # Errors
     /// If the field holds anything else.
     pub fn decimal(&self, column: &str, digits: u32) -> Result<Option<i64>, CatalogueError> {
-        match self.text(column) {
-            "" => Ok(None),
-            text => {
-                super::decimal::parse(text, digits, self.table.decimal).map(Some).map_err(|why| self.error(column, why))
-            }
-        }
+        let text = Some(self.text(column)).filter(|text| !text.is_empty());
+        let parsed = text.map(|text| super::decimal::parse(text, digits, self.table.decimal));
+        parsed.transpose().map_err(|why| self.error(column, why))
     }
 
     /// A whole number, or `None` for an empty field.

@@ -125,15 +125,12 @@ impl Cluster {
     /// `upgradeProfiles/default` of the cluster.
     pub fn upgrade_profile(&self) -> Value {
         let version = Version::parse(&self.version).unwrap_or_else(|| self.control_plane());
-        let pools: Vec<_> = self
-            .user_pools()
-            .filter(|record| !record.deleting)
-            .map(|record| {
-                let mut profile = profile(&record.target_version, &record.pool.os_type, self.control_plane());
-                profile.set_name(&record.pool.name);
-                profile
-            })
-            .collect();
+        let named = |record: &PoolRecord| {
+            let mut profile = profile(&record.target_version, &record.pool.os_type, self.control_plane());
+            profile.set_name(&record.pool.name);
+            profile
+        };
+        let pools: Vec<_> = self.user_pools().filter(|record| !record.deleting).map(named).collect();
         let upgrades: Vec<Value> = version.upgrades().map(upgrade).collect();
         json!({
             "id": format!("{}/upgradeprofiles/default", self.id()),

@@ -34,11 +34,8 @@ impl Cluster {
     /// # Errors
     /// The public code of the first rule that does not hold.
     pub fn merged(before: Option<&Cluster>, request: &ClusterRequest<'_>) -> ArmResult<Cluster> {
-        let mut body = request
-            .body
-            .as_object()
-            .cloned()
-            .ok_or_else(|| ArmError::bad("InvalidRequestContent", "The request content is not a JSON object."))?;
+        let invalid = || ArmError::bad("InvalidRequestContent", "The request content is not a JSON object.");
+        let mut body = request.body.as_object().cloned().ok_or_else(invalid)?;
         let stored = |fields: fn(&Cluster) -> &Map<String, Value>| json!(before.map(fields));
         property::accept(Section::Envelope, &mut body, &stored(|cluster| &cluster.envelope))?;
         let mut properties = match body.remove("properties") {
@@ -124,12 +121,7 @@ impl Cluster {
 
     fn new(request: &ClusterRequest<'_>, location: &str) -> ArmResult<Cluster> {
         let name = request.name;
-        let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-        let ends = [name.bytes().next(), name.bytes().last()];
-        let is_valid = name.len() <= 63
-            && name.bytes().all(inner)
-            && ends.into_iter().all(|end| end.is_some_and(|byte| byte.is_ascii_alphanumeric()));
-        if !is_valid {
+        if !pool::is_label_name(name) || name.contains('.') {
             let message = format!(
                 "The name {name:?} is invalid: 1 to 63 letters, digits, '-' and '_', with a letter or digit at both ends."
             );

@@ -131,11 +131,9 @@ impl Cluster {
         if let Some(before) = before {
             let changed = FIXED.iter().find(|(name, _)| self.fixed(name) != before.fixed(name));
             return changed.map_or(Ok(()), |(name, _)| {
-                let message = format!("Changing property '{PROFILE}.{name}' is not allowed.");
-                Err(ArmError {
-                    target: format!("{PROFILE}.{name}"),
-                    ..ArmError::bad("PropertyChangeNotAllowed", message)
-                })
+                let target = format!("{PROFILE}.{name}");
+                let message = format!("Changing property '{target}' is not allowed.");
+                Err(ArmError { target, ..ArmError::bad("PropertyChangeNotAllowed", message) })
             });
         }
         let read = |name: &str, text: &str| {
@@ -160,11 +158,8 @@ impl Cluster {
         let is_inside =
             |address: &Ipv4Addr| services.contains(address) && address.to_bits() > services.addr().to_bits() + 1;
         if !dns.parse().is_ok_and(|address| is_inside(&address)) {
-            return Err(invalid(
-                "dnsServiceIP",
-                dns,
-                "it must be inside of serviceCidr, after its first two addresses",
-            ));
+            let why = "it must be inside of serviceCidr, after its first two addresses";
+            return Err(invalid("dnsServiceIP", dns, why));
         }
         for name in ["serviceCidr", "podCidr"] {
             if !self.fixed(name).is_empty() {

@@ -148,10 +148,8 @@ impl Login {
                     return refused("invalid_client", "The application was not found: `kelson cloud` prints its id.");
                 }
                 if !self.same(field("client_secret"), &self.identity.secret) {
-                    return refused(
-                        "invalid_client",
-                        "Invalid client secret provided: `kelson cloud` prints the secret.",
-                    );
+                    let message = "Invalid client secret provided: `kelson cloud` prints the secret.";
+                    return refused("invalid_client", message);
                 }
                 issue(Subject::Application(&principal))
             }

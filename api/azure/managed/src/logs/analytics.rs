@@ -21,13 +21,11 @@ pub fn query(source: &dyn Source, body: &[u8], now: Ticks, limits: Limits) -> (u
     };
     let range = match request.timespan.as_deref().filter(|text| !text.is_empty()) {
         None => TimeRange::ALL,
-        Some(text) => match parse_timespan(text, now) {
-            Some(range) => range,
-            None => {
-                let message = format!("timespan {text:?} is neither a duration such as PT1H nor START/END");
-                return (400, error("BadArgumentError", &message));
-            }
-        },
+        Some(text) if let Some(range) = parse_timespan(text, now) => range,
+        Some(text) => {
+            let message = format!("timespan {text:?} is neither a duration such as PT1H nor START/END");
+            return (400, error("BadArgumentError", &message));
+        }
     };
     match kelson_kql::run(source, &request.query, &Options { now, range, limits }) {
         Ok(answer) => (200, response(&answer)),

@@ -203,7 +203,7 @@ pub(super) fn is_label_key(key: &str) -> bool {
     is_label_name(name) && !domain.is_empty() && domain.len() <= 253 && domain.bytes().all(in_domain)
 }
 
-pub(super) fn is_label_name(name: &str) -> bool {
+pub(crate) fn is_label_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let ends = [name.bytes().next(), name.bytes().last()];
     name.len() <= 63

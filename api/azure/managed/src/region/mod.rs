@@ -220,10 +220,8 @@ impl Region {
     /// `AllocationFailed` if the machine has no room for it.
     pub(crate) fn assign_identity(&self, cluster: &mut Cluster) -> Result<(), ArmError> {
         self.host.check_room().map_err(|missing| {
-            ArmError::conflict(
-                "AllocationFailed",
-                format!("Allocation failed. There is not enough capacity: {missing}."),
-            )
+            let message = format!("Allocation failed. There is not enough capacity: {missing}.");
+            ArmError::conflict("AllocationFailed", message)
         })?;
         let taken = |uid: &str| self.clusters.list("").iter().any(|(_, other)| other.uid == uid);
         while cluster.uid.is_empty() || taken(&cluster.uid) {

@@ -79,12 +79,8 @@ impl Context {
             "resourceid" | "subscriptionresourceid" | "tenantresourceid" => self.resource_id(call)?.into(),
             "extensionresourceid" => {
                 let texts = call.texts()?;
-                format!(
-                    "{}/providers/{}",
-                    call.text(0)?,
-                    typed_path(call.text(1)?, texts.get(2..).unwrap_or_default())?
-                )
-                .into()
+                let path = typed_path(call.text(1)?, texts.get(2..).unwrap_or_default())?;
+                format!("{}/providers/{path}", call.text(0)?).into()
             }
             _ => return Ok(None),
         }))

@@ -29,17 +29,13 @@ impl Drained {
     /// # Errors
     /// An error with this code that names the first node that is not, and its pods.
     pub fn complete(&self, code: &str) -> ArmResult<()> {
-        match self.blocked.iter().next() {
-            None => Ok(()),
-            Some((node, pods)) => {
-                let message = format!(
-                    "Drain node {node} failed when evicting pod {}: too many requests. This is often caused by a restrictive Pod \
-                     Disruption Budget (PDB) policy.",
-                    pods.join(", ")
-                );
-                Err(ArmError::conflict(code, message))
-            }
-        }
+        let Some((node, pods)) = self.blocked.first_key_value() else { return Ok(()) };
+        let message = format!(
+            "Drain node {node} failed when evicting pod {}: too many requests. This is often caused by a restrictive \
+             Pod Disruption Budget (PDB) policy.",
+            pods.join(", ")
+        );
+        Err(ArmError::conflict(code, message))
     }
 }
 

@@ -9,14 +9,8 @@ pub fn patch(base: &Value, edited: &Value) -> Option<Value> {
     };
     let mut changes = Map::new();
     for (name, value) in after {
-        match before.get(name) {
-            None => {
-                changes.insert(name.clone(), value.clone());
-            }
-            Some(old) => {
-                patch(old, value).and_then(|change| changes.insert(name.clone(), change));
-            }
-        }
+        let change = before.get(name).map_or_else(|| Some(value.clone()), |old| patch(old, value));
+        changes.extend(change.map(|change| (name.clone(), change)));
     }
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
         changes.insert(name.clone(), Value::Null);

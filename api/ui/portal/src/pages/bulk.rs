@@ -78,11 +78,8 @@ pub async fn page(request: &Request, resource: &Resource) -> Result<Reply, Failu
     let fields = if request.method == Method::POST { &request.form } else { &request.query };
     let keys: Vec<&str> = fields.all("o").filter(|key| !key.is_empty()).collect();
     let action = fields.get("do");
-    let known = offered(resource);
-    let (_, label) = known
-        .iter()
-        .find(|(known, _)| *known == action)
-        .ok_or_else(|| Failure::NotFound("There is no such action.".into()))?;
+    let known = offered(resource).into_iter().find(|(known, _)| *known == action);
+    let (_, label) = known.ok_or_else(|| Failure::NotFound("There is no such action.".into()))?;
     if keys.is_empty() || keys.len() > MAX_OBJECTS {
         return Err(Failure::Invalid(format!("Select from 1 to {MAX_OBJECTS} rows.")));
     }

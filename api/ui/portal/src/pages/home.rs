@@ -36,11 +36,8 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     if let Some([used, all]) = load(request, &survey).await {
         let share = |used, all, unit: fn(f64) -> String| html! { (bar(percent(used, all))) " of " (unit(all as f64)) };
         figures.push(("CPU requested", format::cpu(used.cpu as f64), share(used.cpu, all.cpu, format::cpu)));
-        figures.push((
-            "Memory requested",
-            format::memory(used.memory as f64),
-            share(used.memory, all.memory, format::memory),
-        ));
+        let memory = share(used.memory, all.memory, format::memory);
+        figures.push(("Memory requested", format::memory(used.memory as f64), memory));
     }
     let version: VersionInfo = request.account.api.get("/version").await.unwrap_or_default();
     let chooser = namespace_chooser(request, &request.at("/"), request.resources.find("", "pods")).await;

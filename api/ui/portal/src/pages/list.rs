@@ -39,11 +39,8 @@ pub async fn page(request: &Request, resource: &Resource) -> Result<Reply, Failu
     if let (Some(error), true) = (&snapshot.error, snapshot.columns.is_empty()) {
         return Err(Failure::Api(error.into()));
     }
-    let filter = Filter::new(
-        query.get("q"),
-        if resource.namespaced { request.namespaces() } else { Vec::new() },
-        &snapshot.columns,
-    );
+    let namespaces = if resource.namespaced { request.namespaces() } else { Vec::new() };
+    let filter = Filter::new(query.get("q"), namespaces, &snapshot.columns);
     let order = order(query.get("sort"), &snapshot.columns);
     if is_csv {
         if let Some(gap) = snapshot.gap(&title(resource)) {
@@ -179,12 +176,8 @@ fn pager(request: &Request, path: &str, selection: &Selection) -> Markup {
 fn csv(columns: &[Column], selection: &Selection, has_namespace: bool, now: i64) -> String {
     let mut lines = Vec::with_capacity(selection.rows.len() + 1);
     let scope = |text: &str| has_namespace.then(|| spreadsheet_text(text)).into_iter();
-    lines.push(
-        scope("Namespace")
-            .chain(columns.iter().map(|column| spreadsheet_text(&column.name)))
-            .collect::<Vec<_>>()
-            .join(","),
-    );
+    let names = columns.iter().map(|column| spreadsheet_text(&column.name));
+    lines.push(scope("Namespace").chain(names).collect::<Vec<_>>().join(","));
     for row in &selection.rows {
         let cells = row.cells.iter().map(|cell| spreadsheet_text(&cell.text(now)));
         lines.push(scope(&row.namespace).chain(cells).collect::<Vec<_>>().join(","));

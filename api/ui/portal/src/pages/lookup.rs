@@ -1,5 +1,6 @@
 //! Whole objects that a page needs beside its tables.
 
+use kelson_objects::Object;
 use serde_json::Value;
 
 use crate::any_object::AnyList;
@@ -31,10 +32,8 @@ pub async fn list<T: From<Value>>(
     match request.account.api.get::<AnyList>(&path).await {
         Ok(mut list) => {
             let gap = cut_off(&list, &title(resource));
-            let Value::Array(objects) = Value::from(std::mem::take(list.items_mut())) else {
-                return Found { objects: Vec::new(), gap };
-            };
-            Found { objects: objects.into_iter().map(T::from).collect(), gap }
+            let objects = list.items_mut().iter_mut().map(|item| T::from(item.json_mut().take())).collect();
+            Found { objects, gap }
         }
         Err(error) => Found { objects: Vec::new(), gap: Some(TableError::from(&error).gap(&title(resource))) },
     }

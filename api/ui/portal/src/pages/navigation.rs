@@ -99,11 +99,6 @@ pub fn frame<'a>(request: &'a Request, hidden: &[&str]) -> Frame<'a> {
             html! { a href="/" { (cluster) } " / " b { (name) } }
         }
     };
-    Frame {
-        call: &request.call,
-        user: &request.account.name,
-        place,
-        home: request.at(&format!("/{scope}")),
-        navigation,
-    }
+    let home = request.at(&format!("/{scope}"));
+    Frame { call: &request.call, user: &request.account.name, place, home, navigation }
 }

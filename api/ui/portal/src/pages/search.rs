@@ -25,6 +25,13 @@ struct Hit {
     namespace: String,
 }
 
+impl Hit {
+    fn list(rank: usize, resource: &Resource, namespace: &str) -> Hit {
+        let url = Query::default().with("ns", namespace).to_url(&resource.list_url());
+        Hit { rank, url, name: title(resource), kind: "list".into(), namespace: namespace.into() }
+    }
+}
+
 /// Answers `/search?q=web` with a page, and with `part=1` with the hits alone.
 pub async fn page(request: &Request) -> Result<Reply, Failure> {
     let text = request.query.get("q").trim();
@@ -64,13 +71,7 @@ fn command_hits(request: &Request, command: &str) -> Vec<Hit> {
     let begins = request.resources.0.iter().filter(|resource| resource.plural.starts_with(&name.to_lowercase()));
     let mut found: Vec<&Resource> = exact.into_iter().chain(begins).collect();
     found.dedup();
-    let hit = |resource: &Resource| Hit {
-        rank: 0,
-        url: Query::default().with("ns", namespace).to_url(&resource.list_url()),
-        name: title(resource),
-        kind: "list".into(),
-        namespace: namespace.into(),
-    };
+    let hit = |resource: &Resource| Hit::list(0, resource, namespace);
     found.into_iter().take(MAX_HITS).map(hit).collect()
 }
 
@@ -82,13 +83,7 @@ async fn objects(request: &Request, text: &str, unread: &mut Vec<String>) -> Vec
     let wanted = text.to_lowercase();
     let mut hits: Vec<Hit> = Vec::new();
     for resource in request.resources.0.iter().filter(|resource| contains(&title(resource), &wanted)) {
-        hits.push(Hit {
-            rank: 1,
-            url: resource.list_url(),
-            name: title(resource),
-            kind: "list".into(),
-            namespace: String::new(),
-        });
+        hits.push(Hit::list(1, resource, ""));
     }
     let searched = |resource: &&Resource| resource.allows("watch") && !NOT_SEARCHED.contains(&resource.plural.as_str());
     let resources: Vec<&Resource> = request.resources.0.iter().filter(searched).collect();

@@ -27,10 +27,8 @@ pub struct Record {
 }
 
 fn active(name: &str) -> ArmError {
-    ArmError::conflict(
-        "DeploymentActive",
-        format!("The deployment '{name}' is still active. Cancel it, or wait for it."),
-    )
+    let message = format!("The deployment '{name}' is still active. Cancel it, or wait for it.");
+    ArmError::conflict("DeploymentActive", message)
 }
 
 impl Record {

@@ -102,11 +102,10 @@ impl Query {
         let id = ResourceId::parse(&path);
         let is_get = request.method == Method::GET;
         let accepted = match (service, &id) {
-            (Service::ResourceManager, Some(id)) => accepted_by_resource_manager(
-                &request.method,
-                &id.kind().to_lowercase(),
-                id.names.len() < id.types.len(),
-            ),
+            (Service::ResourceManager, Some(id)) => {
+                let is_list = id.names.len() < id.types.len();
+                accepted_by_resource_manager(&request.method, &id.kind().to_lowercase(), is_list)
+            }
             // The path of a provider has no type.
             (Service::ResourceManager, None) => accepted_by_resource_manager(&request.method, "/", false),
             // Objects have all of their few fields.

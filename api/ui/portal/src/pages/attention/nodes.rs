@@ -50,12 +50,10 @@ pub fn survey<'a>(resource: &'a Resource, nodes: &Snapshot, survey: &mut Survey<
         let place = if name.is_empty() { String::new() } else { format!(" in {name}") };
         let filter = if name.is_empty() { String::new() } else { format!(" label={label}={name}") };
         let url = Query::default().with("q", &format!("status={status}{filter}")).to_url(&resource.list_url());
+        let total = totals.get(&(label, name)).copied().unwrap_or(rows.len());
         survey.entries.push(Entry {
             name: format!("{}{place}", count(rows.len(), "node")),
-            affected: Some(Share {
-                part: rows.len(),
-                total: totals.get(&(label, name)).copied().unwrap_or(rows.len()),
-            }),
+            affected: Some(Share { part: rows.len(), total }),
             steps: vec![Step { id: "", label: "Nodes", url: url.clone() }],
             url,
             ..entry(rows[0])

@@ -57,13 +57,10 @@ pub async fn find(
 
     // A definition may be newer than the known resources.
     let resources = request.account.discover().await?;
-    let searched: Vec<&Resource> = resources
-        .0
-        .iter()
-        .filter(|resource| {
-            (resource.namespaced || !of.namespaced) && resource.allows("delete") && resource.plural != "events"
-        })
-        .collect();
+    let is_searched = |resource: &&Resource| {
+        (resource.namespaced || !of.namespaced) && resource.allows("delete") && resource.plural != "events"
+    };
+    let searched: Vec<&Resource> = resources.0.iter().filter(is_searched).collect();
     let lists: Vec<_> = searched.iter().map(|resource| rows(request, resource, namespace)).collect();
     let lists: Vec<_> = stream::iter(lists).buffered(PARALLEL).collect().await;
 
@@ -73,11 +70,8 @@ pub async fn find(
         match list {
             Ok(list) => {
                 if !list.metadata.continue_token.is_empty() {
-                    found.gaps.push(format!(
-                        "Only the first {} {} were searched.",
-                        number(MAX_SEARCHED),
-                        title(resource)
-                    ));
+                    let gap = format!("Only the first {} {} were searched.", number(MAX_SEARCHED), title(resource));
+                    found.gaps.push(gap);
                 }
                 all.extend(list.into_rows(&[], request.now).into_iter().map(|row| (resource, row)));
             }

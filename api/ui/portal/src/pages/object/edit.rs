@@ -91,12 +91,8 @@ async fn write(
     for _ in 0..ATTEMPTS {
         let conflicts = merge::conflicts(before.json(), subject.object.json(), &changes);
         if !conflicts.is_empty() {
-            let problem = |path: &String| {
-                after.problem(
-                    path,
-                    &format!("{path} was changed by another user since you began. Open Edit again to see it."),
-                )
-            };
+            let why = "was changed by another user since you began. Open Edit again to see it.";
+            let problem = |path: &String| after.problem(path, &format!("{path} {why}"));
             return Err(conflicts.iter().map(problem).collect());
         }
         // If the object changes between the check above and the write, the API server refuses.

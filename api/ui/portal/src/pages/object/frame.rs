@@ -14,16 +14,13 @@ pub fn frame(subject: &Subject, tab: &str, body: Markup, live: Vec<String>) -> R
     let has_usage = has_pods || subject.is("", "nodes") || subject.is("", "namespaces");
     let offered = actions::offered(subject);
     let can_explain = subject.is_unplaced() && subject.request.shared.config.explain.is_some();
+    let is_running = subject.is("", "pods") && subject.pod().status().phase() == "Running";
     let tabs = [
         ("", "Overview", true),
         ("placement", "Why is it pending?", can_explain && subject.may("placement")),
         ("logs", "Logs", has_pods && subject.may("logs")),
         ("usage", "Usage", has_usage),
-        (
-            "shell",
-            "Shell",
-            subject.is("", "pods") && subject.pod().status().phase() == "Running" && subject.may("shell"),
-        ),
+        ("shell", "Shell", is_running && subject.may("shell")),
         ("related", "Related", true),
         ("yaml", "YAML", true),
         ("edit", "Edit", subject.resource.allows("patch") && subject.may("edit")),

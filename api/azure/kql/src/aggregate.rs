@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::budget::Budget;
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::eval::{Compiled, arithmetic};
 use crate::source::Column;
 use crate::value::{Row, Type, Value, key, members};
@@ -55,7 +55,7 @@ pub enum AggregateState {
 
 impl Aggregate {
     /// Takes in a row.
-    pub fn add(&self, state: &mut AggregateState, row: &Row, budget: &Budget) -> Result<(), KqlError> {
+    pub fn add(&self, state: &mut AggregateState, row: &Row, budget: &Budget) -> Result<()> {
         if self.condition.as_ref().is_some_and(|condition| !condition.of(row).is_true()) {
             return Ok(());
         }
@@ -122,7 +122,7 @@ impl Aggregate {
         Ok(())
     }
 
-    fn keep_row(&self, state: &mut AggregateState, value: Value, row: &Row, budget: &Budget) -> Result<(), KqlError> {
+    fn keep_row(&self, state: &mut AggregateState, value: Value, row: &Row, budget: &Budget) -> Result<()> {
         let rest = self.arguments[1..].iter().map(|argument| argument.of(row));
         let kept: Vec<Value> = std::iter::once(value).chain(rest).collect();
         if let AggregateState::Values(old) = state {
@@ -133,7 +133,7 @@ impl Aggregate {
         Ok(())
     }
 
-    fn collect(&self, state: &mut AggregateState, value: Value, budget: &Budget) -> Result<(), KqlError> {
+    fn collect(&self, state: &mut AggregateState, value: Value, budget: &Budget) -> Result<()> {
         if matches!(state, AggregateState::Empty) {
             *state = match self.kind {
                 AggregateKind::Distinct => AggregateState::Keys(HashSet::new()),

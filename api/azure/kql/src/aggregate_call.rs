@@ -2,7 +2,7 @@
 
 use crate::aggregate::{Aggregate, AggregateKind};
 use crate::ast::{Expr, name_of};
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::eval::Compiled;
 use crate::run::QueryRun;
 use crate::scope::ColumnScope;
@@ -54,13 +54,7 @@ pub fn is_aggregate(name: &str) -> bool {
 
 impl<'a> QueryRun<'a> {
     /// Resolves a call.
-    pub fn aggregate(
-        &self,
-        name: &str,
-        arguments: &[Expr],
-        place: Place,
-        scope: &ColumnScope,
-    ) -> Result<Aggregate, KqlError> {
+    pub fn aggregate(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<Aggregate> {
         let found = AGGREGATES.iter().find(|(known, ..)| *known == name);
         let &(_, kind, prefix, has_condition) =
             found.ok_or_else(|| place.error(format!("{name}() is no aggregate, and summarize needs one")))?;
@@ -129,7 +123,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// `arg_max(T, *)`, `arg_max(T, A, B)`, `take_any(*)`: results are columns of the row.
-    fn whole_rows(&self, aggregate: &mut Aggregate, arguments: &[&Expr], scope: &ColumnScope) -> Result<(), KqlError> {
+    fn whole_rows(&self, aggregate: &mut Aggregate, arguments: &[&Expr], scope: &ColumnScope) -> Result<()> {
         for (at, argument) in arguments.iter().enumerate() {
             if let Expr::Star(_) = argument {
                 for (at, column) in scope.columns.iter().enumerate() {

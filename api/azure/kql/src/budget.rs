@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use crate::error::KqlError;
+use crate::error::{KqlError, Result};
 
 /// Rows between two looks at the clock.
 const ROWS_PER_CHECK: u32 = 1024;
@@ -39,7 +39,7 @@ impl Budget {
     ///
     /// # Errors
     /// If it is more than the query may use.
-    pub fn keep(&self, bytes: usize) -> Result<(), KqlError> {
+    pub fn keep(&self, bytes: usize) -> Result<()> {
         let memory = self.memory.get().saturating_add(bytes);
         self.memory.set(memory);
         if memory <= self.limits.memory {
@@ -59,7 +59,7 @@ impl Budget {
     ///
     /// # Errors
     /// If the query's time is over.
-    pub fn row(&self) -> Result<(), KqlError> {
+    pub fn row(&self) -> Result<()> {
         let rows = self.rows.get() + 1;
         self.rows.set(rows % ROWS_PER_CHECK);
         if rows < ROWS_PER_CHECK || self.started.elapsed() <= self.limits.time {

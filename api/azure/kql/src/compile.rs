@@ -7,7 +7,7 @@ use regex::{Regex, RegexBuilder};
 use crate::aggregate_call::is_aggregate;
 use crate::ast::{Binary, Expr, Item, Match, Step, name_of};
 use crate::datetime::Ticks;
-use crate::error::{KqlError, Place};
+use crate::error::{KqlError, Place, Result};
 use crate::eval::{Compiled, PathStep, arithmetic_type};
 use crate::functions::{self, Returns};
 use crate::run::{Binding, QueryRun};
@@ -34,7 +34,7 @@ impl TypedExpr {
     }
 
     /// The text of the argument `at` of a function that needs a constant there.
-    fn constant_text(&self, function: &str, at: usize, place: Place) -> Result<String, KqlError> {
+    fn constant_text(&self, function: &str, at: usize, place: Place) -> Result<String> {
         let text = self.as_constant().map(|value| value.to_text().into_owned());
         text.ok_or_else(|| place.error(format!("argument {} of {function}() must be the same for all rows", at + 1)))
     }
@@ -46,7 +46,7 @@ impl TypedExpr {
 }
 
 impl<'a> QueryRun<'a> {
-    pub fn compile(&self, expr: &Expr, scope: &ColumnScope) -> Result<TypedExpr, KqlError> {
+    pub fn compile(&self, expr: &Expr, scope: &ColumnScope) -> Result<TypedExpr> {
         let typed = match expr {
             Expr::Literal(value) => TypedExpr::constant(value.clone(), type_of(value)),
             Expr::Name(name, place) => self.name(name, *place, scope)?,
@@ -110,7 +110,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Expressions of a list; a table stands for the values of its first column.
-    fn list(&self, list: &[Expr], scope: &ColumnScope) -> Result<Vec<Compiled>, KqlError> {
+    fn list(&self, list: &[Expr], scope: &ColumnScope) -> Result<Vec<Compiled>> {
         let mut compiled = Vec::new();
         for item in list {
             let table = match item {
@@ -129,7 +129,7 @@ impl<'a> QueryRun<'a> {
         Ok(compiled)
     }
 
-    fn name(&self, name: &str, place: Place, scope: &ColumnScope) -> Result<TypedExpr, KqlError> {
+    fn name(&self, name: &str, place: Place, scope: &ColumnScope) -> Result<TypedExpr> {
         if let Some(at) = scope.columns.iter().position(|column| column.name == name) {
             if scope.aggregates.is_some() {
                 let hint = format!("use it in an aggregate such as max({name}), or put it behind by");
@@ -157,7 +157,7 @@ impl<'a> QueryRun<'a> {
         format!("{table} has no column {name} here{hint}; it has {}", names.join(", "))
     }
 
-    fn path(&self, base: &Expr, steps: &[Step], scope: &ColumnScope) -> Result<TypedExpr, KqlError> {
+    fn path(&self, base: &Expr, steps: &[Step], scope: &ColumnScope) -> Result<TypedExpr> {
         let base = self.compile(base, scope)?;
         let mut compiled = Vec::new();
         for step in steps {
@@ -182,7 +182,7 @@ impl<'a> QueryRun<'a> {
         right: &Expr,
         place: Place,
         scope: &ColumnScope,
-    ) -> Result<TypedExpr, KqlError> {
+    ) -> Result<TypedExpr> {
         let left = self.compile(left, scope)?;
         let right = self.compile(right, scope)?;
         use Binary::{Add, Divide, Modulo, Multiply, Subtract};
@@ -198,7 +198,7 @@ impl<'a> QueryRun<'a> {
         Ok(if is_constant { fold(typed) } else { typed })
     }
 
-    fn call(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<TypedExpr, KqlError> {
+    fn call(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<TypedExpr> {
         if let Some(aggregates) = scope.aggregates {
             if is_aggregate(name) {
                 let inner = ColumnScope { aggregates: None, ..*scope };
@@ -239,13 +239,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Functions that need more than the values of their arguments.
-    fn special(
-        &self,
-        name: &str,
-        arguments: &[Expr],
-        place: Place,
-        scope: &ColumnScope,
-    ) -> Result<Option<TypedExpr>, KqlError> {
+    fn special(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<Option<TypedExpr>> {
         let count = arguments.len();
         let needs = |least: usize, most: usize| {
             let message = format!("{name}() takes {least} to {most} arguments, not {count}");
@@ -324,13 +318,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Functions that replace what a regular expression finds.
-    fn replacement(
-        &self,
-        name: &str,
-        arguments: &[Expr],
-        place: Place,
-        scope: &ColumnScope,
-    ) -> Result<TypedExpr, KqlError> {
+    fn replacement(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<TypedExpr> {
         // replace(regex, rewrite, text) is the old order of replace_regex(text, regex, rewrite).
         let places = match (name, arguments.len()) {
             ("replace", 3) => (0, Some(1), 2),
@@ -353,7 +341,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// The constant time span of an argument.
-    pub fn span(&self, expr: &Expr, place: Place, scope: &ColumnScope) -> Result<Ticks, KqlError> {
+    pub fn span(&self, expr: &Expr, place: Place, scope: &ColumnScope) -> Result<Ticks> {
         match self.compile(expr, scope)?.as_constant() {
             Some(Value::Span(span)) => Ok(*span),
             _ => Err(place.error("a time span such as 1h is needed")),
@@ -361,7 +349,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Items with names: those given, or those that Kusto gives.
-    pub fn items(&self, items: &[Item], scope: &ColumnScope) -> Result<Vec<(Column, Compiled)>, KqlError> {
+    pub fn items(&self, items: &[Item], scope: &ColumnScope) -> Result<Vec<(Column, Compiled)>> {
         let mut compiled: Vec<(Column, Compiled)> = Vec::new();
         for item in items {
             let typed = self.compile(&item.expr, scope)?;
@@ -395,7 +383,7 @@ fn type_of(value: &Value) -> Type {
     }
 }
 
-fn regex(pattern: Option<&Value>, place: Place) -> Result<Regex, KqlError> {
+fn regex(pattern: Option<&Value>, place: Place) -> Result<Regex> {
     let pattern = pattern.ok_or_else(|| place.error("the regular expression must be the same for all rows"))?;
     let built = RegexBuilder::new(&pattern.to_text()).size_limit(MAX_REGEX).build();
     built.map_err(|error| {

@@ -27,3 +27,5 @@ impl Place {
         KqlError::Query { line: self.line, column: self.column, message: message.into() }
     }
 }
+
+pub type Result<T, E = KqlError> = std::result::Result<T, E>;

@@ -1,7 +1,7 @@
 //! Words, numbers, texts and signs of a query.
 
 use crate::datetime::unit_ticks;
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::literal;
 use crate::value::Value;
 
@@ -44,7 +44,7 @@ pub struct Lexer<'a> {
 }
 
 /// All tokens of a query, the last one is [`Token::End`].
-pub fn tokens(text: &str) -> Result<Vec<(Token, Place)>, KqlError> {
+pub fn tokens(text: &str) -> Result<Vec<(Token, Place)>> {
     let mut lexer = Lexer { rest: text, place: Place { line: 1, column: 1 } };
     let mut tokens = Vec::new();
     loop {
@@ -89,7 +89,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn token(&mut self) -> Result<Token, KqlError> {
+    fn token(&mut self) -> Result<Token> {
         let place = self.place;
         let Some(first) = self.rest.chars().next() else { return Ok(Token::End) };
         let second = self.rest[first.len_utf8()..].chars().next().unwrap_or(' ');
@@ -116,7 +116,7 @@ impl<'a> Lexer<'a> {
         Ok(Token::Sign(sign))
     }
 
-    fn word(&mut self, is_word: impl Fn(char) -> bool) -> Result<Token, KqlError> {
+    fn word(&mut self, is_word: impl Fn(char) -> bool) -> Result<Token> {
         let place = self.place;
         let dashed = DASHED.iter().find(|name| {
             let rest = self.rest.strip_prefix(**name);
@@ -139,7 +139,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// The text between this parenthesis and the one that closes it.
-    fn in_parentheses(&mut self) -> Result<&'a str, KqlError> {
+    fn in_parentheses(&mut self) -> Result<&'a str> {
         let place = self.place;
         let mut depth = 0;
         let mut quote = None;
@@ -161,7 +161,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// `['a name']`. Nothing is taken if it is a list that begins with a text.
-    fn quoted_name(&mut self) -> Result<Option<String>, KqlError> {
+    fn quoted_name(&mut self) -> Result<Option<String>> {
         let before = (self.rest, self.place);
         self.take(1);
         let name = self.text()?;
@@ -175,7 +175,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// `5`, `0x1f`, `1.5e3`, `5m`.
-    fn number(&mut self) -> Result<Token, KqlError> {
+    fn number(&mut self) -> Result<Token> {
         let place = self.place;
         if self.rest.starts_with("0x") || self.rest.starts_with("0X") {
             self.take(2);
@@ -215,7 +215,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// A text in double or single quotes, `@` for one without escapes, or in three back quotes.
-    fn text(&mut self) -> Result<String, KqlError> {
+    fn text(&mut self) -> Result<String> {
         let place = self.place;
         let open = || place.error("this text has no closing quote");
         self.take_while(|letter| matches!(letter, 'h' | 'H'));

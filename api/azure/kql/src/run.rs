@@ -8,7 +8,7 @@ use std::rc::Rc;
 use crate::ast::{Expr, LetValue, Origin, Query, Statement};
 use crate::budget::{Budget, Limits};
 use crate::datetime::Ticks;
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::parser::parse;
 use crate::plan::{QueryPlan, RowFeed, Table, empty_plan, table_plan, union};
 use crate::scope::NO_COLUMNS;
@@ -59,7 +59,7 @@ pub struct QueryRun<'a> {
 ///
 /// # Errors
 /// A mistake in the query with its place, a limit that is reached, or what keeps the source from being read.
-pub fn run(source: &dyn Source, text: &str, options: &Options) -> Result<Answer, KqlError> {
+pub fn run(source: &dyn Source, text: &str, options: &Options) -> Result<Answer> {
     let run = QueryRun {
         source,
         budget: Budget::new(options.limits),
@@ -91,7 +91,7 @@ impl<'a> QueryRun<'a> {
         if let Some(Binding::Table(table)) = self.binding(name) { Some(table) } else { None }
     }
 
-    fn evaluate(&self, value: &LetValue) -> Result<Binding, KqlError> {
+    fn evaluate(&self, value: &LetValue) -> Result<Binding> {
         let query = match value {
             LetValue::Query(query) => return self.table(query).map(Binding::Table),
             LetValue::Scalar(Expr::Name(name, place)) if self.binding(name).is_none() => {
@@ -110,7 +110,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// All rows of a query.
-    pub fn table(&self, query: &Query) -> Result<Rc<Table>, KqlError> {
+    pub fn table(&self, query: &Query) -> Result<Rc<Table>> {
         let plan = self.plan(query)?;
         if let (RowFeed::Table(table), true) = (&plan.feed, plan.stages.is_empty()) {
             return Ok(table.clone());
@@ -126,7 +126,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Resolves all names of a query without reading its rows.
-    pub fn plan<'r>(&'r self, query: &Query) -> Result<QueryPlan<'r>, KqlError> {
+    pub fn plan<'r>(&'r self, query: &Query) -> Result<QueryPlan<'r>> {
         let mut plan = self.origin(&query.origin)?;
         for (operator, place) in &query.operators {
             self.operator(operator, *place, &mut plan)?;
@@ -134,7 +134,7 @@ impl<'a> QueryRun<'a> {
         Ok(plan)
     }
 
-    fn origin<'r>(&'r self, origin: &Origin) -> Result<QueryPlan<'r>, KqlError> {
+    fn origin<'r>(&'r self, origin: &Origin) -> Result<QueryPlan<'r>> {
         match origin {
             Origin::Name(name, place) => self.named(name, *place),
             Origin::Nested(query) => self.plan(query),
@@ -169,7 +169,7 @@ impl<'a> QueryRun<'a> {
         }
     }
 
-    fn named<'r>(&'r self, name: &str, place: Place) -> Result<QueryPlan<'r>, KqlError> {
+    fn named<'r>(&'r self, name: &str, place: Place) -> Result<QueryPlan<'r>> {
         match self.binding(name) {
             Some(Binding::Table(table)) => {
                 let columns = table.columns.clone();
@@ -189,7 +189,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Hands over the rows of a plan, of which those outside of `range` are not needed.
-    pub fn execute(&self, plan: QueryPlan, range: TimeRange, out: OnRow) -> Result<(), KqlError> {
+    pub fn execute(&self, plan: QueryPlan, range: TimeRange, out: OnRow) -> Result<()> {
         let QueryPlan { feed, mut stages, range: own, .. } = plan;
         let range = range.and(own);
         match feed {

@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 
 use crate::aggregate::{Aggregate, AggregateState};
 use crate::budget::Budget;
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::eval::{Compiled, Cursor};
 use crate::source::OnRow;
 use crate::value::{Row, Value, row_size};
 
 /// Whether more rows are wanted.
-pub type Flow = Result<ControlFlow<()>, KqlError>;
+pub type Flow = Result<ControlFlow<()>>;
 
 const MORE: Flow = Ok(ControlFlow::Continue(()));
 
@@ -20,7 +20,7 @@ pub trait Stage {
     fn row(&mut self, row: Row, next: OnRow) -> Flow;
 
     /// Hands on what it kept. There are no more rows.
-    fn end(&mut self, _next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, _next: OnRow) -> Result<()> {
         Ok(())
     }
 }
@@ -34,7 +34,7 @@ pub fn push(stages: &mut [Box<dyn Stage + '_>], row: Row, out: OnRow) -> Flow {
 }
 
 /// Ends all stages, each after those in front of it.
-pub fn finish(stages: &mut [Box<dyn Stage + '_>], out: OnRow) -> Result<(), KqlError> {
+pub fn finish(stages: &mut [Box<dyn Stage + '_>], out: OnRow) -> Result<()> {
     let mut stages = stages;
     while let Some((first, rest)) = stages.split_first_mut() {
         first.end(&mut |row| push(rest, row, out))?;
@@ -44,7 +44,7 @@ pub fn finish(stages: &mut [Box<dyn Stage + '_>], out: OnRow) -> Result<(), KqlE
 }
 
 /// Hands on rows until no more are wanted.
-pub fn send(rows: impl IntoIterator<Item = Row>, next: OnRow) -> Result<(), KqlError> {
+pub fn send(rows: impl IntoIterator<Item = Row>, next: OnRow) -> Result<()> {
     for row in rows {
         if next(row)?.is_break() {
             break;
@@ -84,7 +84,7 @@ impl Stage for OrderedProject<'_> {
         MORE
     }
 
-    fn end(&mut self, next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, next: OnRow) -> Result<()> {
         let rows = std::mem::take(&mut self.rows);
         let row = |at| {
             let cursor = Cursor { rows: &rows, at };
@@ -179,7 +179,7 @@ impl Stage for Sort<'_> {
         MORE
     }
 
-    fn end(&mut self, next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, next: OnRow) -> Result<()> {
         self.sort();
         send(std::mem::take(&mut self.rows).into_iter().map(|(_, row)| row), next)
     }
@@ -194,7 +194,7 @@ impl Stage for Count {
         MORE
     }
 
-    fn end(&mut self, next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, next: OnRow) -> Result<()> {
         next(vec![Value::Long(self.0)]).map(|_| ())
     }
 }
@@ -213,7 +213,7 @@ impl<'r> Groups<'r> {
         Groups { by, aggregates, places: HashMap::new(), groups: Vec::new(), budget }
     }
 
-    pub fn add(&mut self, row: &Row) -> Result<(), KqlError> {
+    pub fn add(&mut self, row: &Row) -> Result<()> {
         let keys: Row = self.by.iter().map(|value| value.of(row)).collect();
         let mut key = Vec::new();
         keys.iter().for_each(|value| value.write_key(&mut key));
@@ -251,7 +251,7 @@ impl Stage for Summarize<'_> {
         MORE
     }
 
-    fn end(&mut self, next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, next: OnRow) -> Result<()> {
         let mut groups = std::mem::take(&mut self.groups.groups);
         if groups.is_empty() && self.groups.by.is_empty() {
             groups.push((Row::new(), vec![AggregateState::Empty; self.groups.aggregates.len()]));

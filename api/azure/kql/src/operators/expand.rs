@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::scope;
 use crate::ast::Expand;
 use crate::budget::Budget;
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::eval::Compiled;
 use crate::functions;
 use crate::plan::QueryPlan;
@@ -39,7 +39,7 @@ impl<'a> QueryRun<'a> {
         index: Option<&str>,
         limit: Option<usize>,
         plan: &mut QueryPlan<'r>,
-    ) -> Result<(), KqlError> {
+    ) -> Result<()> {
         let mut members = Vec::new();
         let mut made = Vec::new();
         for expand in columns {

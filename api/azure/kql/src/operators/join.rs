@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use super::{empty_row, scope, unique};
 use crate::ast::{Expr, JoinKind, Query};
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::eval::Compiled;
 use crate::plan::QueryPlan;
 use crate::run::QueryRun;
@@ -38,7 +38,7 @@ impl<'a> QueryRun<'a> {
         right: &Query,
         on: &[(Expr, Expr)],
         plan: &mut QueryPlan<'r>,
-    ) -> Result<(), KqlError> {
+    ) -> Result<()> {
         let right = self.plan(right)?;
         let mut left_keys = Vec::new();
         let mut right_keys = Vec::new();
@@ -85,7 +85,7 @@ fn key(keys: &[Compiled], row: &Row) -> Vec<u8> {
 
 impl Join<'_> {
     /// Reads the right side.
-    fn read(&mut self) -> Result<(), KqlError> {
+    fn read(&mut self) -> Result<()> {
         let Some(plan) = self.plan.take() else { return Ok(()) };
         self.run.execute(plan, TimeRange::ALL, &mut |row| {
             let key = key(&self.right_keys, &row);
@@ -136,7 +136,7 @@ impl Stage for Join<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    fn end(&mut self, next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, next: OnRow) -> Result<()> {
         self.read()?;
         let wanted = match self.kind {
             JoinKind::RightSemi => true,

@@ -10,7 +10,7 @@ use std::collections::HashSet;
 
 use crate::aggregate::Aggregate;
 use crate::ast::{Binary, Expr, Item, Operator, Patterns, SortKey, name_of};
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::eval::Compiled;
 use crate::plan::{QueryPlan, union};
 use crate::run::QueryRun;
@@ -27,7 +27,7 @@ const MAX_OPERATORS: usize = 256;
 
 impl<'a> QueryRun<'a> {
     /// Puts an operator behind a plan.
-    pub fn operator<'r>(&'r self, operator: &Operator, place: Place, plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
+    pub fn operator<'r>(&'r self, operator: &Operator, place: Place, plan: &mut QueryPlan<'r>) -> Result<()> {
         if plan.stages.len() == MAX_OPERATORS {
             return Err(place.error(format!("more than {MAX_OPERATORS} operators")));
         }
@@ -105,7 +105,7 @@ impl<'a> QueryRun<'a> {
         Ok(())
     }
 
-    fn filter<'r>(&'r self, condition: &Expr, plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
+    fn filter<'r>(&'r self, condition: &Expr, plan: &mut QueryPlan<'r>) -> Result<()> {
         let condition = self.compile(condition, &ordered_scope(plan))?.expr;
         if !condition.sees_neighbours() {
             if plan.is_plain {
@@ -124,14 +124,14 @@ impl<'a> QueryRun<'a> {
     }
 
     /// A constant number of rows.
-    fn number(&self, expr: &Expr, place: Place) -> Result<usize, KqlError> {
+    fn number(&self, expr: &Expr, place: Place) -> Result<usize> {
         let typed = self.compile(expr, &crate::scope::NO_COLUMNS)?;
         let number = typed.as_constant().and_then(Value::to_long).and_then(|number| usize::try_from(number).ok());
         number.ok_or_else(|| place.error("a number of rows is needed here"))
     }
 
     /// The place of a column.
-    fn column(&self, name: &str, place: Place, plan: &QueryPlan) -> Result<usize, KqlError> {
+    fn column(&self, name: &str, place: Place, plan: &QueryPlan) -> Result<usize> {
         match self.compile(&Expr::Name(name.into(), place), &scope(plan))?.expr {
             Compiled::Column(at) => Ok(at),
             _ => Err(place.error(format!("{name} is no column"))),
@@ -139,7 +139,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Places of the columns that names and patterns choose.
-    fn chosen(&self, patterns: &Patterns, plan: &QueryPlan) -> Result<Vec<usize>, KqlError> {
+    fn chosen(&self, patterns: &Patterns, plan: &QueryPlan) -> Result<Vec<usize>> {
         let mut chosen = Vec::new();
         for (pattern, place) in patterns {
             let fitting: Vec<usize> = if pattern.contains('*') {
@@ -153,7 +153,7 @@ impl<'a> QueryRun<'a> {
     }
 
     /// Adds columns, or replaces those of the same name. Later items see earlier ones.
-    fn extend<'r>(&'r self, items: &[Item], plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
+    fn extend<'r>(&'r self, items: &[Item], plan: &mut QueryPlan<'r>) -> Result<()> {
         for item in items {
             let (column, value) = self.items(std::slice::from_ref(item), &ordered_scope(plan))?.remove(0);
             let mut columns: Vec<(Column, Compiled)> =
@@ -182,7 +182,7 @@ impl<'a> QueryRun<'a> {
         });
     }
 
-    fn sort<'r>(&'r self, keys: &[SortKey], most: Option<usize>, plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
+    fn sort<'r>(&'r self, keys: &[SortKey], most: Option<usize>, plan: &mut QueryPlan<'r>) -> Result<()> {
         let mut orders = Vec::new();
         for key in keys {
             let typed = self.compile(&key.item.expr, &scope(plan))?;
@@ -193,7 +193,7 @@ impl<'a> QueryRun<'a> {
         Ok(())
     }
 
-    fn summarize<'r>(&'r self, items: &[Item], by: &[Item], plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
+    fn summarize<'r>(&'r self, items: &[Item], by: &[Item], plan: &mut QueryPlan<'r>) -> Result<()> {
         let by = self.items(by, &scope(plan))?;
         let (aggregates, results) = self.results(items, &by, plan)?;
         let (mut columns, by): (Vec<Column>, Vec<Compiled>) = by.into_iter().unzip();
@@ -211,7 +211,7 @@ impl<'a> QueryRun<'a> {
         items: &[Item],
         by: &[ComputedColumn],
         plan: &QueryPlan,
-    ) -> Result<(Vec<Aggregate>, Vec<ComputedColumn>), KqlError> {
+    ) -> Result<(Vec<Aggregate>, Vec<ComputedColumn>)> {
         let aggregates = RefCell::new(Vec::new());
         let mut results = Vec::new();
         for item in items {

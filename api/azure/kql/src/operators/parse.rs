@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use super::scope;
 use crate::ast::{Expr, ParsePart};
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::eval::Compiled;
 use crate::functions;
 use crate::plan::QueryPlan;
@@ -34,7 +34,7 @@ impl<'a> QueryRun<'a> {
         parts: &[ParsePart],
         keeps_all: bool,
         plan: &mut QueryPlan<'r>,
-    ) -> Result<(), KqlError> {
+    ) -> Result<()> {
         let text = self.compile(expr, &scope(plan))?.expr;
         let mut placed = Vec::new();
         for part in parts {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::{scope, unique};
 use crate::ast::{Binary, Series};
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::eval::{Compiled, arithmetic};
 use crate::functions;
 use crate::plan::QueryPlan;
@@ -32,7 +32,7 @@ struct MakeSeries<'r> {
 }
 
 impl<'a> QueryRun<'a> {
-    pub fn make_series<'r>(&'r self, series: &Series, place: Place, plan: &mut QueryPlan<'r>) -> Result<(), KqlError> {
+    pub fn make_series<'r>(&'r self, series: &Series, place: Place, plan: &mut QueryPlan<'r>) -> Result<()> {
         let constant = |expr| self.compile(expr, &NO_COLUMNS).map(|typed| typed.expr.of(&Row::new()));
         let from = series.from.as_ref().map(constant).transpose()?;
         let to = series.to.as_ref().map(constant).transpose()?;
@@ -87,7 +87,7 @@ impl Stage for MakeSeries<'_> {
         Ok(std::ops::ControlFlow::Continue(()))
     }
 
-    fn end(&mut self, next: OnRow) -> Result<(), KqlError> {
+    fn end(&mut self, next: OnRow) -> Result<()> {
         let mut places: HashMap<Vec<u8>, usize> = HashMap::new();
         let mut series: Vec<(Row, BTreeMap<i64, Row>)> = Vec::new();
         for (mut keys, states) in std::mem::take(&mut self.groups.groups) {

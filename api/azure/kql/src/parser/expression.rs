@@ -2,7 +2,7 @@
 
 use super::Parser;
 use crate::ast::{Binary, Expr, Match, Step};
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::lexer::Token;
 use crate::value::Value;
 
@@ -44,27 +44,23 @@ const COMPARISONS: &[(&str, Binary)] = &[
 ];
 
 impl Parser {
-    pub fn expression(&mut self) -> Result<Expr, KqlError> {
+    pub fn expression(&mut self) -> Result<Expr> {
         self.nested(|parser| parser.chain(&[("or", Binary::Or)], Parser::conjunction))
     }
 
     /// The expression behind a word or sign that must come next.
-    pub fn expression_after(&mut self, wanted: &str) -> Result<Expr, KqlError> {
+    pub fn expression_after(&mut self, wanted: &str) -> Result<Expr> {
         self.expect(wanted)?;
         self.expression()
     }
 
     /// The expression behind a word, if that comes next.
-    pub fn clause(&mut self, word: &str) -> Result<Option<Expr>, KqlError> {
+    pub fn clause(&mut self, word: &str) -> Result<Option<Expr>> {
         self.accept(word).then(|| self.expression()).transpose()
     }
 
     /// Operands with left-associative operators of one precedence between them.
-    fn chain(
-        &mut self,
-        operators: &[(&str, Binary)],
-        operand: fn(&mut Parser) -> Result<Expr, KqlError>,
-    ) -> Result<Expr, KqlError> {
+    fn chain(&mut self, operators: &[(&str, Binary)], operand: fn(&mut Parser) -> Result<Expr>) -> Result<Expr> {
         let mut left = operand(self)?;
         loop {
             let place = self.place();
@@ -73,11 +69,11 @@ impl Parser {
         }
     }
 
-    fn conjunction(&mut self) -> Result<Expr, KqlError> {
+    fn conjunction(&mut self) -> Result<Expr> {
         self.chain(&[("and", Binary::And)], Parser::comparison)
     }
 
-    fn comparison(&mut self) -> Result<Expr, KqlError> {
+    fn comparison(&mut self) -> Result<Expr> {
         let value = self.sum()?;
         let place = self.place();
         let word = match self.peek() {
@@ -128,7 +124,7 @@ impl Parser {
     }
 
     /// A list in parentheses, or a query in them.
-    fn values(&mut self) -> Result<Vec<Expr>, KqlError> {
+    fn values(&mut self) -> Result<Vec<Expr>> {
         if self.is_table() {
             return Ok(vec![Expr::Query(Box::new(self.query_in_parentheses()?))]);
         }
@@ -138,15 +134,15 @@ impl Parser {
         Ok(values)
     }
 
-    fn sum(&mut self) -> Result<Expr, KqlError> {
+    fn sum(&mut self) -> Result<Expr> {
         self.chain(&[("+", Binary::Add), ("-", Binary::Subtract)], Parser::product)
     }
 
-    fn product(&mut self) -> Result<Expr, KqlError> {
+    fn product(&mut self) -> Result<Expr> {
         self.chain(&[("*", Binary::Multiply), ("/", Binary::Divide), ("%", Binary::Modulo)], Parser::unary)
     }
 
-    fn unary(&mut self) -> Result<Expr, KqlError> {
+    fn unary(&mut self) -> Result<Expr> {
         if self.accept("-") {
             return self.nested(|parser| Ok(Expr::Negate(Box::new(parser.unary()?))));
         }
@@ -172,7 +168,7 @@ impl Parser {
         Ok(value)
     }
 
-    fn primary(&mut self) -> Result<Expr, KqlError> {
+    fn primary(&mut self) -> Result<Expr> {
         let place = self.place();
         if self.is_table() && (self.is_sign("(") || self.is_word("materialize")) {
             return Ok(Expr::Query(Box::new(self.query_in_parentheses()?)));
@@ -210,7 +206,7 @@ impl Parser {
         }
     }
 
-    fn call(&mut self, name: String, place: Place) -> Result<Expr, KqlError> {
+    fn call(&mut self, name: String, place: Place) -> Result<Expr> {
         self.expect("(")?;
         let mut arguments = Vec::new();
         while !self.is_sign(")") {

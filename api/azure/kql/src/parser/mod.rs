@@ -5,7 +5,7 @@ mod operator;
 mod table;
 
 use crate::ast::{Expr, LetValue, Statement};
-use crate::error::{KqlError, Place};
+use crate::error::{KqlError, Place, Result};
 use crate::lexer::{Token, tokens};
 
 /// Most levels of parentheses, operators and nested queries.
@@ -21,7 +21,7 @@ pub struct Parser {
 }
 
 /// The statements of a query. At least one is a query.
-pub fn parse(text: &str) -> Result<Vec<Statement>, KqlError> {
+pub fn parse(text: &str) -> Result<Vec<Statement>> {
     if text.len() > MAX_QUERY {
         return Err(KqlError::Limit(format!("the query is longer than {} KiB", MAX_QUERY >> 10)));
     }
@@ -71,7 +71,7 @@ impl Parser {
         is_next
     }
 
-    fn expect(&mut self, wanted: &str) -> Result<(), KqlError> {
+    fn expect(&mut self, wanted: &str) -> Result<()> {
         if self.accept(wanted) { Ok(()) } else { Err(self.unexpected(wanted)) }
     }
 
@@ -89,7 +89,7 @@ impl Parser {
     }
 
     /// A name: a word, or a quoted one.
-    fn name(&mut self) -> Result<String, KqlError> {
+    fn name(&mut self) -> Result<String> {
         let (Token::Word(name) | Token::Quoted(name)) = self.peek() else { return Err(self.unexpected("a name")) };
         let name = name.clone();
         self.at += 1;
@@ -97,7 +97,7 @@ impl Parser {
     }
 
     /// Runs `parse` one level deeper.
-    fn nested<T>(&mut self, parse: impl FnOnce(&mut Parser) -> Result<T, KqlError>) -> Result<T, KqlError> {
+    fn nested<T>(&mut self, parse: impl FnOnce(&mut Parser) -> Result<T>) -> Result<T> {
         if self.depth == MAX_DEPTH {
             return Err(self.place().error(format!("more than {MAX_DEPTH} levels")));
         }
@@ -108,7 +108,7 @@ impl Parser {
     }
 
     /// Items separated by commas.
-    fn list<T>(&mut self, parse: impl Fn(&mut Parser) -> Result<T, KqlError>) -> Result<Vec<T>, KqlError> {
+    fn list<T>(&mut self, parse: impl Fn(&mut Parser) -> Result<T>) -> Result<Vec<T>> {
         let mut items = vec![parse(self)?];
         while self.accept(",") {
             items.push(parse(self)?);
@@ -116,7 +116,7 @@ impl Parser {
         Ok(items)
     }
 
-    fn statement(&mut self) -> Result<Statement, KqlError> {
+    fn statement(&mut self) -> Result<Statement> {
         if self.is_word("set") && matches!(self.peek_second(), Token::Word(_)) {
             return Err(self.place().error("set statements are not supported; leave it out"));
         }

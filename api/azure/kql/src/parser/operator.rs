@@ -2,7 +2,7 @@
 
 use super::Parser;
 use crate::ast::{Expand, Expr, JoinKind, Operator, ParsePart, Patterns, Series, SortKey};
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::lexer::Token;
 use crate::value::{Type, Value};
 
@@ -49,7 +49,7 @@ const JOINS: &[(&str, JoinKind)] = &[
 ];
 
 impl Parser {
-    pub fn operator(&mut self) -> Result<Operator, KqlError> {
+    pub fn operator(&mut self) -> Result<Operator> {
         let place = self.place();
         let word = self.name()?;
         Ok(match word.as_str() {
@@ -103,7 +103,7 @@ impl Parser {
     }
 
     /// Names, of which `*` may stand for any part.
-    fn patterns(&mut self) -> Result<Patterns, KqlError> {
+    fn patterns(&mut self) -> Result<Patterns> {
         self.list(|parser| {
             let place = parser.place();
             let mut pattern = String::new();
@@ -122,7 +122,7 @@ impl Parser {
         })
     }
 
-    fn summarize(&mut self) -> Result<Operator, KqlError> {
+    fn summarize(&mut self) -> Result<Operator> {
         self.options()?;
         let aggregates = if self.is_word("by") { Vec::new() } else { self.list(Parser::item)? };
         let by = if self.accept("by") { self.list(Parser::item)? } else { Vec::new() };
@@ -130,7 +130,7 @@ impl Parser {
     }
 
     /// Passes over hints such as `hint.strategy=shuffle`: they ask for another way to the same result.
-    fn options(&mut self) -> Result<(), KqlError> {
+    fn options(&mut self) -> Result<()> {
         while self.is_word("hint") && matches!(self.peek_second(), Token::Sign(".")) {
             self.at += 2;
             self.name()?;
@@ -140,7 +140,7 @@ impl Parser {
         Ok(())
     }
 
-    fn sort_key(&mut self) -> Result<SortKey, KqlError> {
+    fn sort_key(&mut self) -> Result<SortKey> {
         let item = self.item()?;
         let is_descending = !self.accept("asc");
         if is_descending {
@@ -156,7 +156,7 @@ impl Parser {
         Ok(SortKey { item, is_descending, nulls_first })
     }
 
-    fn render(&mut self) -> Result<Operator, KqlError> {
+    fn render(&mut self) -> Result<Operator> {
         let chart = self.name()?;
         // `with (title = "...")`, and the older `kind=stacked`: hints for a drawing.
         if self.accept("with") {
@@ -169,7 +169,7 @@ impl Parser {
         Ok(Operator::Render(chart))
     }
 
-    fn join(&mut self, default: JoinKind) -> Result<Operator, KqlError> {
+    fn join(&mut self, default: JoinKind) -> Result<Operator> {
         let mut kind = default;
         self.options()?;
         if self.accept("kind") {
@@ -190,7 +190,7 @@ impl Parser {
     }
 
     /// `Name`, or `$left.Name == $right.Name` in either order.
-    fn join_key(&mut self) -> Result<(Expr, Expr), KqlError> {
+    fn join_key(&mut self) -> Result<(Expr, Expr)> {
         let place = self.place();
         let side = |expr: Expr| match expr {
             Expr::Path(base, mut steps) => match (*base, steps.pop()) {
@@ -212,7 +212,7 @@ impl Parser {
         }
     }
 
-    fn mv_expand(&mut self) -> Result<Operator, KqlError> {
+    fn mv_expand(&mut self) -> Result<Operator> {
         let mut index = None;
         while matches!(self.peek_second(), Token::Sign("="))
             && (self.is_word("with_itemindex") || self.is_word("bagexpansion"))
@@ -239,7 +239,7 @@ impl Parser {
         Ok(Operator::MvExpand { columns, index, limit })
     }
 
-    fn make_series(&mut self) -> Result<Operator, KqlError> {
+    fn make_series(&mut self) -> Result<Operator> {
         let aggregates = self.list(|parser| {
             let item = parser.item()?;
             let default = if parser.accept("default") { Some(parser.expression_after("=")?) } else { None };
@@ -262,7 +262,7 @@ impl Parser {
         Ok(Operator::MakeSeries(Series { aggregates, defaults, on, from, to, step, by }))
     }
 
-    fn parse_operator(&mut self, keeps_all: bool) -> Result<Operator, KqlError> {
+    fn parse_operator(&mut self, keeps_all: bool) -> Result<Operator> {
         if self.accept("kind") {
             self.expect("=")?;
             let place = self.place();

@@ -2,13 +2,13 @@
 
 use super::Parser;
 use crate::ast::{Expr, Item, Origin, Query};
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::lexer::Token;
 use crate::value::{Type, Value};
 
 impl Parser {
     /// A table and its operators.
-    pub fn query(&mut self) -> Result<Query, KqlError> {
+    pub fn query(&mut self) -> Result<Query> {
         self.nested(|parser| {
             let origin = parser.origin()?;
             let mut operators = Vec::new();
@@ -21,7 +21,7 @@ impl Parser {
     }
 
     /// `(query)`, or `materialize(query)`, which means the same: every `let` is computed once.
-    pub fn query_in_parentheses(&mut self) -> Result<Query, KqlError> {
+    pub fn query_in_parentheses(&mut self) -> Result<Query> {
         self.accept("materialize");
         self.expect("(")?;
         let query = self.query()?;
@@ -29,7 +29,7 @@ impl Parser {
         Ok(query)
     }
 
-    fn origin(&mut self) -> Result<Origin, KqlError> {
+    fn origin(&mut self) -> Result<Origin> {
         let place = self.place();
         if self.is_sign("(") || self.is_word("materialize") && matches!(self.peek_second(), Token::Sign("(")) {
             return Ok(Origin::Nested(Box::new(self.query_in_parentheses()?)));
@@ -57,7 +57,7 @@ impl Parser {
     }
 
     /// Tables behind `union`; its options only matter for tables that do not exist or for tracing.
-    pub fn union_tables(&mut self) -> Result<Vec<Query>, KqlError> {
+    pub fn union_tables(&mut self) -> Result<Vec<Query>> {
         while matches!(self.peek_second(), Token::Sign("=")) {
             let place = self.place();
             let option = self.name()?;
@@ -70,7 +70,7 @@ impl Parser {
     }
 
     /// The name of a table, or a query in parentheses.
-    pub fn table_operand(&mut self) -> Result<Query, KqlError> {
+    pub fn table_operand(&mut self) -> Result<Query> {
         if self.is_sign("(") {
             return self.query_in_parentheses();
         }
@@ -78,7 +78,7 @@ impl Parser {
         Ok(Query { origin: Origin::Name(self.name()?, place), operators: Vec::new() })
     }
 
-    fn datatable(&mut self) -> Result<Origin, KqlError> {
+    fn datatable(&mut self) -> Result<Origin> {
         self.expect("(")?;
         let columns = self.list(|parser| {
             let name = parser.name()?;
@@ -117,14 +117,14 @@ impl Parser {
         Ok(Origin::DataTable { columns, values })
     }
 
-    pub fn type_name(&mut self) -> Result<Type, KqlError> {
+    pub fn type_name(&mut self) -> Result<Type> {
         let place = self.place();
         let name = self.name()?;
         Type::parse(&name).ok_or_else(|| place.error(format!("{name} is no type")))
     }
 
     /// `name = expression`, or an expression.
-    pub fn item(&mut self) -> Result<Item, KqlError> {
+    pub fn item(&mut self) -> Result<Item> {
         let is_named =
             matches!(self.peek(), Token::Word(_) | Token::Quoted(_)) && matches!(self.peek_second(), Token::Sign("="));
         let name = if is_named { Some(self.name()?) } else { None };

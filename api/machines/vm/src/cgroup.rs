@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use kelson_common::sort;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -89,7 +90,7 @@ fn parse(mounts: &str, memberships: &str) -> Vec<Hierarchy> {
     };
     let mut found: Vec<Hierarchy> = mounts.lines().rev().filter_map(hierarchy).collect();
     // The latest mount on a path hides the others.
-    found.sort_by(|one, other| one.mount_point.cmp(&other.mount_point));
+    sort::by(&mut found, |one, other| one.mount_point.cmp(&other.mount_point));
     found.dedup_by(|one, other| one.mount_point == other.mount_point);
     found
 }

@@ -1,5 +1,6 @@
 //! Revisions of a Deployment, read from its ReplicaSets.
 
+use kelson_common::sort;
 use kelson_objects::apps::{ReplicaSet, ReplicaSetList};
 use kelson_objects::core::{Container, PodTemplateSpec};
 use kelson_objects::meta::ObjectMeta;
@@ -48,7 +49,7 @@ pub async fn list(subject: &Subject<'_>) -> Result<Vec<Revision>, Failure> {
     let uid = subject.object.metadata().uid();
     let is_owned = |set: &&ReplicaSet| set.metadata().owner_references().iter().any(|owner| owner.uid() == uid);
     let mut found: Vec<Revision> = list.items().iter().filter(is_owned).map(Revision::read).collect();
-    found.sort_by_key(|revision| -revision.number);
+    sort::by_key(&mut found, |revision| -revision.number);
     Ok(found)
 }
 

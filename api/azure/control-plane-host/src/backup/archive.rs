@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use kelson_common::clock::ClockFile;
+use kelson_common::sort;
 use kelson_managed::backup::{Backup, BackupPolicy, Micros, micros};
 
 use super::files::{self, CHANGES, STATE};
@@ -56,7 +57,7 @@ impl Archive {
         }
         // Revisions grow also through restores, and when the clock is set back. In an idle store they are equal.
         let is_closed = |backup: &Backup| backup.is_scheduled() && backup.end.is_some();
-        backups.sort_by_key(|backup| (backup.revision, !is_closed(backup), backup.time));
+        sort::by_key(&mut backups, |backup| (backup.revision, !is_closed(backup), backup.time));
         // A crash can come between a new backup and the end of the one before.
         let mut next = None;
         for backup in backups.iter_mut().rev().filter(|backup| backup.is_scheduled()) {

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kelson_common::sort;
 use kelson_managed::backup::{Micros, RestorePoint, micros};
 use kelson_wire::store::{Store, Written};
 use serde::{Deserialize, Serialize};
@@ -100,7 +101,7 @@ fn last_changes(journal: &Path, until: Micros) -> Result<Vec<u8>> {
         }
     }
     let mut records: Vec<Record> = last.into_values().collect();
-    records.sort_by_key(|record| record.revision);
+    sort::by_key(&mut records, |record| record.revision);
     let mut bytes = Vec::new();
     records.iter().for_each(|record| record.encode(&mut bytes));
     Ok(bytes)

@@ -1,5 +1,6 @@
 //! `operations` of a cluster and of a pool, which `az aks operation` reads. The region keeps them for 24 hours.
 
+use kelson_common::sort;
 use kelson_objects::azure::OperationStatusResult;
 use serde_json::Value;
 
@@ -32,7 +33,9 @@ pub fn get(region: &Region, request: &Request, key: &str, path: &[&str]) -> ArmR
             && operation.ended.is_none_or(|ended| ended >= cluster.created)
             && pool.zip(operation.pool.as_deref()).is_none_or(|(wanted, own)| wanted == own)
     });
-    operations.sort_by_key(|(_, operation)| (operation.status == OperationStatus::InProgress, operation.started));
+    sort::by_key(&mut operations, |(_, operation)| {
+        (operation.status == OperationStatus::InProgress, operation.started)
+    });
 
     let owner = pool.map_or_else(|| cluster.id(), |pool| format!("{}/agentPools/{pool}", cluster.id()));
     let mut documents = operations.iter().rev().map(|(id, operation)| {

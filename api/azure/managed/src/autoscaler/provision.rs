@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::time::Instant;
 
+use kelson_common::sort;
 use kelson_scheduler::simulation::PodId;
 use serde_json::json;
 
@@ -67,7 +68,7 @@ pub fn choose(
     let sizes = catalogue.sizes_in(location).filter(|size| size.name.starts_with("Standard_D") && size.arch == "amd64");
     let priced = sizes.filter_map(|size| Some((catalogue.price(&size.name, location, Os::Linux)?.on_demand, size)));
     let mut priced: Vec<_> = priced.filter(|(_, size)| !has_failed(&pool_name(size))).collect();
-    priced.sort_by_key(|(price, _)| *price);
+    sort::by_key(&mut priced, |(price, _)| *price);
 
     // Pods that no size takes must not keep the others out of the plan.
     let groups = snapshot.groups(pending);

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
+use kelson_common::sort;
 use kelson_scheduler::simulation::{PodId, Resources};
 
 use super::expander::{self, Expansion};
@@ -158,7 +159,7 @@ pub fn estimate(snapshot: &mut Snapshot, pending: &[PodId], pools: &[&Growth<'_>
     let mut pods = Vec::new();
     while !groups.is_empty() && (pods.is_empty() || Instant::now() < deadline) {
         let mut open: Vec<usize> = (0..pools.len()).filter(|at| increases[*at].count() < pools[*at].room).collect();
-        open.sort_by_key(|at| pools[*at].template.record.pool.count as usize + increases[*at].count());
+        sort::by_key(&mut open, |at| pools[*at].template.record.pool.count as usize + increases[*at].count());
         let taken = open.into_iter().find_map(|at| add_node(snapshot, &mut groups, pools[at], &mut increases[at]));
         let Some(taken) = taken else { break };
         pods.extend(taken);
@@ -174,7 +175,7 @@ fn sort_by_decreasing_size(snapshot: &Snapshot, groups: &mut [Group], node: &Res
         let requests = pod.scheduling.requests();
         requests.milli_cpu as f64 / node.milli_cpu.max(1) as f64 + requests.memory as f64 / node.memory.max(1) as f64
     };
-    groups.sort_by(|one, other| size(other).total_cmp(&size(one)));
+    sort::by(groups, |one, other| size(other).total_cmp(&size(one)));
 }
 
 /// Adds a node to a pool if it takes a pod, and returns the pods that it takes. A deallocated VM of each zone is tried

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use kelson_common::sort;
 use kelson_scheduler::simulation::{NodeSpec, PodId, SimulatedPod, Simulation};
 
 use super::objects::Pod;
@@ -91,7 +92,7 @@ impl Snapshot {
     /// Groups pods, highest priority first.
     pub fn groups(&self, ids: &[PodId]) -> Vec<Group> {
         let mut pods: Vec<(PodId, &Arc<Pod>)> = ids.iter().filter_map(|id| Some((*id, self.pod(*id)?))).collect();
-        pods.sort_by_key(|(_, pod)| Reverse(pod.spec.priority));
+        sort::by_key(&mut pods, |(_, pod)| Reverse(pod.spec.priority));
         let mut positions = HashMap::new();
         let mut groups: Vec<Group> = Vec::new();
         for (id, pod) in pods {

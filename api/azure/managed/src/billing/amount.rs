@@ -4,6 +4,8 @@ use std::fmt;
 use std::iter::Sum;
 use std::ops::{Add, AddAssign, Sub};
 
+use kelson_common::sort;
+
 use crate::catalogue::NanoUsd;
 
 /// Hours of a month in monthly prices.
@@ -84,7 +86,7 @@ pub fn split_cents(amounts: &[Amount]) -> Vec<i128> {
     let total = amounts.iter().copied().sum::<Amount>().cents();
     let mut cents: Vec<i128> = amounts.iter().map(|amount| amount.0.div_euclid(UNITS_PER_CENT)).collect();
     let mut by_remainder: Vec<usize> = (0..amounts.len()).collect();
-    by_remainder.sort_by_key(|at| std::cmp::Reverse(amounts[*at].0.rem_euclid(UNITS_PER_CENT)));
+    sort::by_key(&mut by_remainder, |at| std::cmp::Reverse(amounts[*at].0.rem_euclid(UNITS_PER_CENT)));
     let left_over = usize::try_from(total - cents.iter().sum::<i128>()).unwrap_or_default();
     for at in by_remainder.into_iter().take(left_over) {
         cents[at] += 1;

@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 
+use kelson_common::sort;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{Lifetime, Owner, Resource};
@@ -107,12 +108,12 @@ pub fn cover(
     let mut vms: Vec<Option<Vm>> =
         lifetimes.iter().map(|(lifetime, used)| candidate(catalogue, lifetime, *used)).collect();
     let mut order: Vec<usize> = (0..reservations.len()).collect();
-    order.sort_by_key(|at| (&reservations[*at].scope, &reservations[*at].id));
+    sort::by_key(&mut order, |at| (&reservations[*at].scope, &reservations[*at].id));
     let ranks: Vec<Vec<Option<u32>>> = reservations.iter().map(|one| ranks(catalogue, one, &vms)).collect();
     let mut used = vec![(0, 0); reservations.len()];
     // VMs that are still to come, the next one last, and those of the current hour.
     let mut coming: Vec<usize> = (0..vms.len()).filter(|at| ranks.iter().any(|ranks| ranks[*at].is_some())).collect();
-    coming.sort_by_key(|at| Reverse(lifetimes[*at].1.from));
+    sort::by_key(&mut coming, |at| Reverse(lifetimes[*at].1.from));
     let mut current: Vec<usize> = Vec::new();
     let mut from = period.from.div_euclid(HOUR) * HOUR;
     while from < period.to && !reservations.is_empty() {
@@ -168,7 +169,7 @@ fn ranks(catalogue: &Catalogue, reservation: &Reservation, vms: &[Option<Vm>]) -
     };
     let mut found: Vec<(usize, &Vm)> =
         vms.iter().enumerate().filter_map(|(at, vm)| Some((at, vm.as_ref().filter(|vm| fits(vm))?))).collect();
-    found.sort_by_key(|(_, vm)| {
+    sort::by_key(&mut found, |(_, vm)| {
         (vm.size.name != size.name, Reverse(weight(vm.size)), vm.lifetime.begin, vm.lifetime.id.as_str())
     });
     for (rank, (at, _)) in (0..).zip(found) {

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kelson_common::clock::ClockFile;
+use kelson_common::sort;
 
 use super::record::{self, Record};
 use super::segment::{MAX_BLOCK, Segment};
@@ -106,7 +107,7 @@ impl LogStore {
                     Err(error) => return Err(fail(error)),
                 }
             }
-            segments.sort_by_key(|segment| segment.number);
+            sort::by_key(&mut segments, |segment| segment.number);
             tables.insert(name, Files { segments, open: None });
         }
         let last_row = || newest_row(&tables).map_or_else(SystemTime::now, |row| time_of(row).min(SystemTime::now()));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kelson_common::sort;
+
 use super::{NodeVm, Pool};
 
 /// The zones of the next `count` VMs of a pool: each time the first one with the fewest VMs. Empty texts without zones.
@@ -31,6 +33,6 @@ pub(crate) fn surplus(vms: Vec<NodeVm>, wanted: usize) -> Vec<NodeVm> {
     let mut ranked: Vec<(usize, NodeVm)> = vms.into_iter().map(rank).collect();
 
     // The sort is stable, so within a rank the newest are last.
-    ranked.sort_by_key(|(rank, _)| *rank);
+    sort::by_key(&mut ranked, |(rank, _)| *rank);
     ranked.into_iter().skip(wanted).map(|(_, vm)| vm).collect()
 }

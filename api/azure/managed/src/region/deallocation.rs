@@ -3,6 +3,8 @@
 //! Their records are in a table of their own, so they count in nothing that reads the VMs of a pool. A record is
 //! written to its new table before it leaves the old one, and a VM that is in both runs.
 
+use kelson_common::sort;
+
 use super::vms::vm_key;
 use super::{Region, Work, now};
 use crate::cluster::Cluster;
@@ -31,7 +33,7 @@ impl Region {
     pub(crate) fn machines_of(&self, cluster: &Cluster, pool: &str) -> Vec<NodeVm> {
         let mut vms = self.vms_of(cluster, pool);
         vms.extend(self.deallocated_vms_of(cluster, pool));
-        vms.sort_by(|one, other| one.name.cmp(&other.name));
+        sort::by(&mut vms, |one, other| one.name.cmp(&other.name));
         vms
     }
 

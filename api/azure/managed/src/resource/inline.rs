@@ -1,6 +1,7 @@
 //! Children that are stored in a list of their parent, such as subnets. Each is also a resource of its own.
 
 use kelson_common::cidr::{self, IpNet};
+use kelson_common::sort;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
@@ -109,7 +110,7 @@ pub fn check_subnets(network: &Value) -> ArmResult<()> {
         return Err(ArmError::bad("NetcfgSubnetRangeOutsideVnet", message));
     }
 
-    all.sort_by_key(|(range, _)| *range);
+    sort::by_key(&mut all, |(range, _)| *range);
     match all.windows(2).find(|pair| pair[0].0.contains(&pair[1].0) && pair[0].1 != pair[1].1) {
         Some(pair) => {
             let message = format!("The ranges of the subnets {} and {} overlap.", pair[0].1, pair[1].1);

@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use kelson_common::cidr::{Ipv4Net, parse_ipv4};
+use kelson_common::sort;
 use kelson_managed::pool::{NODE_SUBNET, PUBLIC_RANGE};
 use kelson_objects::core::{NodeSpec, NodeStatus, ServicePort, ServiceSpec, ServiceStatus};
 use kelson_objects::discovery::{Endpoint, EndpointConditions, EndpointPort};
@@ -98,7 +99,7 @@ impl RouterPlan {
             let frontends: Vec<_> = spec.ports().iter().filter_map(|port| plan.frontend(service, port, &own)).collect();
             plan.frontends.extend(frontends);
         }
-        plan.frontends.sort_by_key(|frontend| (frontend.address, frontend.protocol));
+        sort::by_key(&mut plan.frontends, |frontend| (frontend.address, frontend.protocol));
         plan
     }
 

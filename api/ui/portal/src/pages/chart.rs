@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kelson_common::sort;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -57,9 +58,9 @@ pub fn read(answer: &LogTable) -> Option<Vec<Series>> {
         read_arrays(answer, &of_kind(&["dynamic"]), name, &mut lines);
     }
     let mut series: Vec<Series> = lines.into_iter().map(|(name, points)| Series { name, points }).collect();
-    series.iter_mut().for_each(|series| series.points.sort_by_key(|(time, _)| *time));
+    series.iter_mut().for_each(|series| sort::by_key(&mut series.points, |(time, _)| *time));
     let sum = |series: &Series| series.points.iter().map(|(_, value)| value).sum::<f64>();
-    series.sort_by(|a, b| sum(b).total_cmp(&sum(a)));
+    sort::by(&mut series, |a, b| sum(b).total_cmp(&sum(a)));
     series.truncate(MAX_LINES);
     series.iter().any(|series| series.points.len() > 1).then_some(series)
 }

@@ -1,5 +1,6 @@
 //! The start page: the cluster in numbers, what needs attention, and the namespaces.
 
+use kelson_common::sort;
 use kelson_objects::documents::VersionInfo;
 use maud::{Markup, html};
 
@@ -71,7 +72,7 @@ async fn load(request: &Request, survey: &Survey<'_>) -> Option<[ResourceLoad; 2
 
 fn namespaces(request: &Request, survey: &Survey) -> Markup {
     let mut all: Vec<(&String, &Share)> = survey.namespaces.iter().collect();
-    all.sort_by_key(|(_, pods)| std::cmp::Reverse((pods.total - pods.part, pods.total)));
+    sort::by_key(&mut all, |(_, pods)| std::cmp::Reverse((pods.total - pods.part, pods.total)));
     let url = |name: &str, path: &str| Query::default().with("ns", name).to_url(&request.at(path));
     let rows = html! { @for (name, pods) in all.iter().take(MAX_NAMESPACES) {
         tr data-key=(name) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kelson_common::sort;
 use maud::html;
 
 use super::bars::{self, Bar};
@@ -55,7 +56,7 @@ fn by_pool(costs: &[NodeCost]) -> Vec<Bar> {
     let bars =
         sums.into_iter().map(|(name, (solid, whole))| Bar { label: name.into(), solid, whole, text: usd(whole) });
     let mut bars: Vec<Bar> = bars.collect();
-    bars.sort_by_key(|bar| -bar.whole);
+    sort::by_key(&mut bars, |bar| -bar.whole);
     bars
 }
 
@@ -78,7 +79,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     }
     let (total, wasted) = costs.iter().fold((0, 0), |(total, wasted), cost| (total + cost.month, wasted + cost.idle));
     let unpriced = all - costs.len();
-    costs.sort_by(|a, b| (b.idle, &a.node.metadata.name).cmp(&(a.idle, &b.node.metadata.name)));
+    sort::by(&mut costs, |a, b| (b.idle, &a.node.metadata.name).cmp(&(a.idle, &b.node.metadata.name)));
     let pools = by_pool(&costs);
     costs.truncate(MAX_ROWS);
     let share = if total > 0 { wasted / (total / 100).max(1) } else { 0 };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kelson_common::sort;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -143,11 +144,11 @@ fn groups(usage: &NodeUsage, by: &str, of: &str) -> Vec<Group> {
     let mut groups: Vec<Group> = groups.into_iter().map(|(name, nodes)| Group { name, nodes }).collect();
     for group in &mut groups {
         let order = |node: &Node| (node.state, u8::MAX - node.load);
-        group
-            .nodes
-            .sort_by(|a, b| order(a).cmp(&order(b)).then_with(|| a.view.metadata.name.cmp(&b.view.metadata.name)));
+        sort::by(&mut group.nodes, |a, b| {
+            order(a).cmp(&order(b)).then_with(|| a.view.metadata.name.cmp(&b.view.metadata.name))
+        });
     }
-    groups.sort_by_key(|group| {
+    sort::by_key(&mut groups, |group| {
         std::cmp::Reverse(group.nodes.iter().filter(|node| node.state < NodeState::Cordoned).count())
     });
     groups

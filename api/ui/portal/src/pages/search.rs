@@ -1,6 +1,7 @@
 //! Search over the names of all objects of all kinds.
 
 use futures_util::future::join_all;
+use kelson_common::sort;
 use maud::{Markup, html};
 
 use crate::format::{named, title};
@@ -113,11 +114,11 @@ async fn objects(request: &Request, text: &str, unread: &mut Vec<String>) -> Vec
                 break;
             }
         }
-        of_kind.sort_by_key(|found| (found.rank, found.name.len()));
+        sort::by_key(&mut of_kind, |found| (found.rank, found.name.len()));
         of_kind.truncate(MAX_OF_KIND);
         hits.append(&mut of_kind);
     }
-    hits.sort_by_key(|hit| hit.rank);
+    sort::by_key(&mut hits, |hit| hit.rank);
     hits.truncate(MAX_HITS);
     hits
 }

@@ -1,6 +1,7 @@
 //! Changes of a cluster: each shows what it costs and what it does before it is made.
 
 use http::Method;
+use kelson_common::sort;
 use kelson_objects::Object;
 use kelson_objects::azure::PowerState;
 use maud::{Markup, html};
@@ -180,7 +181,7 @@ pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Mar
     let prices = request.shared.config.prices.as_ref();
     let mut sizes = prices.map(|prices| prices.sizes(location)).unwrap_or_default();
     sizes.retain(|size| size.gpus == 0);
-    sizes.sort_by_key(|size| size.on_demand);
+    sort::by_key(&mut sizes, |size| size.on_demand);
     sizes.truncate(MAX_OFFERED);
     let pool = Pool::from(json!({"vmSize": size}));
     let one = prices.and_then(|prices| prices.node(node_kind(&pool, location)));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kelson_common::sort;
 use kelson_objects::azure::OperationStatusResult;
 use maud::html;
 
@@ -32,7 +33,7 @@ fn key(cluster: &Cluster) -> (String, String) {
 /// Answers `/`.
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let mut clusters = request.account.clusters().await?;
-    clusters.sort_by(|a, b| (a.state().0, a.name()).cmp(&(b.state().0, b.name())));
+    sort::by(&mut clusters, |a, b| (a.state().0, a.name()).cmp(&(b.state().0, b.name())));
     let this_month = month(request.now, 0);
     let so_far = invoice(request, &this_month, false).await?;
     let forecast = invoice(request, &this_month, true).await?;
@@ -84,7 +85,7 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
     let clusters = request.account.clusters().await?;
     let mut pools: Vec<_> =
         clusters.iter().flat_map(|cluster| cluster.pools().iter().map(move |pool| (cluster, pool))).collect();
-    pools.sort_by(|(a, one), (b, other)| {
+    sort::by(&mut pools, |(a, one), (b, other)| {
         (pool_state(one).0, a.name(), one.name()).cmp(&(pool_state(other).0, b.name(), other.name()))
     });
     let rows = html! { @for (cluster, pool) in &pools {
@@ -116,7 +117,7 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
 pub async fn operations(request: &RegionRequest) -> Result<Vec<OperationStatusResult>, Failure> {
     let path = "/providers/Microsoft.ContainerService/locations/global/operations";
     let mut all = request.account.list::<OperationStatusResult>(path).await?;
-    all.sort_by(|a, b| b.start_time().cmp(a.start_time()));
+    sort::by(&mut all, |a, b| b.start_time().cmp(a.start_time()));
     Ok(all)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kelson_common::sort;
 use maud::{Markup, html};
 
 use super::documents::{Invoice, InvoiceLine};
@@ -121,7 +122,7 @@ fn sums(so_far: &Invoice, forecast: &Invoice, by: &str, tag: &str) -> Vec<(Strin
         sums.entry(name(line, by, tag)).or_default().forecast += line.cents();
     }
     let mut sums: Vec<(String, Sum)> = sums.into_iter().collect();
-    sums.sort_by(|(one, a), (other, b)| (b.forecast, b.so_far, one).cmp(&(a.forecast, a.so_far, other)));
+    sort::by(&mut sums, |(one, a), (other, b)| (b.forecast, b.so_far, one).cmp(&(a.forecast, a.so_far, other)));
     sums
 }
 

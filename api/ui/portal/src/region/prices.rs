@@ -1,5 +1,6 @@
 //! VM sizes with their prices.
 
+use kelson_common::sort;
 use maud::html;
 
 use super::request::RegionRequest;
@@ -31,9 +32,9 @@ pub fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     });
     let per_cpu = |size: &VmSize| size.on_demand / i64::from(size.vcpus.max(1));
     match query.get("sort") {
-        "cpu" => sizes.sort_by_key(|size| (per_cpu(size), size.name.clone())),
-        "name" => sizes.sort_by(|a, b| a.name.cmp(&b.name)),
-        _ => sizes.sort_by_key(|size| (size.on_demand, size.name.clone())),
+        "cpu" => sort::by_key(&mut sizes, |size| (per_cpu(size), size.name.clone())),
+        "name" => sort::by(&mut sizes, |a, b| a.name.cmp(&b.name)),
+        _ => sort::by_key(&mut sizes, |size| (size.on_demand, size.name.clone())),
     }
     let found = sizes.len();
     sizes.truncate(MAX_ROWS);

@@ -1,6 +1,7 @@
 //! Upgrades: how far each one is, what blocks it, and which ones are possible.
 
 use futures_util::future::join_all;
+use kelson_common::sort;
 use maud::{Markup, html};
 
 use super::account::managed_path;
@@ -29,7 +30,7 @@ pub async fn next_versions(request: &RegionRequest, cluster: &Cluster) -> Result
     let profile: UpgradeProfile = request.account.get(&path).await?;
     let upgrades = profile.properties().control_plane_profile().upgrades();
     let mut versions: Vec<String> = upgrades.iter().map(|upgrade| upgrade.kubernetes_version().into()).collect();
-    versions.sort_by_key(|version| parts(version));
+    sort::by_key(&mut versions, |version| parts(version));
     Ok(versions)
 }
 

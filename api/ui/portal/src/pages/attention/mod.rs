@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::{FutureExt, join_all};
+use kelson_common::sort;
 use maud::{Markup, html};
 
 use crate::format::{counted, named, number, title};
@@ -72,7 +73,7 @@ pub async fn survey(request: &Request) -> Survey<'_> {
 
 fn sort(entries: &mut [Entry]) {
     let affected = |entry: &Entry| entry.affected.map_or(1, |share| share.part);
-    entries.sort_by(|a, b| (a.level, affected(b), &a.name).cmp(&(b.level, affected(a), &b.name)));
+    sort::by(entries, |a, b| (a.level, affected(b), &a.name).cmp(&(b.level, affected(a), &b.name)));
 }
 
 fn of_tables<'a>(request: &'a Request, tables: &[(&'a Resource, Arc<Table>)]) -> Survey<'a> {

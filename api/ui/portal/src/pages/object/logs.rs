@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, StreamExt, select_all};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
+use kelson_common::sort;
 use kelson_wire::kube::{Body, BoxError};
 use maud::html;
 use serde_json::Value;
@@ -70,7 +71,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     }
     let wanted = query.get("q").to_lowercase();
     lines.retain(|line| contains(&line.text, &wanted));
-    lines.sort_by(|a, b| a.time.cmp(&b.time));
+    sort::by(&mut lines, |a, b| a.time.cmp(&b.time));
     if query.get("format") == "text" {
         let text: String = lines.iter().map(|line| format!("{} {} {}\n", line.time, line.pod, line.text)).collect();
         let name = Some(format!("{}.log", subject.name));

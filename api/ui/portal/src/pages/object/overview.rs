@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::future::FutureExt;
+use kelson_common::sort;
 use kelson_wire::kube::ApiError;
 use maud::{Markup, html};
 
@@ -142,7 +143,7 @@ async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
         Some(Cell::Time(at)) => *at,
         _ => row.created,
     };
-    rows.sort_by_key(|row| std::cmp::Reverse(seen(row)));
+    sort::by_key(&mut rows, |row| std::cmp::Reverse(seen(row)));
     let total = rows.len();
     rows.truncate(MAX_EVENTS);
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use kelson_common::sort;
 use kelson_objects::core::Node;
 use kelson_wire::kube::quantity;
 use maud::{Markup, html};
@@ -99,7 +100,7 @@ fn panel(subject: &Subject, history: &History, resource: &str) -> Markup {
 
 fn table(subject: &Subject, history: &History) -> Markup {
     let mut containers: Vec<_> = history.consumers.iter().filter(|one| !one.container.is_empty()).collect();
-    containers.sort_by_key(|one| -one.millicores);
+    sort::by_key(&mut containers, |one| -one.millicores);
     let namespace = if subject.namespace.is_empty() { subject.name } else { subject.namespace };
     let rows = html! { @for one in containers.iter().take(MAX_ROWS) {
         tr data-key={ (one.name) "/" (one.container) } {

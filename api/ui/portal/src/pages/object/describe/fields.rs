@@ -1,5 +1,6 @@
 //! Any fields as names and values: tables for lists of records, ages for times, links for references.
 
+use kelson_common::sort;
 use kelson_objects::{Map, Object, json_object};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -202,7 +203,7 @@ impl Fields<'_> {
         let is_cell =
             |value: &Value| is_scalar(value) || value.as_array().is_some_and(|items| items.iter().all(is_scalar));
         let mut names: Vec<&str> = items.iter().flat_map(|item| Map::<Value>::of(item).keys()).collect();
-        names.sort_by_key(|name| (!matches!(*name, "name" | "key" | "type"), *name));
+        sort::by_key(&mut names, |name| (!matches!(*name, "name" | "key" | "type"), *name));
         names.dedup();
         let is_flat = items.iter().all(|item| item.as_object().is_some_and(|map| map.values().all(is_cell)));
         let shown = if items.iter().all(is_scalar) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::FutureExt;
+use kelson_common::sort;
 use kelson_common::tls::CertificateRequest;
 use kelson_objects::certificates::CertificateSigningRequest;
 use kelson_objects::coordination::Lease;
@@ -142,7 +143,7 @@ async fn endpoints(subject: &Subject<'_>, service: &str) -> Found<ServiceEndpoin
             objects.push(ServiceEndpoint { endpoint: endpoint.clone(), ports: slice.ports().clone() });
         }
     }
-    objects.sort_by_key(ServiceEndpoint::is_ready);
+    sort::by_key(&mut objects, ServiceEndpoint::is_ready);
     Found { objects, gap: slices.gap }
 }
 

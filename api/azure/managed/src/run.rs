@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -26,27 +27,27 @@ impl Region {
         Box::pin(async move {
             // All work ends with this set.
             let mut work = JoinSet::new();
-            work.spawn(self.clone().follow_clock());
+            work.spawn(self.clone().follow_clock().boxed());
             for (key, cluster) in self.clusters.list("") {
                 if cluster.operation.is_none() && !cluster.stopped {
-                    work.spawn(self.clone().revive(key));
+                    work.spawn(self.clone().revive(key).boxed());
                 }
             }
             for (id, operation) in self.operations.list("") {
                 if operation.status == OperationStatus::InProgress {
                     match self.orphaned(&id, &operation) {
-                        None => drop(work.spawn(self.clone().drive(id))),
+                        None => drop(work.spawn(self.clone().drive(id).boxed())),
                         Some(status) => self.close(&id, status).await,
                     }
                 }
             }
-            work.spawn(self.clone().run_sleep());
-            work.spawn(crate::autoscaler::run(self.clone()));
-            work.spawn(crate::load_balancer::run(self.clone()));
-            work.spawn(crate::upgrade::automatic::run(self.clone()));
+            work.spawn(self.clone().run_sleep().boxed());
+            work.spawn(crate::autoscaler::run(self.clone()).boxed());
+            work.spawn(crate::load_balancer::run(self.clone()).boxed());
+            work.spawn(crate::upgrade::automatic::run(self.clone()).boxed());
             loop {
                 tokio::select! {
-                    Some(id) = begun.0.recv() => drop(work.spawn(self.clone().drive(id))),
+                    Some(id) = begun.0.recv() => drop(work.spawn(self.clone().drive(id).boxed())),
                     Some(ended) = work.join_next() => {
                         if let Err(error) = ended {
                             tracing::error!(%error, "an operation ended early; it goes on after the next start");
@@ -73,7 +74,7 @@ impl Region {
         loop {
             for (key, cluster) in self.clusters.list("") {
                 if is_wanted(&cluster) && served.insert(key.clone()) {
-                    tasks.spawn(serve(self.clone(), key));
+                    tasks.spawn(serve(self.clone(), key).boxed());
                 }
             }
             tokio::time::sleep(interval).await;

@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use kelson_objects::meta::ObjectMeta;
 use kelson_objects::{List, Map, Object, json_object};
 use kelson_wire::kube::{ApiError, quantity};
@@ -114,7 +115,7 @@ impl Samplers {
         let mut first = History::default();
         first.record(api.get(path).await);
         let history = Arc::new(Mutex::new(first.clone()));
-        let task = tokio::spawn(sample(api.clone(), path.into(), history.clone()));
+        let task = tokio::spawn(sample(api.clone(), path.into(), history.clone()).boxed());
         let mut samplers = self.0.lock();
         if samplers.len() >= MAX_SAMPLERS {
             let oldest = samplers.iter().min_by_key(|(_, sampler)| sampler.used).map(|(path, _)| path.clone());

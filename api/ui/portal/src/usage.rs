@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::pod_requests::{ContainerRequests, PodRequests, ResourceRequests};
 use kelson_wire::kube::{Cache, Client, Delta, Gvr, Keyed, ObjectMeta, Reflector, Transport, quantity};
@@ -187,8 +188,8 @@ impl NodeUsage {
         let reflector = Reflector::all(client.clone(), Gvr::PODS);
         let changed = move |deltas: Vec<Delta<PodView>>| apply(&mut sums.lock(), &deltas);
         let tasks = [
-            tokio::spawn(async move { reflector.run(cache, changed).await }),
-            tokio::spawn(Reflector::all(client, Gvr::NODES).run(nodes.clone(), |_: Vec<Delta<NodeView>>| {})),
+            tokio::spawn(async move { reflector.run(cache, changed).await }.boxed()),
+            tokio::spawn(Reflector::all(client, Gvr::NODES).run(nodes.clone(), |_: Vec<Delta<NodeView>>| {}).boxed()),
         ];
         NodeUsage { nodes, loads, pods, _tasks: tasks.map(AbortOnDropHandle::new) }
     }

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinSet;
 
@@ -91,7 +92,7 @@ impl Region {
                     tried.insert(key.clone(), Instant::now());
                 }
                 changing.insert(key.clone());
-                transitions.spawn(self.clone().transition(key));
+                transitions.spawn(self.clone().transition(key).boxed());
             }
             tokio::select! {
                 () = host.client_waits() => {}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use kelson_wire::kube::ApiError;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -56,7 +57,7 @@ impl Table {
     fn open(api: Api, path: String) -> Table {
         let mut table = Table::fixed(Snapshot::default());
         let api = Arc::new(Mutex::new(api));
-        let task = tokio::spawn(follow(path, table.state.clone(), api.clone()));
+        let task = tokio::spawn(follow(path, table.state.clone(), api.clone()).boxed());
         table.watcher = Some(Watcher { _task: AbortOnDropHandle::new(task), api });
         table
     }

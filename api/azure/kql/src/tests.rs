@@ -257,3 +257,8 @@ fn durations_of_the_api_are_read() {
     assert_eq!((span("PT3600.0S"), span("P1DT2H"), span("P7D")), (Some(3600), Some(93_600), Some(604_800)));
     assert_eq!((span("P"), span("1H"), span("PT"), span("P1H")), (None, None, None, None));
 }
+
+#[test]
+fn the_name_of_a_bound_table_is_a_query() {
+    assert_eq!(shown("let T = datatable(A:long)[1, 2]; T"), "A\n1\n2");
+}

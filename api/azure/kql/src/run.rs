@@ -78,6 +78,8 @@ pub fn run(source: &dyn Source, text: &str, options: &Options) -> Result<Answer>
             Statement::Query(query) => answer = Some(run.table(query)?),
         }
     }
+    // A binding may share the table of the answer.
+    drop(run.bindings);
     let table = answer.and_then(Rc::into_inner).unwrap_or(Table { columns: Vec::new(), rows: Vec::new() });
     Ok(Answer { columns: table.columns, rows: table.rows, chart: run.chart.take() })
 }

@@ -262,3 +262,9 @@ fn durations_of_the_api_are_read() {
 fn the_name_of_a_bound_table_is_a_query() {
     assert_eq!(shown("let T = datatable(A:long)[1, 2]; T"), "A\n1\n2");
 }
+
+#[test]
+fn a_rename_applies_to_a_table_in_memory() {
+    assert_eq!(shown("datatable(A:long)[1] | project-rename B = A"), "B\n1");
+    assert_eq!(shown("let T = print A = 1 | project-rename B = A; T | project B"), "B\n1");
+}

@@ -114,7 +114,11 @@ impl<'a> QueryRun<'a> {
     /// All rows of a query.
     pub fn table(&self, query: &Query) -> Result<Rc<Table>> {
         let plan = self.plan(query)?;
-        if let (RowFeed::Table(table), true) = (&plan.feed, plan.stages.is_empty()) {
+        // A rename changes the columns without a stage.
+        if let RowFeed::Table(table) = &plan.feed
+            && plan.stages.is_empty()
+            && plan.columns == table.columns
+        {
             return Ok(table.clone());
         }
         let columns = plan.columns.clone();

@@ -268,3 +268,13 @@ fn a_rename_applies_to_a_table_in_memory() {
     assert_eq!(shown("datatable(A:long)[1] | project-rename B = A"), "B\n1");
     assert_eq!(shown("let T = print A = 1 | project-rename B = A; T | project B"), "B\n1");
 }
+
+#[test]
+fn chains_of_operators_have_a_limit() {
+    let chain = "+1".repeat(100);
+    assert_eq!(value(&format!("strcat(0{chain}, 1{chain}, 2{chain})")), "100101102");
+    assert!(failure(&format!("print ((0{chain}){chain}){chain}")).contains("operators"));
+    for link in ["+1", "*1", " or 1", " and 1"] {
+        assert!(failure(&format!("print 1{}", link.repeat(40_000))).contains("operators"), "{link}");
+    }
+}

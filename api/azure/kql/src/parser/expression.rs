@@ -6,6 +6,9 @@ use crate::error::{Place, Result};
 use crate::lexer::Token;
 use crate::value::Value;
 
+/// Most operators in a chain such as `(a + b) * c or d`. Each is a level of recursion when the expression is compiled.
+const MAX_CHAIN: usize = 256;
+
 /// Text operators: word, kind, whether it is negated, whether it disregards letter case.
 const MATCHES: &[(&str, Match, bool, bool)] = &[
     ("contains", Match::Contains, false, true),
@@ -61,12 +64,19 @@ impl Parser {
 
     /// Operands with left-associative operators of one precedence between them.
     fn chain(&mut self, operators: &[(&str, Binary)], operand: fn(&mut Parser) -> Result<Expr>) -> Result<Expr> {
+        let sibling_height = std::mem::take(&mut self.height);
         let mut left = operand(self)?;
         loop {
             let place = self.place();
-            let Some((_, operator)) = operators.iter().find(|(sign, _)| self.accept(sign)) else { return Ok(left) };
+            let Some((_, operator)) = operators.iter().find(|(sign, _)| self.accept(sign)) else { break };
             left = binary(*operator, left, operand(self)?, place);
+            self.height += 1;
+            if self.height > MAX_CHAIN {
+                return Err(place.error(format!("more than {MAX_CHAIN} operators in a chain")));
+            }
         }
+        self.height = self.height.max(sibling_height);
+        Ok(left)
     }
 
     fn conjunction(&mut self) -> Result<Expr> {

@@ -8,7 +8,7 @@ use crate::ast::{Expr, LetValue, Statement};
 use crate::error::{KqlError, Place, Result};
 use crate::lexer::{Token, tokens};
 
-/// Most levels of parentheses, operators and nested queries.
+/// Most levels of parentheses, signs and nested queries.
 const MAX_DEPTH: usize = 64;
 
 /// Longest query, in bytes.
@@ -18,6 +18,8 @@ pub struct Parser {
     tokens: Vec<(Token, Place)>,
     at: usize,
     depth: usize,
+    /// Most chained operators above one value, in the operand that is being parsed.
+    height: usize,
 }
 
 /// The statements of a query. At least one is a query.
@@ -25,7 +27,7 @@ pub fn parse(text: &str) -> Result<Vec<Statement>> {
     if text.len() > MAX_QUERY {
         return Err(KqlError::Limit(format!("the query is longer than {} KiB", MAX_QUERY >> 10)));
     }
-    let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0 };
+    let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0, height: 0 };
     let mut statements = Vec::new();
     loop {
         while parser.accept(";") {}

@@ -177,6 +177,15 @@ mod tests {
     }
 
     #[test]
+    fn extreme_durations_do_not_overflow() {
+        let mut daily = window(json!({"daily": {"intervalDays": 1}}));
+        for (hours, open) in [(1_000_000_000, true), (i64::MAX, true), (i64::MIN, false)] {
+            daily["maintenanceWindow"]["durationHours"] = json!(hours);
+            assert_eq!(is_open(&daily, datetime!(2026-12-25 12:00 UTC)), open, "{hours}");
+        }
+    }
+
+    #[test]
     fn months_are_counted_by_day_or_by_week() {
         let last_day = window(json!({"absoluteMonthly": {"intervalMonths": 1, "dayOfMonth": 31}}));
         assert!(is_open(&last_day, datetime!(2026-11-30 21:00 UTC)));

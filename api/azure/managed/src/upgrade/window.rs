@@ -93,7 +93,7 @@ fn is_within(window: &MaintenanceWindow, now: OffsetDateTime) -> bool {
         .split_once(':')
         .and_then(|(hour, minute)| Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok());
     let start = start.unwrap_or(Time::MIDNIGHT);
-    let length = Duration::hours(window.duration_hours().unwrap_or(4));
+    let hours = window.duration_hours().unwrap_or(4);
     let first = date(window.start_date());
     let is_excluded = |day: Date| {
         window.not_allowed_dates().iter().any(|span| match (date(span.start()), date(span.end())) {
@@ -106,7 +106,7 @@ fn is_within(window: &MaintenanceWindow, now: OffsetDateTime) -> bool {
     days.into_iter().any(|day| {
         let begin = day.with_time(start).assume_offset(now.offset());
         now >= begin
-            && now < begin + length
+            && (now - begin).whole_hours() < hours
             && first.is_none_or(|first| day >= first)
             && !is_excluded(day)
             && is_scheduled(window.schedule(), day, first)

@@ -1,8 +1,9 @@
 //! The documents of Azure's Resource Manager API that several crates use, named as in Azure's specification.
+//! Invoices and simulations are additions of Kelson.
 
 use serde_json::Value;
 
-use crate::{List, json_object};
+use crate::{List, Map, json_object};
 
 #[json_object]
 pub struct ResourceReference {
@@ -116,4 +117,55 @@ pub struct TokenResponse {
     expires_in: u64,
     #[json("error_description")]
     error_description: Option<String>,
+}
+
+/// What a month costs.
+#[json_object]
+pub struct Invoice {
+    lines: List<InvoiceLine>,
+    total: String,
+}
+
+#[json_object]
+pub struct InvoiceLine {
+    resource_group: String,
+    cluster: String,
+    pool: String,
+    tags: Map<String>,
+    meter: String,
+    seconds: f64,
+    reserved_seconds: u64,
+    cents: i64,
+    is_priced: Option<bool>,
+}
+
+impl Invoice {
+    pub fn cents(&self) -> i64 {
+        self.lines().iter().map(InvoiceLine::cents).sum()
+    }
+}
+
+/// The prediction of what a change leads to.
+#[json_object]
+pub struct Simulation {
+    pools: List<SimulatedPool>,
+    monthly_cost: Change,
+    pods_without_node: u64,
+}
+
+/// A request has the count and the size, and a prediction all but the count.
+#[json_object]
+pub struct SimulatedPool {
+    name: String,
+    count: u64,
+    vm_size: String,
+    nodes: Change,
+    monthly_cost: Change,
+}
+
+/// A number or a text, before and after.
+#[json_object]
+pub struct Change {
+    now: Value,
+    then: Value,
 }

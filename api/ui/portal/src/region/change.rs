@@ -3,13 +3,13 @@
 use http::Method;
 use kelson_common::sort;
 use kelson_objects::Object;
-use kelson_objects::azure::PowerState;
+use kelson_objects::azure::{PowerState, Simulation};
 use maud::{Markup, html};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::account::managed_path;
 use super::confirmation;
-use super::documents::{Cluster, Pool, Simulation, node_kind};
+use super::documents::{Cluster, Pool, node_kind};
 use super::header::head;
 use super::request::RegionRequest;
 use super::view::pool_cost;
@@ -133,7 +133,8 @@ async fn scale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failu
     let change = json!({"pools": {pool.name(): {"count": count}}});
     let path = format!("{}/simulate", managed_path(cluster.group(), cluster.name()));
     let outcome = Simulation::from(request.account.send(Method::POST, &path, &change).await?);
-    plan.cost = Some((parse(outcome.monthly_cost().now()), parse(outcome.monthly_cost().then())));
+    let amount = |cost: &Value| parse(cost.as_str().unwrap_or_default());
+    plan.cost = Some((amount(outcome.monthly_cost().now()), amount(outcome.monthly_cost().then())));
     plan.text = Some(html! {
         p { "It has " (format::count(pool.count() as usize, "node")) " of " (pool.vm_size()) "." }
         @if outcome.pods_without_node() > 0 { p.notice.wrn { "! " (format::count(outcome.pods_without_node() as usize, "pod")) " would find no node." } }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kelson_common::sort;
-use kelson_objects::azure::OperationStatusResult;
+use kelson_objects::azure::{Invoice, OperationStatusResult};
 use maud::html;
 
-use super::documents::{Cluster, Invoice, pool_state};
+use super::documents::{Cluster, pool_state};
 use super::request::RegionRequest;
 use super::view::{cards, grid, invoice, month, pool_cells, state};
 use crate::format::{count, number};

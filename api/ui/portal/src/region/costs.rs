@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kelson_common::sort;
+use kelson_objects::azure::{Invoice, InvoiceLine};
 use maud::{Markup, html};
 
-use super::documents::{Invoice, InvoiceLine};
 use super::request::RegionRequest;
 use super::view::{cards, grid, invoice, month};
 use crate::format::{counted, number, spreadsheet_text};
@@ -46,7 +46,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         let name = Some(format!("costs-{chosen}.csv"));
         return Ok(Reply::File { media_type: "text/csv; charset=utf-8", name, bytes: Bytes::from(csv(&sums, by)) });
     }
-    let unpriced = so_far.lines().iter().filter(|line| !line.is_priced()).count();
+    let unpriced = so_far.lines().iter().filter(|line| line.is_priced() != Some(true)).count();
     let saved: u64 = so_far.lines().iter().map(|line| line.reserved_seconds()).sum();
     let months = by_month(request).await?;
     let parts = ["Spent", "Still to come"];
@@ -116,7 +116,7 @@ fn sums(so_far: &Invoice, forecast: &Invoice, by: &str, tag: &str) -> Vec<(Strin
     for line in so_far.lines() {
         let sum = sums.entry(name(line, by, tag)).or_default();
         sum.so_far += line.cents();
-        sum.seconds += line.seconds();
+        sum.seconds += line.seconds() as u64;
     }
     for line in forecast.lines() {
         sums.entry(name(line, by, tag)).or_default().forecast += line.cents();

@@ -89,44 +89,6 @@ pub fn node_kind<'a>(pool: &'a Pool, location: &'a str) -> NodeKind<'a> {
     NodeKind { size: pool.vm_size(), location, is_windows, is_spot: pool.is_spot() }
 }
 
-/// What a month costs.
-#[json_object]
-pub struct Invoice {
-    lines: List<InvoiceLine>,
-}
-
-#[json_object]
-pub struct InvoiceLine {
-    resource_group: String,
-    cluster: String,
-    pool: String,
-    tags: Map<String>,
-    meter: String,
-    seconds: u64,
-    reserved_seconds: u64,
-    cents: i64,
-    is_priced: bool,
-}
-
-impl Invoice {
-    pub fn cents(&self) -> i64 {
-        self.lines().iter().map(InvoiceLine::cents).sum()
-    }
-}
-
-/// The prediction of what a change leads to.
-#[json_object]
-pub struct Simulation {
-    pods_without_node: u64,
-    monthly_cost: CostChange,
-}
-
-#[json_object]
-pub struct CostChange {
-    now: String,
-    then: String,
-}
-
 /// One limit of a location.
 #[json_object]
 pub struct Quota {

@@ -1,8 +1,9 @@
 //! Parts that several pages of the region share.
 
+use kelson_objects::azure::Invoice;
 use maud::{Markup, html};
 
-use super::documents::{Cluster, Invoice, Pool, node_kind, pool_state};
+use super::documents::{Cluster, Pool, node_kind, pool_state};
 use super::request::RegionRequest;
 use crate::format::number;
 use crate::money::usd;

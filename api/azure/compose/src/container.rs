@@ -7,7 +7,7 @@ use kelson_objects::meta::ObjectMeta;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::{ComposeError, Result};
 use crate::field::{Field, split_pair, texts};
 use crate::names::{SERVICE_LABEL, STACK_LABEL, dns_label};
 use crate::ports::{Port, add_ports};
@@ -28,12 +28,7 @@ fn literal(word: &str) -> String {
 
 impl Converter<'_> {
     /// The template of the pods, and ConfigMaps for files that it mounts.
-    pub fn pod(
-        &self,
-        name: &str,
-        service: &Service,
-        ports: &[Port],
-    ) -> Result<(PodTemplateSpec, Vec<Json>), ComposeError> {
+    pub fn pod(&self, name: &str, service: &Service, ports: &[Port]) -> Result<(PodTemplateSpec, Vec<Json>)> {
         let image =
             service.image().present().ok_or_else(|| service.error("needs an image; build alone is not enough"))?;
         let mut container = Container::from(json!({"name": name, "image": image.text()?}));
@@ -55,7 +50,7 @@ impl Converter<'_> {
     }
 
     /// What the container runs, and when its image is pulled.
-    fn process(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+    fn process(&self, service: &Service, container: &mut Container) -> Result<()> {
         if let Some(entrypoint) = service.entrypoint().present() {
             *container.command_mut() = entrypoint.words()?.iter().map(|word| literal(word)).collect();
         }
@@ -79,7 +74,7 @@ impl Converter<'_> {
     }
 
     /// Adds Docker's labels as annotations: they hold values that labels of Kubernetes may not have.
-    pub fn annotate(&self, labels: &Field, metadata: &mut ObjectMeta) -> Result<(), ComposeError> {
+    pub fn annotate(&self, labels: &Field, metadata: &mut ObjectMeta) -> Result<()> {
         for (key, value) in labels.pairs()? {
             let (prefix, name) = key.rsplit_once('/').unwrap_or(("", &key));
             let is_legal = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_' | '.');
@@ -97,7 +92,7 @@ impl Converter<'_> {
     }
 
     /// `env_file` first; `environment` wins.
-    fn environment(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+    fn environment(&self, service: &Service, container: &mut Container) -> Result<()> {
         let mut pairs: Vec<(String, Option<String>)> = Vec::new();
         for file in service.env_file().items_or_one()?.into_iter().map(EnvFile) {
             let path = file.path().or(file.0.clone());
@@ -132,7 +127,7 @@ impl Converter<'_> {
     }
 
     /// `deploy.resources`, and the older keys of the service itself.
-    fn resources(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+    fn resources(&self, service: &Service, container: &mut Container) -> Result<()> {
         let resources = service.deploy().resources();
         let limits = resources.limits();
         limits.check_keys(Resource::KEYS)?;
@@ -149,7 +144,7 @@ impl Converter<'_> {
         self.devices(&reserved, container)
     }
 
-    fn devices(&self, resource: &Resource, container: &mut Container) -> Result<(), ComposeError> {
+    fn devices(&self, resource: &Resource, container: &mut Container) -> Result<()> {
         for device in resource.devices().items()?.into_iter().map(Device) {
             let count = device.count().text_or("1")?;
             if device.driver().text_or("nvidia") != Ok("nvidia") {
@@ -164,7 +159,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn security(&self, service: &Service, container: &mut Container, pod: &mut PodSpec) -> Result<(), ComposeError> {
+    fn security(&self, service: &Service, container: &mut Container, pod: &mut PodSpec) -> Result<()> {
         self.confine(service, container)?;
         if service.read_only().is_on()? {
             container.security_context_mut().set_read_only_root_filesystem(true);
@@ -200,7 +195,7 @@ impl Converter<'_> {
     }
 
     /// Names, addresses and namespaces of the pod.
-    fn host(&self, service: &Service, pod: &mut PodSpec) -> Result<(), ComposeError> {
+    fn host(&self, service: &Service, pod: &mut PodSpec) -> Result<()> {
         if let Some(hostname) = service.hostname().present() {
             let text = hostname.text()?;
             if text == dns_label(text) {
@@ -244,7 +239,7 @@ impl Converter<'_> {
     }
 
     /// Whether the mode of a namespace is that of the node.
-    fn is_host(&self, mode: &Field) -> Result<bool, ComposeError> {
+    fn is_host(&self, mode: &Field) -> Result<bool> {
         let text = mode.text_or("default")?;
         if !["host", "bridge", "default", "private", "shareable"].contains(&text) {
             self.note_at(mode, format!("{text:?} has no equivalent"));
@@ -254,7 +249,7 @@ impl Converter<'_> {
 }
 
 /// The quantities of a container's limits or requests, by the name of the resource.
-fn amounts(cpus: &Field, memory: &Field) -> Result<Vec<(&'static str, String)>, ComposeError> {
+fn amounts(cpus: &Field, memory: &Field) -> Result<Vec<(&'static str, String)>> {
     let mut amounts = Vec::new();
     if let Some(count) = cpus.optional_number::<f64>()? {
         if !(0.0..1e6).contains(&count) {

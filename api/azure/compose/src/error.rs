@@ -8,3 +8,5 @@ pub struct ComposeError {
     pub line: usize,
     pub why: String,
 }
+
+pub type Result<T, E = ComposeError> = std::result::Result<T, E>;

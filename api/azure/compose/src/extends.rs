@@ -1,7 +1,7 @@
 //! `extends`: a service that begins as a copy of another one of the same file.
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::schema::Service;
 use crate::yaml::{Node, Value};
@@ -11,7 +11,7 @@ const MAX_DEPTH: usize = 16;
 
 impl Converter<'_> {
     /// A service with everything that it takes from others.
-    pub fn extended(&self, service: &Field, depth: usize) -> Result<Node, ComposeError> {
+    pub fn extended(&self, service: &Field, depth: usize) -> Result<Node> {
         let extends = Service(service.clone()).extends();
         if extends.node.is_null() {
             return Ok(service.node.clone());

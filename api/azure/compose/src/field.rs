@@ -5,7 +5,7 @@ use std::time::Duration;
 use kelson_common::duration::GoDuration;
 use kelson_common::shell_words::{self, Operators};
 
-use crate::error::ComposeError;
+use crate::error::{ComposeError, Result};
 use crate::yaml::{Node, Value};
 
 /// Longest duration. Its seconds fit the 32-bit fields of Kubernetes.
@@ -61,7 +61,7 @@ impl<'n> Field<'n> {
     }
 
     /// Its text. A number or a switch without quotes is a text, too.
-    pub fn text(&self) -> Result<&'n str, ComposeError> {
+    pub fn text(&self) -> Result<&'n str> {
         match &self.node.value {
             Value::Scalar { text, .. } => Ok(text),
             Value::Null => Err(self.error("the value is missing")),
@@ -70,23 +70,23 @@ impl<'n> Field<'n> {
     }
 
     /// Its text, or a default if it is null.
-    pub fn text_or(&self, default: &'n str) -> Result<&'n str, ComposeError> {
+    pub fn text_or(&self, default: &'n str) -> Result<&'n str> {
         if self.node.is_null() { Ok(default) } else { self.text() }
     }
 
     /// A number, also one in quotes.
-    pub fn number<T: std::str::FromStr>(&self) -> Result<T, ComposeError> {
+    pub fn number<T: std::str::FromStr>(&self) -> Result<T> {
         let text = self.text()?.trim();
         text.parse().map_err(|_| self.error(format!("{text:?} is no number that fits")))
     }
 
     /// A number, unless it is null.
-    pub fn optional_number<T: std::str::FromStr>(&self) -> Result<Option<T>, ComposeError> {
+    pub fn optional_number<T: std::str::FromStr>(&self) -> Result<Option<T>> {
         if self.node.is_null() { Ok(None) } else { self.number().map(Some) }
     }
 
     /// A switch, in any of YAML's spellings. Null is off.
-    pub fn is_on(&self) -> Result<bool, ComposeError> {
+    pub fn is_on(&self) -> Result<bool> {
         match self.text_or("false")?.trim().to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Ok(true),
             "false" | "no" | "off" | "0" => Ok(false),
@@ -95,7 +95,7 @@ impl<'n> Field<'n> {
     }
 
     /// `1m30s`, `10s`, `500ms`: whole seconds, rounded up.
-    pub fn seconds(&self) -> Result<u64, ComposeError> {
+    pub fn seconds(&self) -> Result<u64> {
         let text = self.text()?.trim();
         // A bare number means seconds to people; Docker refuses it.
         let duration = GoDuration::parse(text).or_else(|_| GoDuration::parse(&format!("{text}s")));
@@ -105,7 +105,7 @@ impl<'n> Field<'n> {
     }
 
     /// `256M`, `1gb`, `512k`, `1024`: bytes, in steps of 1024 as Docker counts them.
-    pub fn bytes(&self) -> Result<u64, ComposeError> {
+    pub fn bytes(&self) -> Result<u64> {
         let text = self.text()?.trim().to_ascii_lowercase();
         let unit_at = text.find(|letter: char| letter.is_ascii_alphabetic()).unwrap_or(text.len());
         let (number, unit) = text.split_at(unit_at);
@@ -123,7 +123,7 @@ impl<'n> Field<'n> {
     }
 
     /// The items of a list.
-    pub fn items(&self) -> Result<Vec<Field<'n>>, ComposeError> {
+    pub fn items(&self) -> Result<Vec<Field<'n>>> {
         match &self.node.value {
             Value::List(items) => {
                 let field = |(at, node)| Field { node, path: format!("{}[{at}]", self.path) };
@@ -135,12 +135,12 @@ impl<'n> Field<'n> {
     }
 
     /// The items of a list, or one value alone.
-    pub fn items_or_one(&self) -> Result<Vec<Field<'n>>, ComposeError> {
+    pub fn items_or_one(&self) -> Result<Vec<Field<'n>>> {
         if matches!(self.node.value, Value::Scalar { .. }) { Ok(vec![self.clone()]) } else { self.items() }
     }
 
     /// The entries of a map, those without a value included.
-    pub fn entries(&self) -> Result<Vec<(&'n str, Field<'n>)>, ComposeError> {
+    pub fn entries(&self) -> Result<Vec<(&'n str, Field<'n>)>> {
         match &self.node.value {
             Value::Map(entries) => {
                 let field = |(key, node): &'n (String, Node)| (key.as_str(), Field { node, path: self.below(key) });
@@ -152,7 +152,7 @@ impl<'n> Field<'n> {
     }
 
     /// Names with values, written as a map or as a list of `NAME=value`. A name alone has none.
-    pub fn pairs(&self) -> Result<Vec<(String, Option<String>)>, ComposeError> {
+    pub fn pairs(&self) -> Result<Vec<(String, Option<String>)>> {
         if let Value::List(_) = &self.node.value {
             return self.items()?.iter().map(|item| Ok(split_pair(item.text()?))).collect();
         }
@@ -164,7 +164,7 @@ impl<'n> Field<'n> {
     }
 
     /// A command: a list, or one text that is split as a shell does.
-    pub fn words(&self) -> Result<Vec<String>, ComposeError> {
+    pub fn words(&self) -> Result<Vec<String>> {
         if let Value::Scalar { text, .. } = &self.node.value {
             let words = shell_words::split(text, Operators::Literal);
             return words.map_err(|_| self.error(format!("the quote in {text:?} is never closed")));
@@ -173,7 +173,7 @@ impl<'n> Field<'n> {
     }
 
     /// Checks the keys of a map; `x-` keys are free.
-    pub fn check_keys(&self, known: &[&str]) -> Result<(), ComposeError> {
+    pub fn check_keys(&self, known: &[&str]) -> Result<()> {
         for (key, field) in self.entries()? {
             if !known.contains(&key) && !key.starts_with("x-") {
                 let near = kelson_common::text::closest(key, known.iter().copied());
@@ -187,7 +187,7 @@ impl<'n> Field<'n> {
 }
 
 /// The texts of the items of a list.
-pub fn texts(items: &[Field]) -> Result<Vec<String>, ComposeError> {
+pub fn texts(items: &[Field]) -> Result<Vec<String>> {
     items.iter().map(|item| item.text().map(str::to_owned)).collect()
 }
 

@@ -9,7 +9,7 @@ use kelson_objects::meta::ObjectMeta;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::names::dns_label;
 use crate::schema::{Declaration, FileObject, FileReference};
@@ -19,7 +19,7 @@ pub const MAX_FILE: usize = 1 << 20;
 
 impl Converter<'_> {
     /// The objects of all `configs` or `secrets` of the file. The key in an object is the name of the entry.
-    pub fn files(&self, declarations: &Field) -> Result<Vec<Json>, ComposeError> {
+    pub fn files(&self, declarations: &Field) -> Result<Vec<Json>> {
         let mut objects = Vec::new();
         for (name, field) in declarations.entries()? {
             let field = FileObject(field);
@@ -34,7 +34,7 @@ impl Converter<'_> {
         Ok(objects)
     }
 
-    fn content(&self, field: &FileObject) -> Result<Vec<u8>, ComposeError> {
+    fn content(&self, field: &FileObject) -> Result<Vec<u8>> {
         if let Some(content) = field.content().present() {
             return Ok(content.text()?.as_bytes().to_vec());
         }
@@ -55,7 +55,7 @@ impl Converter<'_> {
     }
 
     /// The volume and the mount for each item in `list`, the `configs` or `secrets` of a service.
-    pub fn mounted_files(&self, list: &Field, declarations: &Field) -> Result<Vec<(Json, Json)>, ComposeError> {
+    pub fn mounted_files(&self, list: &Field, declarations: &Field) -> Result<Vec<(Json, Json)>> {
         let kind = &declarations.path;
         let mut mounted = Vec::new();
         for item in list.items()?.into_iter().map(FileReference) {
@@ -86,12 +86,12 @@ impl Converter<'_> {
 }
 
 /// `external: true`, or the older `external: {name: ...}`.
-pub fn is_external(external: &Field) -> Result<bool, ComposeError> {
+pub fn is_external(external: &Field) -> Result<bool> {
     Ok(external.has_entries() || external.is_on()?)
 }
 
 /// The name of the object: that of the entry, or the one that it gives itself.
-pub fn object_name(field: &Field, name: &str) -> Result<String, ComposeError> {
+pub fn object_name(field: &Field, name: &str) -> Result<String> {
     let declaration = Declaration(field.clone());
     let given = declaration.external().name().or(declaration.name());
     Ok(dns_label(given.text_or(name)?))
@@ -130,7 +130,7 @@ fn config_map(metadata: ObjectMeta, files: &[(String, &[u8])]) -> Json {
 }
 
 /// File modes are octal, with or without a leading 0.
-fn octal(field: &Field) -> Result<u32, ComposeError> {
+fn octal(field: &Field) -> Result<u32> {
     let text = field.text()?.trim();
     let digits = text.strip_prefix("0o").unwrap_or(text);
     let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o777);

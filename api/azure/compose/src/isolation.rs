@@ -5,7 +5,7 @@ use kelson_objects::core::Container;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::names::{SERVICE_LABEL, STACK_LABEL, dns_label};
 use crate::network::network_names;
@@ -18,7 +18,7 @@ const SANDBOXES: [(&str, &[&str]); 3] =
 
 impl Converter<'_> {
     /// Sets the user and the security options of a container.
-    pub fn confine(&self, service: &Service, container: &mut Container) -> Result<(), ComposeError> {
+    pub fn confine(&self, service: &Service, container: &mut Container) -> Result<()> {
         let field = service.user();
         let id = |name: &str| match name {
             "root" => Ok(0),
@@ -63,7 +63,7 @@ impl Converter<'_> {
     }
 
     /// A policy for a service without a network, or with no network in common with another service of the stack.
-    pub fn separation(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
+    pub fn separation(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>> {
         let selector = json!({"matchLabels": {SERVICE_LABEL: name}});
         let spec = if service.network_mode().text() == Ok("none") {
             json!({"podSelector": selector, "policyTypes": ["Ingress", "Egress"]})
@@ -86,7 +86,7 @@ impl Converter<'_> {
     }
 
     /// The services of the stack that share no network with this one.
-    fn strangers(&self, service: &Service) -> Result<Vec<String>, ComposeError> {
+    fn strangers(&self, service: &Service) -> Result<Vec<String>> {
         let own = network_names(service)?;
         let mut strangers = Vec::new();
         for (name, written) in self.top.services().entries()? {

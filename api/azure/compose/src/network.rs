@@ -4,7 +4,7 @@ use kelson_objects::core::{ServicePort, ServiceSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::texts;
 use crate::files::is_external;
 use crate::names::{SERVICE_LABEL, dns_label};
@@ -12,7 +12,7 @@ use crate::ports::{Port, PortKind};
 use crate::schema::{Network, Service, ServiceNetwork};
 
 /// The networks of a service; `default` if it names none.
-pub fn network_names(service: &Service) -> Result<Vec<String>, ComposeError> {
+pub fn network_names(service: &Service) -> Result<Vec<String>> {
     let networks = service.networks();
     let names = match networks.has_entries() {
         true => networks.entries()?.into_iter().map(|(name, _)| name.to_owned()).collect(),
@@ -24,7 +24,7 @@ pub fn network_names(service: &Service) -> Result<Vec<String>, ComposeError> {
 impl Converter<'_> {
     /// The Services of a service. The first has its name and no address of its own, so that the name leads to the pods
     /// and every port works, declared or not. Published ports have a second one.
-    pub fn services(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Vec<Json>, ComposeError> {
+    pub fn services(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Vec<Json>> {
         let selector = json!({SERVICE_LABEL: name});
         let mut spec = ServiceSpec::from(json!({"clusterIP": "None", "selector": selector}));
         for port in ports {
@@ -60,7 +60,7 @@ impl Converter<'_> {
     }
 
     /// Further names of a service in its networks.
-    fn aliases(&self, service: &Service) -> Result<Vec<String>, ComposeError> {
+    fn aliases(&self, service: &Service) -> Result<Vec<String>> {
         let mut names = Vec::new();
         if !service.networks().has_entries() {
             return Ok(names);
@@ -80,7 +80,7 @@ impl Converter<'_> {
     }
 
     /// Checks a service's networks. Returns a policy if all of them are cut off from the outside.
-    pub fn policy(&self, name: &str, service: &Service) -> Result<Option<Json>, ComposeError> {
+    pub fn policy(&self, name: &str, service: &Service) -> Result<Option<Json>> {
         let Some(networks) = service.networks().present() else { return Ok(None) };
         let names = network_names(service)?;
         let mut internal = 0;

@@ -4,7 +4,7 @@ use kelson_objects::core::{Container, ContainerPort};
 use serde_json::json;
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::schema::{Service, ServicePort};
 
@@ -41,7 +41,7 @@ impl Port {
 
 impl Converter<'_> {
     /// All ports that a service declares.
-    pub fn ports(&self, service: &Service) -> Result<Vec<Port>, ComposeError> {
+    pub fn ports(&self, service: &Service) -> Result<Vec<Port>> {
         let mut ports = Vec::new();
         for item in service.ports().items()? {
             let (address, found) = if item.has_entries() { long(&ServicePort(item.clone()))? } else { short(&item)? };
@@ -64,7 +64,7 @@ impl Converter<'_> {
 }
 
 /// `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`, each a port or a range. Returns the address, too.
-fn short<'n>(item: &Field<'n>) -> Result<(&'n str, Vec<Port>), ComposeError> {
+fn short<'n>(item: &Field<'n>) -> Result<(&'n str, Vec<Port>)> {
     let (text, protocol) = with_protocol(item, item.text()?)?;
     let (rest, target) = text.rsplit_once(':').unwrap_or(("", text));
     let (address, published) = rest.rsplit_once(':').unwrap_or(("", rest));
@@ -85,7 +85,7 @@ fn short<'n>(item: &Field<'n>) -> Result<(&'n str, Vec<Port>), ComposeError> {
     Ok((address, ports))
 }
 
-fn long<'n>(item: &ServicePort<'n>) -> Result<(&'n str, Vec<Port>), ComposeError> {
+fn long<'n>(item: &ServicePort<'n>) -> Result<(&'n str, Vec<Port>)> {
     item.check_keys(ServicePort::KEYS)?;
     let target = item.target().optional_number()?.ok_or_else(|| item.error("needs a target"))?;
     let published = item.published().optional_number()?.filter(|port| *port != 0);
@@ -99,19 +99,19 @@ fn long<'n>(item: &ServicePort<'n>) -> Result<(&'n str, Vec<Port>), ComposeError
     Ok((address, vec![Port { target, published, protocol: known_protocol(item, protocol)?, kind }]))
 }
 
-fn with_protocol<'t>(item: &Field, text: &'t str) -> Result<(&'t str, String), ComposeError> {
+fn with_protocol<'t>(item: &Field, text: &'t str) -> Result<(&'t str, String)> {
     let (ports, protocol) = text.trim().split_once('/').unwrap_or((text.trim(), "tcp"));
     Ok((ports, known_protocol(item, protocol)?))
 }
 
-fn known_protocol(item: &Field, protocol: &str) -> Result<String, ComposeError> {
+fn known_protocol(item: &Field, protocol: &str) -> Result<String> {
     let upper = protocol.to_ascii_uppercase();
     let is_known = ["TCP", "UDP", "SCTP"].contains(&upper.as_str());
     if is_known { Ok(upper) } else { Err(item.error(format!("{protocol:?} is neither tcp, udp nor sctp"))) }
 }
 
 /// `80` or `5000-5002`.
-fn parse_range(item: &Field, text: &str) -> Result<Vec<u16>, ComposeError> {
+fn parse_range(item: &Field, text: &str) -> Result<Vec<u16>> {
     let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port != 0);
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (port(first), port(last)) {

@@ -4,14 +4,14 @@ use kelson_objects::core::{Container, Probe};
 use serde_json::json;
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::{Field, texts};
 use crate::schema::Healthcheck;
 
 impl Converter<'_> {
     /// Adds the probes of a container. Swarm replaces an unhealthy container and sends it no requests: that is a
     /// liveness and a readiness probe. Docker's defaults are 30 s, 30 s and 3 tries.
-    pub fn probes(&self, check: &Healthcheck, container: &mut Container) -> Result<(), ComposeError> {
+    pub fn probes(&self, check: &Healthcheck, container: &mut Container) -> Result<()> {
         check.check_keys(Healthcheck::KEYS)?;
         let Some(test) = check.test().present().filter(|_| check.disable().is_on() != Ok(true)) else {
             if !check.node.is_null() && !check.disable().is_on()? {

@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::schema::Service;
 
@@ -56,7 +56,7 @@ const UNMAPPED: &[(&str, &str)] = &[
 
 impl Converter<'_> {
     /// The objects of a service: those that can be created first, then its workload and what belongs to that.
-    pub fn service(&self, name: &str, written: Field) -> Result<(Vec<Json>, Vec<Json>), ComposeError> {
+    pub fn service(&self, name: &str, written: Field) -> Result<(Vec<Json>, Vec<Json>)> {
         let node = self.extended(&written, 0)?;
         let service = Service(Field::new(&node, written.path));
         let known: Vec<&str> = Service::KEYS.iter().copied().chain(UNMAPPED.iter().map(|(key, _)| *key)).collect();

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use serde_json::{Value as Json, json};
 
 use crate::converter::{Converter, Note, Options};
-use crate::error::ComposeError;
+use crate::error::{ComposeError, Result};
 use crate::field::Field;
 use crate::names::{MANAGED_LABEL, STACK_LABEL, dns_label};
 use crate::schema::ComposeFile;
@@ -31,7 +31,7 @@ pub fn name(content: &[u8]) -> Option<String> {
 ///
 /// # Errors
 /// The line and path of the first value that cannot be used.
-pub fn convert(content: &[u8], options: &Options) -> Result<Stack, ComposeError> {
+pub fn convert(content: &[u8], options: &Options) -> Result<Stack> {
     convert_node(yaml::parse(content)?, options)
 }
 
@@ -39,11 +39,11 @@ pub fn convert(content: &[u8], options: &Options) -> Result<Stack, ComposeError>
 ///
 /// # Errors
 /// As [`convert`].
-pub fn convert_json(stack: &Json, options: &Options) -> Result<Stack, ComposeError> {
+pub fn convert_json(stack: &Json, options: &Options) -> Result<Stack> {
     convert_node(Node::from_json(stack), options)
 }
 
-fn convert_node(mut top: Node, options: &Options) -> Result<Stack, ComposeError> {
+fn convert_node(mut top: Node, options: &Options) -> Result<Stack> {
     let mut unset = Vec::new();
     variables::fill(&mut top, options.environment, &mut unset)?;
     let converter = Converter { top: ComposeFile(Field::new(&top, "")), options, notes: RefCell::default() };

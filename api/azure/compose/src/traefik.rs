@@ -6,7 +6,7 @@ use kelson_objects::networking::{HTTPIngressPath, IngressSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::names::dns_label;
 use crate::ports::{Port, PortKind};
@@ -47,7 +47,7 @@ struct Router {
 
 impl Converter<'_> {
     /// The Ingress of a service, if its labels have a rule with a host.
-    pub fn ingress(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
+    pub fn ingress(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>> {
         // Swarm's provider reads the labels of the service, the others those of the container.
         let Some(field) = service.deploy().labels().or(service.labels()).present() else { return Ok(None) };
         let labels = [service.labels().pairs()?, service.deploy().labels().pairs()?].concat();

@@ -1,6 +1,6 @@
 //! Variables in values: `$NAME`, `${NAME:-default}` and the other forms of the Compose specification.
 
-use crate::error::ComposeError;
+use crate::error::{ComposeError, Result};
 use crate::yaml::{Node, Value};
 
 /// Most levels of defaults inside defaults.
@@ -13,7 +13,7 @@ pub type Environment<'e> = &'e dyn Fn(&str) -> Option<String>;
 
 /// Fills in the variables of all values. Keys stay as they are. Names of variables without value or default are
 /// collected.
-pub fn fill(node: &mut Node, environment: Environment, unset: &mut Vec<String>) -> Result<(), ComposeError> {
+pub fn fill(node: &mut Node, environment: Environment, unset: &mut Vec<String>) -> Result<()> {
     match &mut node.value {
         Value::Scalar { text, .. } if text.contains('$') => {
             *text = expand(text, environment, unset, 0).map_err(|why| ComposeError { line: node.line, why })?;

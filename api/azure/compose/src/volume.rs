@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use crate::container::quantity;
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::files::{MAX_FILE, file_object, folder_object, is_external, object_name};
 use crate::names::dns_label;
@@ -34,7 +34,7 @@ enum Kind {
 
 impl Converter<'_> {
     /// Claims of all named volumes.
-    pub fn claims(&self) -> Result<Vec<Json>, ComposeError> {
+    pub fn claims(&self) -> Result<Vec<Json>> {
         let mut claims = Vec::new();
         for (name, volume) in self.top.volumes().entries()? {
             let volume = Volume(volume);
@@ -64,7 +64,7 @@ impl Converter<'_> {
         service: &Service,
         container: &mut Container,
         pod: &mut PodSpec,
-    ) -> Result<Vec<Json>, ComposeError> {
+    ) -> Result<Vec<Json>> {
         let mut files = Vec::new();
         let mut add = |volume: core::Volume, mount: VolumeMount| {
             if !pod.volumes().as_slice().contains(&volume) {
@@ -159,7 +159,7 @@ impl Converter<'_> {
         Some(entries).filter(|entries| !entries.is_empty())
     }
 
-    fn mounts<'s>(&self, service: &Service<'s>) -> Result<Vec<(Field<'s>, Mount)>, ComposeError> {
+    fn mounts<'s>(&self, service: &Service<'s>) -> Result<Vec<(Field<'s>, Mount)>> {
         let mut mounts = Vec::new();
         for item in service.volumes().items()? {
             let mount =
@@ -183,7 +183,7 @@ impl Converter<'_> {
     }
 
     /// `[SOURCE:]TARGET[:OPTIONS]`.
-    fn short_mount(&self, item: &Field) -> Result<Mount, ComposeError> {
+    fn short_mount(&self, item: &Field) -> Result<Mount> {
         let text = item.text()?;
         let parts: Vec<&str> = text.split(':').collect();
         let (source, target, options) = match parts.as_slice() {
@@ -210,7 +210,7 @@ impl Converter<'_> {
     }
 }
 
-fn long_mount(item: &ServiceVolume) -> Result<Mount, ComposeError> {
+fn long_mount(item: &ServiceVolume) -> Result<Mount> {
     item.check_keys(ServiceVolume::KEYS)?;
     let target = item.target().present().ok_or_else(|| item.error("needs a target"))?.text()?.to_owned();
     let source = item.source().present().map(|source| source.text().map(str::to_owned)).transpose()?;

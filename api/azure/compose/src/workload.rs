@@ -7,7 +7,7 @@ use kelson_objects::core::{PodSpec, PodTemplateSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::names::SERVICE_LABEL;
 use crate::schema::{Deploy, Placement, RestartPolicy, Service, UpdateConfig};
@@ -16,7 +16,7 @@ use crate::schema::{Deploy, Placement, RestartPolicy, Service, UpdateConfig};
 const SYSTEM_POOL: (&str, &str) = ("kubernetes.azure.com/mode", "system");
 
 impl Converter<'_> {
-    pub fn workload(&self, name: &str, service: &Service, mut pod: PodTemplateSpec) -> Result<Json, ComposeError> {
+    pub fn workload(&self, name: &str, service: &Service, mut pod: PodTemplateSpec) -> Result<Json> {
         let deploy = service.deploy();
         deploy.check_keys(Deploy::KEYS)?;
         let mode = deploy.mode().text_or("replicated")?;
@@ -51,13 +51,7 @@ impl Converter<'_> {
 
     /// How many pods change at once. Without a rule, a service with a claim stops the old pod first: a volume belongs
     /// to one node at a time.
-    fn update(
-        &self,
-        config: &UpdateConfig,
-        replicas: u32,
-        pod: &PodSpec,
-        spec: &mut DeploymentSpec,
-    ) -> Result<(), ComposeError> {
+    fn update(&self, config: &UpdateConfig, replicas: u32, pod: &PodSpec, spec: &mut DeploymentSpec) -> Result<()> {
         let has_claim = pod.volumes().iter().any(|volume| volume.persistent_volume_claim().is_present());
         if config.node.is_null() && !has_claim {
             return Ok(());
@@ -83,7 +77,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn restart(&self, service: &Service, job: Option<&mut JobSpec>, pod: &mut PodSpec) -> Result<(), ComposeError> {
+    fn restart(&self, service: &Service, job: Option<&mut JobSpec>, pod: &mut PodSpec) -> Result<()> {
         let policy = service.deploy().restart_policy();
         policy.check_keys(RestartPolicy::KEYS)?;
         // `restart` counts where there is no policy.
@@ -111,7 +105,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn placement(&self, name: &str, placement: &Placement, pod: &mut PodSpec) -> Result<(), ComposeError> {
+    fn placement(&self, name: &str, placement: &Placement, pod: &mut PodSpec) -> Result<()> {
         placement.check_keys(Placement::KEYS)?;
         let mut expressions = Vec::new();
         for constraint in placement.constraints().items_or_one()? {
@@ -146,7 +140,7 @@ impl Converter<'_> {
     }
 
     /// `node.labels.disk == ssd` as a requirement on the node's labels.
-    fn constraint(&self, field: &Field) -> Result<Option<Json>, ComposeError> {
+    fn constraint(&self, field: &Field) -> Result<Option<Json>> {
         let text = field.text()?;
         let (key, value, is_equal) = match (text.split_once("!="), text.split_once("==")) {
             (Some((key, value)), _) => (key.trim(), value.trim(), false),

@@ -3,7 +3,7 @@
 use kelson_common::text::decode;
 use kelson_common::yaml::{self, MAX_VALUES, YamlError, YamlErrorKind, YamlNode, YamlValue};
 
-use crate::error::ComposeError;
+use crate::error::{ComposeError, Result};
 
 /// Most levels of lists and maps inside each other.
 const MAX_DEPTH: usize = 64;
@@ -61,7 +61,7 @@ impl Node {
 }
 
 /// Reads the first document.
-pub fn parse(content: &[u8]) -> Result<Node, ComposeError> {
+pub fn parse(content: &[u8]) -> Result<Node> {
     let text = decode(content).map_err(|error| ComposeError { line: 0, why: error.to_string() })?;
     resolve(yaml::parse(&text, MAX_DEPTH).map_err(|error| explain(error, &text))?)
 }
@@ -96,7 +96,7 @@ fn common_mistake(text: &str, line: usize) -> Option<&'static str> {
 }
 
 /// Applies the rules of Compose for nulls, keys and merges. The parser bounds the depth of the recursion.
-fn resolve(node: YamlNode) -> Result<Node, ComposeError> {
+fn resolve(node: YamlNode) -> Result<Node> {
     let value = match node.value {
         YamlValue::Scalar(scalar) => {
             let is_plain = scalar.is_plain && scalar.tag.is_none();
@@ -110,7 +110,7 @@ fn resolve(node: YamlNode) -> Result<Node, ComposeError> {
 }
 
 /// Keys of the map itself win over merged ones, and of several merges the first.
-fn resolve_map(pairs: Vec<(YamlNode, YamlNode)>) -> Result<Value, ComposeError> {
+fn resolve_map(pairs: Vec<(YamlNode, YamlNode)>) -> Result<Value> {
     let mut entries: Vec<(String, Node)> = Vec::new();
     let mut merged: Vec<(String, Node)> = Vec::new();
     for (key, value) in pairs {
@@ -130,7 +130,7 @@ fn resolve_map(pairs: Vec<(YamlNode, YamlNode)>) -> Result<Value, ComposeError> 
     Ok(Value::Map(entries))
 }
 
-fn merge(merged: &mut Vec<(String, Node)>, value: Node) -> Result<(), ComposeError> {
+fn merge(merged: &mut Vec<(String, Node)>, value: Node) -> Result<()> {
     match value.value {
         Value::Map(entries) => {
             for (key, value) in entries {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::error::ModelError;
+use super::error::{ModelError, Result};
 use super::field::Field;
 use super::network::Network;
 use super::pool::Pool;
@@ -67,12 +67,7 @@ pub struct AutoscalerPool {
     pub most: u32,
 }
 
-pub fn read(
-    config: Option<&Field>,
-    pools: &[Pool],
-    network: &Network,
-    notes: &mut Vec<String>,
-) -> Result<Vec<Addon>, ModelError> {
+pub fn read(config: Option<&Field>, pools: &[Pool], network: &Network, notes: &mut Vec<String>) -> Result<Vec<Addon>> {
     let default = |(name, is_enabled): &(&str, bool)| Addon {
         name: (*name).into(),
         is_enabled: *is_enabled
@@ -120,7 +115,7 @@ fn written_path(config: Option<&Field>) -> String {
     config.map_or_else(String::new, |config| format!("{}.addons", config.path))
 }
 
-fn read_addon(field: &Field, pools: &[Pool], mut addon: Addon) -> Result<Addon, ModelError> {
+fn read_addon(field: &Field, pools: &[Pool], mut addon: Addon) -> Result<Addon> {
     if let Some(enabled) = field.get("enabled") {
         addon.is_enabled = enabled.flag()?;
     }

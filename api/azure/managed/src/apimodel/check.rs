@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kelson_common::duration::GoDuration;
 
 use super::description::ControlPlane;
-use super::error::ModelError;
+use super::error::{ModelError, Result};
 use super::field::Field;
 use super::network::Network;
 use super::pool::Pool;
@@ -45,7 +45,7 @@ const COMPONENTS: &[(&str, &str)] = &[
 ];
 
 /// The prefix of the model, or that of the command line where the model has none.
-pub fn dns_prefix(profile: &Field, from_command: Option<&str>) -> Result<String, ModelError> {
+pub fn dns_prefix(profile: &Field, from_command: Option<&str>) -> Result<String> {
     let written = profile.get("dnsPrefix");
     let prefix = match (&written, from_command) {
         (Some(field), Some(_)) => return Err(field.error("is set already; leave out --dns-prefix")),
@@ -62,7 +62,7 @@ pub fn dns_prefix(profile: &Field, from_command: Option<&str>) -> Result<String,
     if is_right { Ok(prefix.into()) } else { Err(profile.error(format!("{prefix:?}: {rule}"))) }
 }
 
-pub fn control_plane(profile: &Field) -> Result<ControlPlane, ModelError> {
+pub fn control_plane(profile: &Field) -> Result<ControlPlane> {
     let count = profile.required("count")?;
     if ![1, 3, 5].contains(&count.number()?) {
         return Err(count.error("must be 1, 3 or 5"));
@@ -72,7 +72,7 @@ pub fn control_plane(profile: &Field) -> Result<ControlPlane, ModelError> {
 }
 
 /// A Linux user always, a Windows one with a Windows pool. Keys and passwords are checked and not kept.
-pub fn users(properties: &Field, pools: &[Pool]) -> Result<(), ModelError> {
+pub fn users(properties: &Field, pools: &[Pool]) -> Result<()> {
     if let Some(linux) = properties.get("linuxProfile") {
         linux.required("adminUsername")?;
     }
@@ -99,12 +99,7 @@ pub fn users(properties: &Field, pools: &[Pool]) -> Result<(), ModelError> {
 }
 
 /// Zones need scale sets and a Standard load balancer; a part of the cluster without zones is worth a note.
-pub fn zones(
-    control_plane: &ControlPlane,
-    pools: &[Pool],
-    network: &Network,
-    notes: &mut Vec<String>,
-) -> Result<(), ModelError> {
+pub fn zones(control_plane: &ControlPlane, pools: &[Pool], network: &Network, notes: &mut Vec<String>) -> Result<()> {
     let fail = |name: &str, why: &str| Err(ModelError { path: format!("agentPoolProfiles {name}"), why: why.into() });
     for pool in pools.iter().filter(|pool| !pool.zones.is_empty()) {
         if pool.is_availability_set {
@@ -127,7 +122,7 @@ pub fn zones(
 pub fn flags(
     config: Option<&Field>,
     notes: &mut Vec<String>,
-) -> Result<BTreeMap<&'static str, BTreeMap<String, String>>, ModelError> {
+) -> Result<BTreeMap<&'static str, BTreeMap<String, String>>> {
     let mut all: BTreeMap<&'static str, BTreeMap<String, String>> = BTreeMap::new();
     for (key, component) in COMPONENTS {
         let Some(field) = config.and_then(|config| config.get(key)) else { continue };

@@ -8,3 +8,5 @@ pub struct ModelError {
     pub path: String,
     pub why: String,
 }
+
+pub type Result<T, E = ModelError> = std::result::Result<T, E>;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 
-use super::error::ModelError;
+use super::error::{ModelError, Result};
 
 /// Most items that an index of `--set` may name.
 const MAX_INDEX: usize = 1000;
@@ -31,15 +31,15 @@ impl<'j> Field<'j> {
         Some(Field { json, path: format!("{}{dot}{key}", self.path) })
     }
 
-    pub fn required(&self, key: &str) -> Result<Field<'j>, ModelError> {
+    pub fn required(&self, key: &str) -> Result<Field<'j>> {
         self.get(key).ok_or_else(|| self.error(format!("{key} is missing")))
     }
 
-    pub fn text(&self) -> Result<&'j str, ModelError> {
+    pub fn text(&self) -> Result<&'j str> {
         self.json.as_str().ok_or_else(|| self.error("must be a text"))
     }
 
-    pub fn number(&self) -> Result<u32, ModelError> {
+    pub fn number(&self) -> Result<u32> {
         let whole = |number: f64| (number.fract() == 0.0 && (0.0..1e9).contains(&number)).then_some(number as u64);
         let number = self.json.as_u64().or_else(|| self.json.as_f64().and_then(whole));
         let number = number.or_else(|| self.json.as_str()?.trim().parse().ok());
@@ -47,20 +47,20 @@ impl<'j> Field<'j> {
         number.ok_or_else(|| self.error(format!("{} is no whole number from 0", self.json)))
     }
 
-    pub fn flag(&self) -> Result<bool, ModelError> {
+    pub fn flag(&self) -> Result<bool> {
         let text = self.json.as_str().map(str::to_ascii_lowercase);
         let flag = self.json.as_bool().or_else(|| text?.parse().ok());
         flag.ok_or_else(|| self.error(format!("{} is neither true nor false", self.json)))
     }
 
-    pub fn items(&self) -> Result<Vec<Field<'j>>, ModelError> {
+    pub fn items(&self) -> Result<Vec<Field<'j>>> {
         let items = self.json.as_array().ok_or_else(|| self.error("must be a list"))?;
         let field = |(at, json)| Field { json, path: format!("{}[{at}]", self.path) };
         Ok(items.iter().enumerate().map(field).collect())
     }
 
     /// A map of texts; numbers and switches are taken as they are written.
-    pub fn texts(&self) -> Result<BTreeMap<String, String>, ModelError> {
+    pub fn texts(&self) -> Result<BTreeMap<String, String>> {
         let fields = self.json.as_object().ok_or_else(|| self.error("must be a map"))?;
         let text = |(key, value): (&String, &Json)| match value {
             Json::String(text) => Ok((key.clone(), text.clone())),
@@ -72,7 +72,7 @@ impl<'j> Field<'j> {
 }
 
 /// Applies `--set` values: a path below `properties`, and a value that is JSON or else a text.
-pub fn set(model: &mut Json, values: &[String]) -> Result<(), ModelError> {
+pub fn set(model: &mut Json, values: &[String]) -> Result<()> {
     for value in values {
         let fail = |why: &str| ModelError { path: format!("--set {value}"), why: why.into() };
         let (path, new) = value.split_once('=').ok_or_else(|| fail("is no PATH=VALUE"))?;

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use kelson_common::cidr::Ipv4Net;
 
-use super::error::ModelError;
+use super::error::{ModelError, Result};
 use super::field::Field;
 use crate::ipv4_range;
 
@@ -32,10 +32,10 @@ const POLICIES: &[(&str, &[&str])] = &[
     ("antrea", &["", "antrea"]),
 ];
 
-pub fn read(config: Option<&Field>) -> Result<Network, ModelError> {
+pub fn read(config: Option<&Field>) -> Result<Network> {
     let get = |key: &str| config.and_then(|config| config.get(key));
     // One of the known values, in aks-engine's spelling.
-    let choice = |key: &str, default: &str, known: &[&str]| -> Result<String, ModelError> {
+    let choice = |key: &str, default: &str, known: &[&str]| -> Result<String> {
         let Some(field) = get(key) else { return Ok(default.into()) };
         let text = field.text()?;
         let found = known.iter().find(|known| known.eq_ignore_ascii_case(text));
@@ -95,7 +95,7 @@ pub fn read(config: Option<&Field>) -> Result<Network, ModelError> {
 }
 
 /// Both or none; the DNS address is inside of the range, and neither its first nor its last.
-fn services(range: Option<Field>, dns: Option<Field>) -> Result<(String, String), ModelError> {
+fn services(range: Option<Field>, dns: Option<Field>) -> Result<(String, String)> {
     let (range, dns) = match (range, dns) {
         (None, None) => return Ok(("10.0.0.0/16".into(), "10.0.0.10".into())),
         (Some(range), Some(dns)) => (range, dns),
@@ -112,7 +112,7 @@ fn services(range: Option<Field>, dns: Option<Field>) -> Result<(String, String)
 }
 
 /// An IPv4 range with room for hosts.
-fn subnet(field: &Field) -> Result<Ipv4Net, ModelError> {
+fn subnet(field: &Field) -> Result<Ipv4Net> {
     let text = field.text()?;
     let range = ipv4_range::parse(text).filter(|range| (1..=30).contains(&range.prefix_len()));
     range.ok_or_else(|| field.error(format!("{text:?} is no IPv4 range such as 10.0.0.0/16")))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::error::ModelError;
+use super::error::{ModelError, Result};
 use super::field::Field;
 use super::network::Network;
 use crate::catalogue::Os;
@@ -47,7 +47,7 @@ pub fn read(
     config: Option<&Field>,
     network: &Network,
     notes: &mut Vec<String>,
-) -> Result<Vec<Pool>, ModelError> {
+) -> Result<Vec<Pool>> {
     let profiles = properties.required("agentPoolProfiles")?;
     let mut pools: Vec<Pool> = Vec::new();
     for profile in profiles.items()? {
@@ -68,7 +68,7 @@ pub fn read(
     if pools.is_empty() { Err(profiles.error("is empty: a cluster needs a pool")) } else { Ok(pools) }
 }
 
-fn read_pool(profile: &Field, network: &Network, notes: &mut Vec<String>) -> Result<Pool, ModelError> {
+fn read_pool(profile: &Field, network: &Network, notes: &mut Vec<String>) -> Result<Pool> {
     let name = profile.required("name")?;
     let text = name.text()?;
     let is_inner = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
@@ -124,7 +124,7 @@ fn read_pool(profile: &Field, network: &Network, notes: &mut Vec<String>) -> Res
     })
 }
 
-fn check_distro(profile: &Field, notes: &mut Vec<String>) -> Result<(), ModelError> {
+fn check_distro(profile: &Field, notes: &mut Vec<String>) -> Result<()> {
     let Some(distro) = profile.get("distro") else { return Ok(()) };
     let text = distro.text()?;
     if let Some((_, new)) = OLD_DISTROS.iter().find(|(old, _)| *old == text) {
@@ -138,7 +138,7 @@ fn check_distro(profile: &Field, notes: &mut Vec<String>) -> Result<(), ModelErr
 }
 
 /// Scripts of a pool by name, those before the installation included.
-fn extensions(profile: &Field) -> Result<Vec<String>, ModelError> {
+fn extensions(profile: &Field) -> Result<Vec<String>> {
     let mut names = Vec::new();
     let list = profile.get("extensions").map_or(Ok(Vec::new()), |extensions| extensions.items())?;
     for extension in list.into_iter().chain(profile.get("preProvisionExtension")) {
@@ -148,7 +148,7 @@ fn extensions(profile: &Field) -> Result<Vec<String>, ModelError> {
 }
 
 /// `availabilityZones`, written as texts or numbers.
-pub fn zones(profile: &Field) -> Result<Vec<String>, ModelError> {
+pub fn zones(profile: &Field) -> Result<Vec<String>> {
     let Some(zones) = profile.get("availabilityZones") else { return Ok(Vec::new()) };
     zones.items()?.iter().map(|zone| zone.number().map(|zone| zone.to_string())).collect()
 }

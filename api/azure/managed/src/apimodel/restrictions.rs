@@ -1,6 +1,6 @@
 //! Add-ons and flags of a model that restrict access. Managed clusters cannot enforce them, so they are refused.
 
-use super::error::ModelError;
+use super::error::Result;
 use super::field::Field;
 
 /// End of the message for all of them, also for the properties that the schema marks.
@@ -36,7 +36,7 @@ const HOLDING: &[(&str, &str, &str)] = &[
 ];
 
 /// Checks a `kubernetesConfig`.
-pub fn check(config: &Field) -> Result<(), ModelError> {
+pub fn check(config: &Field) -> Result<()> {
     if let Some(rbac) = config.get("enableRbac")
         && !rbac.flag()?
     {

@@ -5,7 +5,7 @@
 use serde_json::{Map, Value as Json};
 
 use super::addon::ADDON_KEYS;
-use super::error::ModelError;
+use super::error::{ModelError, Result};
 use super::restrictions::REFUSAL;
 
 /// Types and their keys. Behind a key: `:Type` for a map, `[Type]` for a list of maps, `*` for what is free, `~` for a
@@ -77,7 +77,7 @@ const REASONS: &[(&str, &str)] = &[
 ];
 
 /// A model with the usual spelling of its keys. Properties without effect are noted and left out.
-pub fn normalize(json: &Json, notes: &mut Vec<String>) -> Result<Json, ModelError> {
+pub fn normalize(json: &Json, notes: &mut Vec<String>) -> Result<Json> {
     map("Model", json, "", notes)
 }
 
@@ -92,7 +92,7 @@ fn is_off(value: &Json) -> bool {
     }
 }
 
-fn map(kind: &str, json: &Json, path: &str, notes: &mut Vec<String>) -> Result<Json, ModelError> {
+fn map(kind: &str, json: &Json, path: &str, notes: &mut Vec<String>) -> Result<Json> {
     let keys = TYPES.iter().find(|(name, _)| *name == kind).map_or("", |(_, keys)| keys);
     let fail = |why: String| ModelError { path: path.into(), why };
     let fields = json.as_object().ok_or_else(|| fail("must be a map".into()))?;

@@ -93,13 +93,7 @@ pub struct PodSpec {
 struct Volume {
     name: String,
     host_path: Option<IgnoredAny>,
-    empty_dir: Option<EmptyDir>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct EmptyDir {
-    medium: String,
+    empty_dir: Option<core::EmptyDirVolumeSource>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -193,7 +187,7 @@ impl Pod {
     /// Names of the volumes whose data is lost with the node.
     pub fn local_volumes(&self) -> impl Iterator<Item = &str> {
         let is_local = |volume: &&Volume| {
-            volume.host_path.is_some() || volume.empty_dir.as_ref().is_some_and(|folder| folder.medium != "Memory")
+            volume.host_path.is_some() || volume.empty_dir.as_ref().is_some_and(|folder| folder.medium() != "Memory")
         };
         self.spec.volumes.iter().filter(is_local).map(|volume| volume.name.as_str())
     }

@@ -1,6 +1,7 @@
 //! Requests and responses of the Log Analytics API: `POST /v1/workspaces/{id}/query`.
 
 use kelson_kql::{Answer, KqlError, Limits, Options, Source, Ticks, TimeRange, Type, Value};
+use kelson_kql::{parse_datetime, parse_iso_duration};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -38,20 +39,18 @@ pub fn query(source: &dyn Source, body: &[u8], now: Ticks, limits: Limits) -> (u
 /// `PT1H`, `START/END`, `START/PT1H` or `PT1H/END`.
 pub fn parse_timespan(text: &str, now: Ticks) -> Option<TimeRange> {
     let Some((start, end)) = text.split_once('/') else {
-        let span = kelson_kql::parse_iso_duration(text)?;
+        let span = parse_iso_duration(text)?;
         // What is written while the query runs belongs to it.
         return Some(TimeRange { from: now.saturating_sub(span), to: Ticks::MAX });
     };
-    match (kelson_kql::parse_iso_duration(start), kelson_kql::parse_iso_duration(end)) {
-        (None, None) => {
-            Some(TimeRange { from: kelson_kql::parse_datetime(start)?, to: kelson_kql::parse_datetime(end)? })
-        }
+    match (parse_iso_duration(start), parse_iso_duration(end)) {
+        (None, None) => Some(TimeRange { from: parse_datetime(start)?, to: parse_datetime(end)? }),
         (None, Some(span)) => {
-            let from = kelson_kql::parse_datetime(start)?;
+            let from = parse_datetime(start)?;
             Some(TimeRange { from, to: from.saturating_add(span) })
         }
         (Some(span), None) => {
-            let to = kelson_kql::parse_datetime(end)?;
+            let to = parse_datetime(end)?;
             Some(TimeRange { from: to.saturating_sub(span), to })
         }
         (Some(_), Some(_)) => None,

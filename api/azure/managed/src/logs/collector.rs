@@ -8,13 +8,14 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use kelson_objects::Object;
 use kelson_objects::core::{Event, Node, Pod};
 use kelson_wire::kube::{Cache, Client, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
+use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 use tokio::sync::watch;
@@ -23,6 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::ingest::{AuditEvent, Cluster, ContainerLine};
 use super::inventory::requests;
 use super::{LogStore, Record};
+use crate::cluster::addons::cluster_scoped;
 use kelson_kql::{Ticks, parse_datetime};
 
 /// Pause between two looks at log files.
@@ -40,8 +42,7 @@ const MAX_EVENTS: usize = 50_000;
 /// Objects for each page of a list.
 const PAGE: usize = 500;
 
-const VOLUMES: Gvr =
-    Gvr { group: "", version: "v1", resource: "persistentvolumes", kind: "PersistentVolume", namespaced: false };
+const VOLUMES: Gvr = cluster_scoped("", "persistentvolumes", "PersistentVolume");
 
 /// Modules of the control plane and the components that they are.
 const CATEGORIES: &[(&str, &str)] = &[
@@ -181,10 +182,10 @@ async fn collect(client: Client, store: Arc<LogStore>, path: PathBuf, sources: S
     let first = position.event;
     let watched =
         Reflector::all(client.clone(), Gvr::EVENTS).run(Cache::new(), move |deltas: Vec<Delta<EventView>>| {
-            let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = waiting.lock();
             for event in deltas.iter().filter_map(|delta| delta.new.as_ref()) {
                 let revision = event.metadata.revision();
-                let content = std::mem::take(&mut *event.content.lock().unwrap_or_else(PoisonError::into_inner));
+                let content = std::mem::take(&mut *event.content.lock());
                 if revision > first && waiting.len() < MAX_EVENTS && !content.is_null() {
                     waiting.push((revision, content));
                 }
@@ -205,7 +206,7 @@ async fn collect(client: Client, store: Arc<LogStore>, path: PathBuf, sources: S
             let is_collected = has_inventory;
             let before = position.clone();
             let mut records = read_files(&sources, &mut position);
-            let events = std::mem::take(&mut *events.lock().unwrap_or_else(PoisonError::into_inner));
+            let events = std::mem::take(&mut *events.lock());
             for (revision, event) in events {
                 position.event = position.event.max(revision);
                 records.push(sources.cluster.event(now(), &event));

@@ -17,6 +17,11 @@ use kelson_wire::kube::quantity;
 const RESOURCES: [(&str, [&str; 2], bool); 2] =
     [("cpu", ["cpu", "NanoCores"], true), ("memory", ["memory", "Bytes"], false)];
 
+/// The counters for the use of a resource.
+fn usage_counters(is_cpu: bool) -> &'static [&'static str] {
+    if is_cpu { &["cpuUsageNanoCores"] } else { &["memoryRssBytes", "memoryWorkingSetBytes"] }
+}
+
 /// An amount in the unit of its counter.
 fn amount(text: Option<&str>, is_cpu: bool) -> Option<f64> {
     let text = text?;
@@ -36,22 +41,16 @@ impl Cluster {
     pub fn node_counters(&self, time: Ticks, node: &Json, used: [f64; 2]) -> Vec<Record> {
         let node = Node::of(node);
         let name = node.metadata().name();
+        let status = node.status();
         let mut records = Vec::new();
-        let mut add = |counter: String, value: f64| records.push(self.counter(time, name, None, &counter, value));
+        let mut add = |counter: &str, value: f64| records.push(self.counter(time, name, None, counter, value));
         for ((resource, [what, unit], is_cpu), used) in RESOURCES.into_iter().zip(used) {
-            for (kind, amounts) in
-                [("Capacity", node.status().capacity()), ("Allocatable", node.status().allocatable())]
-            {
+            for (kind, amounts) in [("Capacity", status.capacity()), ("Allocatable", status.allocatable())] {
                 if let Some(value) = amount(amounts.get(resource), is_cpu) {
-                    add(format!("{what}{kind}{unit}"), value);
+                    add(&format!("{what}{kind}{unit}"), value);
                 }
             }
-            if is_cpu {
-                add("cpuUsageNanoCores".into(), used);
-            } else {
-                add("memoryRssBytes".into(), used);
-                add("memoryWorkingSetBytes".into(), used);
-            }
+            usage_counters(is_cpu).iter().for_each(|&counter| add(counter, used));
         }
         records
     }
@@ -78,12 +77,7 @@ impl Cluster {
                     }
                 }
                 let used = request.unwrap_or(0.0);
-                if is_cpu {
-                    add("cpuUsageNanoCores", used);
-                } else {
-                    add("memoryRssBytes", used);
-                    add("memoryWorkingSetBytes", used);
-                }
+                usage_counters(is_cpu).iter().for_each(|&counter| add(counter, used));
             }
         }
         records

@@ -60,6 +60,9 @@ impl Record {
         for (column, value) in &self.fields {
             let mut field = |tag: u8, value: &[u8]| {
                 bytes.extend([*column, tag]);
+                if matches!(tag, TEXT | JSON) {
+                    bytes.extend((value.len() as u32).to_le_bytes());
+                }
                 bytes.extend(value);
             };
             match value {
@@ -68,18 +71,11 @@ impl Record {
                 Value::Long(number) | Value::Span(number) => field(LONG, &number.to_le_bytes()),
                 Value::Real(number) => field(REAL, &number.to_le_bytes()),
                 Value::Time(at) => field(TIME, &at.to_le_bytes()),
-                Value::Text(text) => {
-                    let text = shortened(text);
-                    field(TEXT, &(text.len() as u32).to_le_bytes());
-                    bytes.extend(text.as_bytes());
-                }
+                Value::Text(text) => field(TEXT, shortened(text).as_bytes()),
                 Value::Dynamic(json) => {
                     // JSON that is cut off would be none; a long one is kept as its beginning.
                     let text = json.to_string();
-                    let whole = text.len() <= MAX_TEXT;
-                    let text = if whole { text } else { shortened(&text).to_owned() };
-                    field(if whole { JSON } else { TEXT }, &(text.len() as u32).to_le_bytes());
-                    bytes.extend(text.as_bytes());
+                    field(if text.len() <= MAX_TEXT { JSON } else { TEXT }, shortened(&text).as_bytes());
                 }
             }
         }

@@ -148,11 +148,10 @@ impl LogStore {
         Ok(())
     }
 
-    fn write(&self, table: &'static str, records: &[&Record]) -> std::io::Result<()> {
+    fn write(&self, table: &'static str, mut records: &[&Record]) -> std::io::Result<()> {
         let mut is_rolled = false;
         let mut tables = self.lock();
         let files = tables.entry(table.into()).or_default();
-        let mut records = records;
         while !records.is_empty() {
             let mut rows = Vec::new();
             let mut count = 0;
@@ -223,13 +222,11 @@ fn ticks_of(time: SystemTime) -> Ticks {
 impl Files {
     /// Writes a block, into a new file if the last one is full. Returns whether there is a new one.
     fn write(&mut self, folder: &Path, rows: &[u8], first: Ticks, last: Ticks) -> std::io::Result<bool> {
-        let mut is_rolled = false;
         let is_full = |segment: &Segment| segment.is_full || segment.bytes >= SEGMENT;
-        if self.segments.last().is_none_or(is_full) {
-            if let (Some(last), Some(file)) = (self.segments.last_mut(), self.open.take()) {
-                last.close(&file)?;
-            } else if let Some(last) = self.segments.last_mut().filter(|last| !last.is_full) {
-                let file = last.append()?;
+        let is_rolled = self.segments.last().is_none_or(is_full);
+        if is_rolled {
+            if let Some(last) = self.segments.last_mut().filter(|last| !last.is_full) {
+                let file = self.open.take().map_or_else(|| last.append(), Ok)?;
                 last.close(&file)?;
             }
             std::fs::create_dir_all(folder)?;
@@ -237,13 +234,9 @@ impl Files {
             let (segment, file) = Segment::create(folder, number)?;
             self.segments.push(segment);
             self.open = Some(file);
-            is_rolled = true;
         }
         let Some(segment) = self.segments.last_mut() else { return Ok(false) };
-        let mut file = match self.open.take() {
-            Some(file) => file,
-            None => segment.append()?,
-        };
+        let mut file = self.open.take().map_or_else(|| segment.append(), Ok)?;
         let written = segment.write(&mut file, rows, first, last);
         self.open = Some(file);
         written.map(|()| is_rolled)

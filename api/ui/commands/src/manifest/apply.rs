@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, ensure};
 use http::{Request, header};
 use http_body_util::{BodyExt, Limited};
 use kelson_objects::Object;
@@ -58,27 +58,20 @@ impl Applier {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let transient = match self.path(object).await? {
-                Some(path) => match self.send(&path, object).await? {
-                    None => return Ok(()),
-                    Some(refusal)
-                        if refusal.contains("error looking up service account") && refusal.contains("/default:") =>
-                    {
-                        refusal
-                    }
-                    Some(refusal) => bail!(refusal),
-                },
+                Some(path) => {
+                    let Some(refusal) = self.send(&path, object).await? else { return Ok(()) };
+                    let lacks_account = refusal.contains("error looking up service account");
+                    ensure!(lacks_account && refusal.contains("/default:"), refusal);
+                    refusal
+                }
                 None => {
                     let kind = json!(object.kind());
                     let refusal = format!("no matches for kind {kind} in version {}", json!(object.api_version()));
-                    if !is_defined {
-                        bail!("{refusal}; a CustomResourceDefinition must come before its objects");
-                    }
+                    ensure!(is_defined, "{refusal}; a CustomResourceDefinition must come before its objects");
                     refusal
                 }
             };
-            if Instant::now() > deadline {
-                bail!(transient);
-            }
+            ensure!(Instant::now() <= deadline, transient);
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -141,9 +141,8 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
 
     /// A list that the user may not read is empty.
     async fn list_if_allowed(&self, path: &str) -> Result<Value> {
-        self.get(path, &[])
-            .await
-            .or_else(|error| if has_status(&error, &[403, 404]) { Ok(Value::Null) } else { Err(error) })
+        let list = self.get(path, &[]).await;
+        list.or_else(|error| if has_status(&error, &[403, 404]) { Ok(Value::Null) } else { Err(error) })
     }
 
     /// The resources with stored objects. Aggregated APIs are never called. Custom resources are read in their storage
@@ -169,9 +168,8 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
         let mut resources = Vec::new();
         let mut seen = HashSet::new();
         // The versions of a group come in the order of preference.
-        for api_version in
-            std::iter::once("v1").chain(versions).filter(|one| !aggregated.iter().any(|other| other == one))
-        {
+        let is_local = |one: &&str| !aggregated.iter().any(|other| other == one);
+        for api_version in std::iter::once("v1").chain(versions).filter(is_local) {
             let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
             let path = format!("/{}/{api_version}", if group.is_empty() { "api" } else { "apis" });
             let list = match self.get(&path, &[]).await {
@@ -186,10 +184,8 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
                 let name = format!("{plural}.{group}");
                 let storage = stored.get(name.as_str());
                 let is_wanted = !plural.contains('/') && !LEFT_OUT.contains(&(group, plural));
-                if is_wanted
-                    && storage.copied().flatten().is_none_or(|stored| stored == version)
-                    && seen.insert(name.clone())
-                {
+                let is_storage_version = storage.copied().flatten().is_none_or(|stored| stored == version);
+                if is_wanted && is_storage_version && seen.insert(name.clone()) {
                     resources.push(Resource {
                         group: group.into(),
                         version: version.into(),

@@ -36,13 +36,11 @@ pub(super) fn hold_lock(folder: &Path) -> Result<()> {
 /// The lock of the region that runs on `folder`.
 fn lock_of_region(folder: &Path) -> Result<Option<Flock>> {
     let path = folder.join(LOCK);
-    match File::open(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        file => {
-            let file = file.with_context(|| format!("cannot read {}", path.display()))?;
-            Ok(fcntl_getlk(&file, &FlockType::WriteLock.into())?)
-        }
-    }
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.with_context(|| format!("cannot read {}", path.display()))?,
+    };
+    Ok(fcntl_getlk(&file, &FlockType::WriteLock.into())?)
 }
 
 /// Whether a region runs on `folder`.

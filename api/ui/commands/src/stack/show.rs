@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use kelson_managed::compose::{MANAGED_LABEL, SERVICE_LABEL, STACK_LABEL};
 use kelson_objects::Object;
 use kelson_objects::apps::{DaemonSet, Deployment};
@@ -82,9 +82,7 @@ pub async fn services(client: &Client, stack: &str) -> Result<Listing> {
             rows.push(vec![name.into(), mode.into(), format!("{running}/{wanted}"), image.into(), ports.join(", ")]);
         }
     }
-    if rows.is_empty() {
-        bail!("there is no stack {stack}");
-    }
+    ensure!(!rows.is_empty(), "there is no stack {stack}");
     rows.sort();
     Ok(Listing { columns: &["NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"], rows })
 }
@@ -93,9 +91,7 @@ pub async fn services(client: &Client, stack: &str) -> Result<Listing> {
 pub async fn tasks(client: &Client, stack: &str) -> Result<Listing> {
     let params = ListParams { label_selector: format!("{STACK_LABEL}={stack}"), ..ListParams::default() };
     let pods = client.list::<Pod>(&Gvr::PODS, stack, &params).await?.items;
-    if pods.is_empty() {
-        bail!("there are no tasks of a stack {stack}");
-    }
+    ensure!(!pods.is_empty(), "there are no tasks of a stack {stack}");
     let mut rows = Vec::new();
     for pod in &pods {
         let status = pod.status();

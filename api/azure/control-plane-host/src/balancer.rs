@@ -8,7 +8,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -44,7 +44,6 @@ const FAILURES: usize = 2;
 struct Backend {
     port: u16,
     health: Https,
-    responds: AtomicBool,
     failures: AtomicUsize,
     connections: AtomicUsize,
     /// Cancelled to end its connections, and replaced then.
@@ -55,10 +54,9 @@ impl Backend {
     fn new(port: u16, credentials: &Kubeconfig) -> Result<Backend> {
         let config = Kubeconfig { server: format!("https://127.0.0.1:{port}"), ..credentials.clone() };
         let health = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
-        let responds = AtomicBool::new(true);
         let failures = AtomicUsize::new(0);
         let connections = AtomicUsize::new(0);
-        Ok(Backend { port, health, responds, failures, connections, outage: Mutex::default() })
+        Ok(Backend { port, health, failures, connections, outage: Mutex::default() })
     }
 
     async fn check(&self) {
@@ -66,10 +64,13 @@ impl Backend {
         let answered = timeout(CHECK, self.health.call(request)).await;
         if matches!(answered, Ok(Ok(response)) if response.status().is_success()) {
             self.failures.store(0, Ordering::Relaxed);
-            self.responds.store(true, Ordering::Relaxed);
-        } else if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= FAILURES {
-            self.responds.store(false, Ordering::Relaxed);
+        } else {
+            self.failures.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    fn responds(&self) -> bool {
+        self.failures.load(Ordering::Relaxed) < FAILURES
     }
 
     fn close_connections(&self) {
@@ -106,9 +107,7 @@ impl Backends {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let mut backends = self.all();
-            backends.sort_by_key(|backend| {
-                (!backend.responds.load(Ordering::Relaxed), backend.connections.load(Ordering::Relaxed))
-            });
+            backends.sort_by_key(|backend| (!backend.responds(), backend.connections.load(Ordering::Relaxed)));
             for backend in backends {
                 if let Ok(Ok(stream)) = timeout(CONNECT, TcpStream::connect((Ipv4Addr::LOCALHOST, backend.port))).await
                 {
@@ -140,8 +139,7 @@ impl Backends {
                 continue;
             }
             join_all(backends.iter().map(|backend| backend.check())).await;
-            let (up, down): (Vec<_>, Vec<_>) =
-                backends.iter().partition(|backend| backend.responds.load(Ordering::Relaxed));
+            let (up, down): (Vec<_>, Vec<_>) = backends.iter().partition(|backend| backend.responds());
             if !up.is_empty() {
                 down.iter().for_each(|backend| backend.close_connections());
             }
@@ -348,11 +346,11 @@ mod tests {
         let other = &all[1];
         let outage = silent.outage.lock().clone();
         for _ in 0..FAILURES {
-            assert!(silent.responds.load(Ordering::Relaxed));
+            assert!(silent.responds());
             // It speaks no TLS.
             silent.check().await;
         }
-        assert!(!silent.responds.load(Ordering::Relaxed));
+        assert!(!silent.responds());
         silent.close_connections();
         assert!(outage.is_cancelled() && !silent.outage.lock().is_cancelled(), "later connections may go on");
         for _ in 0..3 {

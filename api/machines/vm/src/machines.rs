@@ -65,7 +65,7 @@ pub struct Machines {
     issued: BTreeMap<String, Issued>,
 }
 
-fn unless_absent(result: Result<(), ApiError>) -> Result<(), ApiError> {
+pub fn unless_absent(result: Result<(), ApiError>) -> Result<(), ApiError> {
     result.or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use kelson_common::cidr::parse_ipv4;
 use kelson_managed::pool::RealVm;
 use kelson_node::credentials::{create_node_token, delete_node_tokens};
@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cgroup::{self, ClusterGroups, Limits};
 use crate::folder::{ClusterFolder, remove_folder};
-use crate::machines::Machines;
+use crate::machines::{Machines, unless_absent};
 use crate::network::namespace::NetworkNamespace;
 use crate::network::proxy;
 use crate::network::router::{Applied, FIRST_MACHINE_SLOT, Router, node_address};
@@ -96,10 +96,7 @@ async fn mark_booting(client: &Client, node: &str) -> Result<()> {
         "lastTransitionTime": timestamp::now(),
     });
     let patch = json!({"status": {"conditions": [condition]}});
-    match client.patch_status(&Gvr::NODES, "", node, PatchKind::Strategic, &patch).await {
-        Err(error) if !error.is_not_found() => Err(error.into()),
-        _ => Ok(()),
-    }
+    Ok(unless_absent(client.patch_status(&Gvr::NODES, "", node, PatchKind::Strategic, &patch).await)?)
 }
 
 /// A VM with what was created for it.
@@ -220,9 +217,8 @@ impl Supervisor {
     ) -> Result<()> {
         let name = &vm.node.name;
         let mut slots = (self.next_slot..FIRST_MACHINE_SLOT).chain(FIRST_SLOT..self.next_slot);
-        let Some(slot) = slots.find(|slot| self.vms.values().all(|other| other.slot != *slot)) else {
-            bail!("the subnet is full");
-        };
+        let slot = slots.find(|slot| self.vms.values().all(|other| other.slot != *slot));
+        let slot = slot.context("the subnet is full")?;
         self.next_slot = slot + 1;
         let token = create_node_token(client, TOKEN_LIFE, name).await?;
         mark_booting(client, name).await?;

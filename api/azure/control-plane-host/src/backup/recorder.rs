@@ -191,15 +191,9 @@ impl Recorder {
         let (revision, time) = last.map_or((backup.revision, backup.time), |last| (last.revision, last.time));
         let continued = async {
             let changes = self.store.watch_values(PREFIX, revision + 1).await?.ready_chunks(BATCHES);
-            let mut open = OpenJournal {
-                backup: backup.clone(),
-                file: Arc::new(file),
-                changes,
-                revision,
-                time,
-                bytes,
-                clock: clock.clone(),
-            };
+            let backup = backup.clone();
+            let file = Arc::new(file);
+            let mut open = OpenJournal { backup, file, changes, revision, time, bytes, clock: clock.clone() };
             open.catch_up(&*self.store).await.map(|()| open)
         };
         match continued.await {

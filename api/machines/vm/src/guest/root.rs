@@ -11,8 +11,7 @@ use anyhow::{Context, Result};
 use kelson_managed::pool::RealVm;
 
 use super::disks::DISK_FOLDER;
-use crate::cgroup::UNIFIED;
-use crate::cgroup::parse_processors;
+use crate::cgroup::{UNIFIED, parse_processors};
 use crate::settings::{BootSettings, VmImage};
 use crate::syscall::{bind, mount, switch_root};
 
@@ -141,10 +140,8 @@ fn write_settings(root: &Root<'_>, settings: &BootSettings) -> Result<()> {
     let address = settings.bootstrap.address;
     // systemd-resolved lists its stub in /etc/resolv.conf, which the VM does not reach.
     let resolvers = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"];
-    root.write(
-        "/etc/resolv.conf",
-        &resolvers.iter().find_map(|file| std::fs::read_to_string(file).ok()).unwrap_or_default(),
-    )?;
+    let resolver = resolvers.iter().find_map(|file| std::fs::read_to_string(file).ok());
+    root.write("/etc/resolv.conf", &resolver.unwrap_or_default())?;
     root.write("/etc/hosts", &format!("127.0.0.1 localhost\n{address} {name}\n"))?;
     root.write("/etc/passwd", "root:x:0:0:root:/root:/bin/sh\n")?;
     root.write("/etc/group", "root:x:0:\n")?;
@@ -187,10 +184,8 @@ fn show_size(root: &Root<'_>, vm: &RealVm) -> Result<()> {
     let kib = vm.memory_mib << 10;
     let memory = ["MemTotal", "MemFree", "MemAvailable"].map(|name| format!("{name}: {kib} kB\n")).concat();
     root.cover("/proc/meminfo", &(memory + "SwapTotal: 0 kB\nSwapFree: 0 kB\n"))?;
-    let system = "/sys/devices/system";
-    for folder in
-        ["node", "cpu"].map(|name| root.at(format!("{system}/{name}"))).iter().filter(|folder| folder.exists())
-    {
+    let folders = ["node", "cpu"].map(|name| root.at(format!("/sys/devices/system/{name}")));
+    for folder in folders.iter().filter(|folder| folder.exists()) {
         mount("tmpfs", folder, "mode=755")?;
     }
     let status = std::fs::read_to_string("/proc/self/status").context("cannot read the allowed processors")?;

@@ -26,26 +26,22 @@ pub struct Rule {
 /// Lets a router reach other networks and public addresses, and nothing on the machine itself.
 pub fn of_router(uid: &str, router: Ipv4Addr) -> Vec<Rule> {
     let link = link(uid);
-    [
-        ("mangle", format!("INPUT -i {link} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP")),
-        ("filter", format!("FORWARD -i {link} -j ACCEPT")),
-        ("filter", format!("FORWARD -o {link} -j ACCEPT")),
-        ("nat", format!("POSTROUTING -s {router}/32 ! -o {LINK_PREFIX}+ -j MASQUERADE")),
+    vec![
+        Rule { table: "mangle", text: format!("INPUT -i {link} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP") },
+        Rule { table: "filter", text: format!("FORWARD -i {link} -j ACCEPT") },
+        Rule { table: "filter", text: format!("FORWARD -o {link} -j ACCEPT") },
+        Rule { table: "nat", text: format!("POSTROUTING -s {router}/32 ! -o {LINK_PREFIX}+ -j MASQUERADE") },
     ]
-    .map(|(table, text)| Rule { table, text })
-    .into()
 }
 
 /// Lets only `peer` send into a tunnel, which has the same port on both ends, and no VM send to the peer's end.
 pub fn of_tunnel(peer: SocketAddrV4) -> Vec<Rule> {
     let address = peer.ip();
     let port = peer.port();
-    [
-        format!("INPUT ! -s {address}/32 -p udp --dport {port} -j DROP"),
-        format!("FORWARD -d {address}/32 -p udp --dport {port} -j DROP"),
+    vec![
+        Rule { table: "mangle", text: format!("INPUT ! -s {address}/32 -p udp --dport {port} -j DROP") },
+        Rule { table: "mangle", text: format!("FORWARD -d {address}/32 -p udp --dport {port} -j DROP") },
     ]
-    .map(|text| Rule { table: "mangle", text })
-    .into()
 }
 
 /// Makes these the rules with the comment `kelson-OWNER`, in one step for each table.

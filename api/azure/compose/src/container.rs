@@ -272,9 +272,8 @@ pub fn env_file(text: &str) -> Vec<(String, Option<String>)> {
             let value = value.trim();
             let quoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.split_once(quote));
             // A comment begins behind a space.
-            quoted
-                .map_or_else(|| value.split(" #").next().unwrap_or_default().trim_end(), |(inside, _)| inside)
-                .to_owned()
+            let unquoted = value.split(" #").next().unwrap_or_default().trim_end();
+            quoted.map_or(unquoted, |(inside, _)| inside).to_owned()
         });
         (name.trim().to_owned(), value)
     };

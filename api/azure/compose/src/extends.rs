@@ -38,14 +38,11 @@ fn merge(into: &mut Node, from: &Node) {
         return;
     };
     for (key, value) in more {
+        let is_command = ["command", "entrypoint", "test"].contains(&key.as_str());
         match entries.iter_mut().find(|(known, _)| known == key) {
             None => entries.push((key.clone(), value.clone())),
             Some((_, known)) => match (&mut known.value, &value.value) {
-                (Value::List(items), Value::List(more))
-                    if !["command", "entrypoint", "test"].contains(&key.as_str()) =>
-                {
-                    items.extend(more.iter().cloned());
-                }
+                (Value::List(items), Value::List(more)) if !is_command => items.extend(more.iter().cloned()),
                 _ => merge(known, value),
             },
         }

@@ -40,10 +40,8 @@ impl Converter<'_> {
         }
         if let Some(variable) = field.environment().present() {
             let name = variable.text()?;
-            let value = (self.options.environment)(name);
-            return value
-                .map(String::into_bytes)
-                .ok_or_else(|| variable.error(format!("the variable {name} is not set")));
+            let value = (self.options.environment)(name).map(String::into_bytes);
+            return value.ok_or_else(|| variable.error(format!("the variable {name} is not set")));
         }
         let file = field.file().present().ok_or_else(|| field.error("needs file, content, environment or external"))?;
         let path = file.text()?;

@@ -20,12 +20,8 @@ impl Converter<'_> {
     /// Sets the user and the security options of a container.
     pub fn confine(&self, service: &Service, container: &mut Container) -> Result<()> {
         let field = service.user();
-        let id = |name: &str| match name {
-            "root" => Ok(0),
-            _ => name
-                .parse::<u32>()
-                .map_err(|_| field.error(format!("Kubernetes takes no names; write the number of {name}"))),
-        };
+        let unknown = |name: &str| field.error(format!("Kubernetes takes no names; write the number of {name}"));
+        let id = |name: &str| if name == "root" { Ok(0) } else { name.parse::<u32>().map_err(|_| unknown(name)) };
         let text = field.text_or("")?;
         let (user, group) = text.split_once(':').unwrap_or((text, ""));
         if !user.is_empty() {

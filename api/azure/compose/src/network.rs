@@ -93,10 +93,8 @@ impl Converter<'_> {
             };
             declared.check_keys(Network::KEYS)?;
             if is_external(&declared.external())? {
-                self.note_at(
-                    &declared,
-                    "services of other stacks are reached as SERVICE.STACK, without a common network",
-                );
+                let text = "services of other stacks are reached as SERVICE.STACK, without a common network";
+                self.note_at(&declared, text);
             }
             internal += usize::from(declared.internal().is_on()?);
         }

@@ -137,10 +137,10 @@ impl Converter<'_> {
                 paths.push(("/".into(), false));
             }
             for host in &hosts {
-                routes.extend(paths.iter().map(|(path, is_exact)| Route {
+                routes.extend(paths.iter().cloned().map(|(path, is_exact)| Route {
                     host: host.clone(),
-                    path: path.clone(),
-                    is_exact: *is_exact,
+                    path,
+                    is_exact,
                 }));
             }
         }
@@ -181,10 +181,8 @@ fn read(labels: &BTreeMap<String, String>) -> (BTreeMap<String, Router>, BTreeMa
                 _ => {}
             }
         } else if let Some(rest) = key.strip_prefix("traefik.http.services.") {
-            let port = rest
-                .strip_suffix(".loadbalancer.server.port")
-                .and_then(|name| Some((name, value.trim().parse().ok()?)));
-            servers.extend(port.map(|(name, port)| (name.to_owned(), port)));
+            let name = rest.strip_suffix(".loadbalancer.server.port").map(str::to_owned);
+            servers.extend(name.zip(value.trim().parse::<u16>().ok()));
         } else if key == "traefik.frontend.rule" {
             routers.entry("frontend".into()).or_default().rule.clone_from(value);
         } else if key == "traefik.port" {

@@ -78,6 +78,7 @@ impl Description {
     }
 
     fn pool(&self, pool: &Pool, catalogue: &Catalogue, location: &str, notes: &mut Vec<String>) -> Json {
+        let name = &pool.name;
         let is_offered = |name: &str| catalogue.sizes_in(location).any(|size| size.name.eq_ignore_ascii_case(name));
         let offered = catalogue.sizes_in(location).map(|size| size.name.as_str());
         let size = match is_offered(&pool.vm_size) {
@@ -85,10 +86,7 @@ impl Description {
             false => offered.min_by_key(|name| difference(name, &pool.vm_size)).unwrap_or(&pool.vm_size),
         };
         if size != pool.vm_size {
-            notes.push(format!(
-                "pool {}: {} is not on offer in {location}; the nodes are {size}",
-                pool.name, pool.vm_size
-            ));
+            notes.push(format!("pool {name}: {} is not on offer in {location}; the nodes are {size}", pool.vm_size));
         }
 
         // The first Linux pool carries the system's pods.
@@ -100,8 +98,7 @@ impl Description {
                 let larger = catalogue.sizes_in(location).filter(larger).min_by_key(|size| size.vcpus);
                 let larger = larger.map_or(DEFAULT_SYSTEM_SIZE, |size| size.name.as_str());
                 notes.push(format!(
-                    "pool {}: the system's pods need {MIN_SYSTEM_VCPUS} CPUs; the nodes are {larger}",
-                    pool.name
+                    "pool {name}: the system's pods need {MIN_SYSTEM_VCPUS} CPUs; the nodes are {larger}"
                 ));
                 larger
             }

@@ -63,9 +63,7 @@ fn read_for(content: &[u8], overrides: &Overrides, is_self_managed: bool) -> Res
     let mut json: Json = serde_json::from_str(&text).map_err(|error| {
         let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default().trim_start();
         let hint = match line {
-            line if line.starts_with("//") || line.starts_with("/*") || line.starts_with('#') => {
-                "; JSON has no comments"
-            }
+            line if ["//", "/*", "#"].iter().any(|mark| line.starts_with(mark)) => "; JSON has no comments",
             line if line.starts_with("```") => "; the line is Markdown",
             _ => "",
         };
@@ -107,15 +105,14 @@ fn describe(model: &Field, overrides: &Overrides, mut notes: Vec<String>) -> Res
     }
     let properties = model.required("properties")?;
     let orchestrator = properties.get("orchestratorProfile");
-    let config = orchestrator.as_ref().and_then(|profile| profile.get("kubernetesConfig"));
-    if let Some(kind) = orchestrator.as_ref().and_then(|profile| profile.get("orchestratorType"))
+    let setting = |key: &str| orchestrator.as_ref().and_then(|profile| profile.get(key));
+    let config = setting("kubernetesConfig");
+    if let Some(kind) = setting("orchestratorType")
         && !kind.text()?.eq_ignore_ascii_case("Kubernetes")
     {
         return Err(kind.error("is not Kubernetes"));
     }
-    let version = orchestrator
-        .as_ref()
-        .and_then(|profile| profile.get("orchestratorVersion").or_else(|| profile.get("orchestratorRelease")));
+    let version = setting("orchestratorVersion").or_else(|| setting("orchestratorRelease"));
     let version = version.map_or(Ok(DEFAULT_RELEASE), |version| version.text())?.to_owned();
     let control_plane = properties.required("masterProfile")?;
     let dns_prefix = check::dns_prefix(&control_plane, overrides.dns_prefix.as_deref())?;

@@ -42,6 +42,7 @@ pub(super) struct Locals {
 }
 
 /// A template with its parameters.
+#[derive(Default)]
 pub struct Template {
     pub(super) source: Arc<Value>,
     pub(super) context: Context,
@@ -92,11 +93,8 @@ impl Template {
     /// Checks the parameters against their declarations.
     pub fn new(source: Value, arguments: Arguments, context: Context, budget: Budget) -> Outcome<Template> {
         let source = Arc::new(budget.admit(source)?);
-        let locals = Locals::default();
-        let (names, values, results) = Default::default();
         let scan_cost = scan_cost(&source);
-        let mut template =
-            Template { source, context, budget, locals, names, arguments, values, results, depth: 0, scan_cost };
+        let mut template = Template { source, context, budget, arguments, scan_cost, ..Template::default() };
         template.check_parameters()?;
         Ok(template)
     }

@@ -70,9 +70,8 @@ impl<'a> Parser<'a> {
         }
         let number = self.word(|letter| letter.is_ascii_digit() || letter == '-');
         if !number.is_empty() {
-            return number
-                .parse::<i64>()
-                .map_or_else(|_| self.expected("a number"), |number| Ok(Expression::Literal(number.into())));
+            let Ok(number) = number.parse::<i64>() else { return self.expected("a number") };
+            return Ok(Expression::Literal(number.into()));
         }
         let call = self.call(depth)?;
         let mut keys = Vec::new();

@@ -9,13 +9,12 @@ use super::fault::{Outcome, invalid};
 impl Template {
     /// Calls a lambda. It may declare fewer variables than there are values.
     fn invoke(&mut self, lambda: &Expression, values: &[&Value]) -> Outcome {
-        let (body, names) = match lambda {
-            Expression::Call(name, arguments)
-                if name == "lambda" && (2..=values.len() + 1).contains(&arguments.len()) =>
-            {
-                (&arguments[arguments.len() - 1], &arguments[..arguments.len() - 1])
-            }
-            _ => return invalid(format!("a lambda with 1 to {} variables is expected", values.len())),
+        let parts = match lambda {
+            Expression::Call(name, arguments) if name == "lambda" => arguments.split_last(),
+            _ => None,
+        };
+        let Some((body, names)) = parts.filter(|(_, names)| (1..=values.len()).contains(&names.len())) else {
+            return invalid(format!("a lambda with 1 to {} variables is expected", values.len()));
         };
         let mut variables = Vec::new();
         for (name, value) in names.iter().zip(values) {

@@ -37,9 +37,8 @@ impl Template {
         if declared.len() > MAX_PARAMETERS {
             return invalid(format!("a template has at most {MAX_PARAMETERS} parameters"));
         }
-        if let Some(name) =
-            self.arguments.keys().find(|name| !declared.keys().any(|known| known.to_lowercase() == **name))
-        {
+        let is_declared = |name: &str| declared.keys().any(|known| known.to_lowercase() == name);
+        if let Some(name) = self.arguments.keys().find(|name| !is_declared(name)) {
             return invalid(format!("the parameter '{name}' is given, and the template does not declare it"));
         }
         declared.keys().try_for_each(|name| match self.parameter(name) {
@@ -79,11 +78,8 @@ impl Template {
         let fits = match kind_of(declaration).as_str() {
             _ if value.is_null() && property(declaration, "$ref").is_none() => {
                 // A default of null is how templates of the first language version make a parameter optional.
-                return if property(declaration, "defaultValue").is_some() {
-                    Ok(())
-                } else {
-                    invalid("no value is given")
-                };
+                let is_optional = property(declaration, "defaultValue").is_some();
+                return if is_optional { Ok(()) } else { invalid("no value is given") };
             }
             "" => true,
             "string" | "securestring" => value.is_string(),
@@ -109,9 +105,8 @@ impl Template {
             }
         }
         let length = value.as_str().map(|text| text.chars().count()).or(value.as_array().map(Vec::len));
-        for (measure, number) in
-            [("Value", value.as_i64()), ("Length", length.and_then(|length| length.try_into().ok()))]
-        {
+        let length = length.and_then(|length| i64::try_from(length).ok());
+        for (measure, number) in [("Value", value.as_i64()), ("Length", length)] {
             let bound = |side: &str| field(declaration, &format!("{side}{measure}")).as_i64().zip(number);
             if let Some((least, _)) = bound("min").filter(|(least, number)| number < least) {
                 return invalid(format!("the value is below min{measure} {least}"));

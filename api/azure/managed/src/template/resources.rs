@@ -163,14 +163,8 @@ impl Template {
         self.budget.spend(id.len() + kept.sum::<usize>())?;
         let aliases = aliases.iter().map(|alias| alias.to_lowercase()).collect();
         let is_deployed = is_wanted && *field(definition, "existing") != true;
-        all.push(Instance {
-            id,
-            is_deployed,
-            depends_on: BTreeSet::new(),
-            definition: definition.clone(),
-            rounds,
-            aliases,
-        });
+        let depends_on = BTreeSet::new();
+        all.push(Instance { id, is_deployed, depends_on, definition: definition.clone(), rounds, aliases });
         for child in field(definition, "resources").as_array().into_iter().flatten().filter(|_| own.is_some()) {
             if property(child, "copy").is_some() {
                 return invalid("a child resource cannot have a copy loop: define it at the top level");

@@ -64,10 +64,8 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
             let range = range()?;
             let at = u32::try_from(call.int(1)?).ok();
             let host = at.and_then(|at| range.hosts().next()?.to_bits().checked_add(at)).map(Ipv4Addr::from_bits);
-            checked(
-                host.filter(|host| Some(*host) <= range.hosts().next_back()).map(|host| json!(host)),
-                "a host within the range",
-            )?
+            let host = host.filter(|host| Some(*host) <= range.hosts().next_back());
+            checked(host.map(|host| json!(host)), "a host within the range")?
         }
         _ => return Ok(None),
     }))

@@ -97,9 +97,8 @@ fn parse(text: &str) -> Outcome {
 }
 
 fn decode(call: &Call<'_>, text: &str) -> Outcome<String> {
-    STANDARD
-        .decode(text)
-        .map_or_else(|_| call.wrong("base64"), |bytes| Ok(String::from_utf8_lossy(&bytes).into_owned()))
+    let Ok(bytes) = STANDARD.decode(text) else { return call.wrong("base64") };
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn split(call: &Call<'_>) -> Outcome {

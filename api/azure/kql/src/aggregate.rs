@@ -76,10 +76,7 @@ impl Aggregate {
         }
         if is_null {
             // A row whose value is null is the answer of arg_max only if there is no other.
-            if matches!(
-                (self.kind, &state),
-                (AggregateKind::ArgLeast | AggregateKind::ArgGreatest, AggregateState::Empty)
-            ) {
+            if let (AggregateKind::ArgLeast | AggregateKind::ArgGreatest, AggregateState::Empty) = (self.kind, &state) {
                 self.keep_row(state, value, row, budget)?;
             }
             return Ok(());

@@ -59,10 +59,8 @@ pub fn table_plan<'r>(columns: Vec<Column>, rows: Vec<Row>) -> QueryPlan<'r> {
 
 /// A plan without operators.
 pub fn empty_plan(feed: RowFeed<'_>, columns: Vec<Column>) -> QueryPlan<'_> {
-    let stages = Vec::new();
     let table = String::new();
-    let range = TimeRange::ALL;
-    QueryPlan { feed, stages, columns, table, range, is_ordered: false, is_plain: false }
+    QueryPlan { feed, stages: Vec::new(), columns, table, range: TimeRange::ALL, is_ordered: false, is_plain: false }
 }
 
 /// One table with the columns of all. Columns of the same name become one; missing ones are null.

@@ -87,10 +87,7 @@ fn limited(json: Json) -> Value {
 
 /// JSON text as a dynamic value. What is no JSON stays a text, as in Kusto.
 fn parse_json(arguments: &[Value]) -> Value {
-    let parsed = |text: &str| match serde_json::from_str(text) {
-        Ok(json) => Value::dynamic(json),
-        Err(_) => Value::dynamic(text.into()),
-    };
+    let parsed = |text: &str| Value::dynamic(serde_json::from_str::<Json>(text).unwrap_or_else(|_| text.into()));
     match &arguments[0] {
         Value::Text(text) if text.is_empty() => Value::Null,
         Value::Text(text) => parsed(text),

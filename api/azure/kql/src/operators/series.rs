@@ -43,10 +43,7 @@ impl<'a> QueryRun<'a> {
         let by = self.items(&series.by, &scope(plan))?;
         let (times, on) = self.items(std::slice::from_ref(&series.on), &scope(plan))?.remove(0);
         let (aggregates, results) = self.results(&series.aggregates, &by, plan)?;
-        let defaults = series.defaults.iter().map(|default| match default {
-            Some(default) => constant(default),
-            None => Ok(Value::Long(0)),
-        });
+        let defaults = series.defaults.iter().map(|default| default.as_ref().map_or(Ok(Value::Long(0)), constant));
         let defaults = defaults.collect::<Result<_, _>>()?;
         let start = from.clone().unwrap_or(match times.kind {
             Type::DateTime => Value::Time(0),

@@ -105,10 +105,7 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
         Ok(())
     };
 
-    let kind = match &before {
-        None => OperationKind::Create,
-        Some(before) => kind_of(before, &body),
-    };
+    let kind = before.as_ref().map_or(OperationKind::Create, |before| kind_of(before, &body));
     if let (Some(before), OperationKind::Upgrade) = (&before, kind) {
         check_removed_apis(region, before, &body).await?;
     }

@@ -152,10 +152,7 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
     let before = cluster.pool(sent);
     // An existing pool keeps the spelling of its name.
     let name = before.map_or(sent, |record| &record.pool.name).to_owned();
-    let kind = match before {
-        None => OperationKind::Update,
-        Some(before) => kind_of(before, properties),
-    };
+    let kind = before.map_or(OperationKind::Update, |before| kind_of(before, properties));
 
     let put = |cluster: &mut Cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;

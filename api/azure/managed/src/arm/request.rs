@@ -119,15 +119,12 @@ impl Request {
         if self.body.is_empty() {
             return Ok(Value::Object(serde_json::Map::new()));
         }
-        let parsed: Result<Value, _> = serde_json::from_slice(&self.body);
-        match parsed {
-            Ok(value) if value.is_object() => Ok(value),
-            Ok(_) => Err(ArmError::bad("InvalidRequestContent", "The request content must be a JSON object.")),
-            Err(error) => {
-                let message = format!("The request content was invalid and could not be deserialized: '{error}'.");
-                Err(ArmError::bad("InvalidRequestContent", message))
-            }
-        }
+        let message = match serde_json::from_slice::<Value>(&self.body) {
+            Ok(value) if value.is_object() => return Ok(value),
+            Ok(_) => "The request content must be a JSON object.".to_owned(),
+            Err(error) => format!("The request content was invalid and could not be deserialized: '{error}'."),
+        };
+        Err(ArmError::bad("InvalidRequestContent", message))
     }
 
     /// Checks `If-Match` and `If-None-Match` against the tag of the resource, `None` if it does not exist.
@@ -231,13 +228,12 @@ impl Reply {
     }
 
     pub fn error(error: &ArmError) -> Reply {
-        let mut reply = Reply::json(error.status, error.body());
+        let reply = Reply::json(error.status, error.body());
         match error.status {
-            401 => reply.headers.push(("www-authenticate", "Bearer error=\"invalid_token\"".into())),
-            429 => reply.headers.push(("retry-after", "60".into())),
-            _ => {}
+            401 => reply.with_header("www-authenticate", "Bearer error=\"invalid_token\"".into()),
+            429 => reply.with_header("retry-after", "60".into()),
+            _ => reply,
         }
-        reply
     }
 
     /// The response to a request that began a long-running operation.
@@ -270,9 +266,8 @@ impl Reply {
     }
 
     /// Says when the client may ask again.
-    pub fn with_retry(mut self) -> Reply {
-        self.headers.push(("retry-after", RETRY_AFTER.into()));
-        self
+    pub fn with_retry(self) -> Reply {
+        self.with_header("retry-after", RETRY_AFTER.into())
     }
 
     /// Encodes it.

@@ -61,10 +61,8 @@ pub(crate) fn refusal(
         let value = taint_value(new, &taint);
         if value != taint_value(old, &taint) && value != Some(taint.value.as_str()) {
             let NodeTaint { key, value, effect } = &taint;
-            return Some(format!(
-                "The taint {key}={value}:{effect} belongs to the node pool. {}",
-                remedy("--node-taints")
-            ));
+            let remedy = remedy("--node-taints");
+            return Some(format!("The taint {key}={value}:{effect} belongs to the node pool. {remedy}"));
         }
     }
 

@@ -49,9 +49,8 @@ pub fn complete(pool: &mut Pool, around: &Surroundings<'_>) -> ArmResult<()> {
         let message = format!("maxPods must be between 10 and 250, not {}.", pool.max_pods);
         return Err(ArmError::parameter("maxPods", message));
     }
-    for (name, share) in
-        [("maxSurge", &pool.upgrade_settings.max_surge), ("maxUnavailable", &pool.upgrade_settings.max_unavailable)]
-    {
+    let upgrade = &pool.upgrade_settings;
+    for (name, share) in [("maxSurge", &upgrade.max_surge), ("maxUnavailable", &upgrade.max_unavailable)] {
         if share_of(share, 100).is_none() {
             let message = format!("upgradeSettings.{name} must be a number or a percentage up to 100%, not {share:?}.");
             return Err(ArmError::parameter(name, message));
@@ -64,12 +63,9 @@ pub fn complete(pool: &mut Pool, around: &Surroundings<'_>) -> ArmResult<()> {
 
 /// A number of nodes: `3`, or `33%` of `count`, rounded up.
 pub fn share_of(text: &str, count: usize) -> Option<usize> {
-    match text.strip_suffix('%') {
-        Some(percent) => {
-            percent.parse().ok().filter(|percent| *percent <= 100).map(|p: usize| (count * p).div_ceil(100))
-        }
-        None => text.parse().ok(),
-    }
+    let Some(percent) = text.strip_suffix('%') else { return text.parse().ok() };
+    let percent = percent.parse::<usize>().ok().filter(|percent| *percent <= 100)?;
+    Some((count * percent).div_ceil(100))
 }
 
 /// Takes the first value for an empty one, and the service's own spelling for others.
@@ -189,12 +185,9 @@ fn check_labels(pool: &Pool) -> ArmResult<()> {
             return Err(ArmError::parameter(field, format!("{key:?} is not a valid key.")));
         }
     }
-    match pool.node_labels.iter().find(|(_, value)| !value.is_empty() && !is_label_name(value)) {
-        Some((key, value)) => {
-            Err(ArmError::parameter("nodeLabels", format!("{value:?} is not a valid value of label {key:?}.")))
-        }
-        None => Ok(()),
-    }
+    let invalid = pool.node_labels.iter().find(|(_, value)| !value.is_empty() && !is_label_name(value));
+    let Some((key, value)) = invalid else { return Ok(()) };
+    Err(ArmError::parameter("nodeLabels", format!("{value:?} is not a valid value of label {key:?}.")))
 }
 
 pub(super) fn is_label_key(key: &str) -> bool {
@@ -285,14 +278,11 @@ pub fn check_change(before: &Pool, after: &Pool) -> ArmResult<()> {
         ("availabilityZones", zones(before), zones(after)),
         ("vnetSubnetID", subnet(before), subnet(after)),
     ];
-    match fixed.into_iter().find(|(_, before, after)| !before.eq_ignore_ascii_case(after)) {
-        Some((name, before, after)) => {
-            let target = format!("properties.{name}");
-            let message = format!("Changing property '{target}' is not allowed (from '{before}' to '{after}').");
-            Err(ArmError { target, ..ArmError::bad("PropertyChangeNotAllowed", message) })
-        }
-        None => Ok(()),
-    }
+    let changed = fixed.into_iter().find(|(_, before, after)| !before.eq_ignore_ascii_case(after));
+    let Some((name, before, after)) = changed else { return Ok(()) };
+    let target = format!("properties.{name}");
+    let message = format!("Changing property '{target}' is not allowed (from '{before}' to '{after}').");
+    Err(ArmError { target, ..ArmError::bad("PropertyChangeNotAllowed", message) })
 }
 
 /// The version that a pool is to run: `asked`, or that of the control plane where the request leaves it open.

@@ -53,10 +53,8 @@ impl Region {
     pub(crate) fn groups_of(&self, object: &str) -> Vec<String> {
         let all = self.resources.list(GROUPS);
         let groups = all.iter().map(|(_, group)| DirectoryObject::of(group));
-        groups
-            .filter(|group| group.members().contains(object))
-            .map(|group| group.id().unwrap_or_default().to_lowercase())
-            .collect()
+        let own = groups.filter(|group| group.members().contains(object));
+        own.map(|group| group.id().unwrap_or_default().to_lowercase()).collect()
     }
 
     /// The built-in and custom role definitions.

@@ -70,10 +70,8 @@ impl Region {
         if !is_taken && self.groups.get(&name).is_none() {
             return Ok(());
         }
-        let message = format!(
-            "The node resource group {} already exists. Name another one in nodeResourceGroup.",
-            cluster.node_resource_group()
-        );
+        let group = cluster.node_resource_group();
+        let message = format!("The node resource group {group} already exists. Name another one in nodeResourceGroup.");
         Err(ArmError::bad("NodeResourceGroupAlreadyExists", message))
     }
 

@@ -87,11 +87,8 @@ async fn upgrade(region: &Region, key: &str, cluster: &Cluster) -> ArmResult<()>
 async fn to_version(region: &Region, key: &str, next: Version) -> ArmResult<()> {
     let begun = region.begin(key, OperationKind::Upgrade, |record| {
         let Some(before) = record.as_ref() else { return Ok(()) };
-        let pools: Vec<Value> = before
-            .user_pools()
-            .filter(|record| !record.deleting)
-            .map(|record| json!({"name": record.pool.name, "orchestratorVersion": next.to_string()}))
-            .collect();
+        let names = before.user_pools().filter(|record| !record.deleting).map(|record| &record.pool.name);
+        let pools: Value = names.map(|name| json!({"name": name, "orchestratorVersion": next.to_string()})).collect();
         let body = json!({"properties": {"kubernetesVersion": next.to_string(), "agentPoolProfiles": pools}});
         let request = region.cluster_request(&before.group, &before.name, &before.location, &body);
         *record = Some(Cluster::merged(Some(before), &request)?);

@@ -88,10 +88,8 @@ fn offset(text: &str) -> UtcOffset {
 
 fn is_within(window: &MaintenanceWindow, now: OffsetDateTime) -> bool {
     let now = now.to_offset(offset(window.utc_offset()));
-    let start = window
-        .start_time()
-        .split_once(':')
-        .and_then(|(hour, minute)| Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok());
+    let start = window.start_time().split_once(':');
+    let start = start.and_then(|(hour, minute)| Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok());
     let start = start.unwrap_or(Time::MIDNIGHT);
     let hours = window.duration_hours().unwrap_or(4);
     let first = date(window.start_date());

@@ -21,10 +21,8 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     for cluster in &clusters {
         locations.entry(cluster.location()).or_default().push(cluster.name());
     }
-    let paths: Vec<String> = locations
-        .keys()
-        .map(|location| format!("/providers/Microsoft.Compute/locations/{}/usages", escape(location)))
-        .collect();
+    let usages = |location: &str| format!("/providers/Microsoft.Compute/locations/{}/usages", escape(location));
+    let paths: Vec<String> = locations.keys().map(|location| usages(location)).collect();
     let read = paths.iter().map(|path| request.account.list::<Quota>(path));
     let usages = join_all(read).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let percent =

@@ -113,8 +113,8 @@ impl Record {
 }
 
 async fn forget_old(region: &Region, folder: &str) -> ArmResult<()> {
-    let mut all = region.resources.list(folder);
-    all.retain(|(key, stored)| !key[folder.len()..].contains('/') && !is_running(stored));
+    let mut all = region.children(folder);
+    all.retain(|(_, stored)| !is_running(stored));
     all.sort_by_cached_key(|(_, stored)| DeploymentProperties::of_resource(stored).timestamp().to_string());
     for id in all.iter().rev().skip(MAX_HISTORY - 1).filter_map(|(key, _)| ResourceId::parse(key)) {
         region.delete_resource(&id).await?;

@@ -214,10 +214,8 @@ fn lines(body: Body, pod: String) -> BoxStream<'static, LogLine> {
                 let line = LogLine::read(&pod, String::from_utf8_lossy(&line).trim_end());
                 return Some((line, (body, buffer, pod)));
             }
-            match body.frame().await? {
-                Ok(frame) => frame.data_ref().into_iter().for_each(|data| buffer.extend_from_slice(data)),
-                Err(_) => return None,
-            }
+            let frame = body.frame().await?.ok()?;
+            frame.data_ref().into_iter().for_each(|data| buffer.extend_from_slice(data));
         }
     });
     lines.boxed()

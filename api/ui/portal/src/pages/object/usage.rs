@@ -48,10 +48,8 @@ pub async fn page(subject: &Subject<'_>) -> Reply {
             Some(format!("The cluster does not serve metrics.k8s.io, which has the usage: {}", error.message))
         }
         Some(error) if error.code != 404 => Some(error.gap("The usage")),
-        _ => history
-            .consumers
-            .is_empty()
-            .then(|| "No kubelet reports usage for it now. Only running containers have any.".into()),
+        _ if !history.consumers.is_empty() => None,
+        _ => Some("No kubelet reports usage for it now. Only running containers have any.".into()),
     };
     let body = html! {
         (gap(missing.as_deref()))

@@ -133,10 +133,8 @@ impl Fields<'_> {
             value.is_null() || ALWAYS_THERE.contains(&name) && value.as_object().is_some_and(|map| map.is_empty())
         };
         // Name and state come first.
-        let (mut shown, others): (Vec<_>, Vec<_>) = Map::<Value>::of(map)
-            .iter()
-            .filter(|(name, value)| !is_empty(name, value))
-            .partition(|(name, _)| matches!(*name, "name" | "state"));
+        let filled = Map::<Value>::of(map).iter().filter(|(name, value)| !is_empty(name, value));
+        let (mut shown, others): (Vec<_>, Vec<_>) = filled.partition(|(name, _)| matches!(*name, "name" | "state"));
         shown.extend(others);
         html! { @if !shown.is_empty() { dl.fields { @for (name, value) in shown {
             dt { (self.label(name)) } dd { (self.member(field, map, name, value, depth)) }

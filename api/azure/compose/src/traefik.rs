@@ -137,11 +137,8 @@ impl Converter<'_> {
                 paths.push(("/".into(), false));
             }
             for host in &hosts {
-                routes.extend(paths.iter().cloned().map(|(path, is_exact)| Route {
-                    host: host.clone(),
-                    path,
-                    is_exact,
-                }));
+                let route = |(path, is_exact)| Route { host: host.clone(), path, is_exact };
+                routes.extend(paths.iter().cloned().map(route));
             }
         }
         routes

@@ -145,10 +145,7 @@ fn of_node(node: &AnyObject) -> Cause {
 async fn last_event(api: &Api, object: &AnyObject) -> Option<String> {
     let kind = if object.kind() == "PersistentVolumeClaim" { "" } else { ",type=Warning" };
     let selector = escape(&format!("involvedObject.uid={}{kind}", object.metadata().uid()));
-    let namespace = match object.metadata().namespace() {
-        "" => "default",
-        namespace => namespace,
-    };
+    let namespace = Some(object.metadata().namespace()).filter(|name| !name.is_empty()).unwrap_or("default");
     let path = format!("/api/v1/namespaces/{}/events?limit=100&fieldSelector={selector}", escape(namespace));
 
     let events: EventList = api.get(&path).await.ok()?;

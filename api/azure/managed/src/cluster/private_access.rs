@@ -129,10 +129,8 @@ impl Cluster {
         }
         if !self.is_private() {
             let has_zone = !zone.is_empty() && !zone.eq_ignore_ascii_case("none");
-            return match is_new_zone && has_zone {
-                true => Err(invalid_access(ZONE, "a public cluster has no private DNS zone")),
-                false => Ok(()),
-            };
+            let why = "a public cluster has no private DNS zone";
+            return if is_new_zone && has_zone { Err(invalid_access(ZONE, why)) } else { Ok(()) };
         }
 
         let has_ranges = !self.configured_ranges().is_open();

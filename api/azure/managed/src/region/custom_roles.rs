@@ -41,9 +41,8 @@ impl Region {
         let listed = List::<Value>::of(RoleDefinitionProperties::of_resource(role).assignable_scopes().json()).iter();
         let mut scopes: Vec<String> = listed.map(|scope| scope.as_str().unwrap_or_default().to_lowercase()).collect();
         if scopes.is_empty() {
-            scopes.extend(
-                ResourceId::parse(&Resource::of(role).id().unwrap_or_default().to_lowercase()).map(|id| id.scope),
-            );
+            let id = Resource::of(role).id().unwrap_or_default().to_lowercase();
+            scopes.extend(ResourceId::parse(&id).map(|id| id.scope));
         }
 
         let normalize = |scope: &String| match ResourceId::parse(scope).filter(|id| id.subscription.is_some()) {
@@ -94,13 +93,10 @@ impl Region {
         let assigned = self.assigned_scopes(id.name());
         self.authorize_role(caller, id, "write", wanted.iter().chain(&earlier).chain(&assigned).cloned().collect())?;
 
-        match assigned.iter().find(|scope| is_within(&earlier, scope) && !is_within(&wanted, scope)) {
-            Some(scope) => {
-                let message = format!("The role is assigned at '{scope}'. Delete that assignment first.");
-                Err(ArmError::conflict("RoleScopeBeingRemovedContainsAssignments", message))
-            }
-            None => Ok(()),
-        }
+        let outside = assigned.iter().find(|scope| is_within(&earlier, scope) && !is_within(&wanted, scope));
+        let Some(scope) = outside else { return Ok(()) };
+        let message = format!("The role is assigned at '{scope}'. Delete that assignment first.");
+        Err(ArmError::conflict("RoleScopeBeingRemovedContainsAssignments", message))
     }
 
     /// Deletes a role, and returns it if it existed.

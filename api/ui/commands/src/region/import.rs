@@ -167,8 +167,8 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
         let versions = groups.groups().iter().flat_map(|group| group.versions()).map(|one| one.group_version());
         let mut resources = Vec::new();
         let mut seen = HashSet::new();
-        // The versions of a group come in the order of preference.
         let is_local = |one: &&str| !aggregated.iter().any(|other| other == one);
+        // The versions of a group come in the order of preference.
         for api_version in std::iter::once("v1").chain(versions).filter(is_local) {
             let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
             let path = format!("/{}/{api_version}", if group.is_empty() { "api" } else { "apis" });

@@ -26,6 +26,9 @@ const MAX_NODES: u32 = 10_000;
 /// Seconds of the month that prices are compared by.
 const MONTH: i64 = 730 * 3600;
 
+/// The number of new nodes, by the name of the pool.
+type AddedNodes = BTreeMap<String, usize>;
+
 /// A planned change.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -105,11 +108,7 @@ fn planned_pod(mut template: Map<String, Value>) -> ArmResult<Pod> {
 }
 
 /// Returns the nodes that the autoscaler adds to each pool of the planned cluster, and the number of pods without one.
-fn predict(
-    observation: &mut Observation,
-    mut planned: Cluster,
-    new_pods: Vec<Arc<Pod>>,
-) -> (BTreeMap<String, usize>, usize) {
+fn predict(observation: &mut Observation, mut planned: Cluster, new_pods: Vec<Arc<Pod>>) -> (AddedNodes, usize) {
     let simulation = std::mem::take(&mut observation.simulation);
     // A deallocated VM that starts costs as much as a new one.
     observation.deallocated.clear();
@@ -124,7 +123,7 @@ fn predict(
     }
 
     let mut left = snapshot.schedule_all(&pending);
-    let mut added: BTreeMap<String, usize> = BTreeMap::new();
+    let mut added = AddedNodes::new();
     loop {
         let scaled = planned.live_pools().filter(|record| record.pool.enable_auto_scaling);
         let growths: Vec<Growth<'_>> =
@@ -176,13 +175,7 @@ fn resize(
     u32::try_from(missing).unwrap_or(MAX_NODES)
 }
 
-fn report(
-    region: &Region,
-    cluster: &Cluster,
-    planned: &Cluster,
-    added: &BTreeMap<String, usize>,
-    left: usize,
-) -> Value {
+fn report(region: &Region, cluster: &Cluster, planned: &Cluster, added: &AddedNodes, left: usize) -> Value {
     let mut pools = Vec::new();
     let mut totals = [Amount::default(); 2];
     for record in planned.live_pools() {

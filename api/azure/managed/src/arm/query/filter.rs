@@ -161,10 +161,8 @@ impl<'a> Parser<'a> {
                 self.require(',')?;
                 return Ok(Expression::compare(self.name()?, Comparison::Contains, text));
             }
+            name if let Some(list) = name.strip_suffix("/any") => return self.item_of(list),
             _ => {
-                if let Some(list) = function.strip_suffix("/any") {
-                    return self.item_of(list);
-                }
                 let argument = self.rest.starts_with('\'').then(|| self.text()).transpose()?;
                 return Ok(Expression::Term(Term::Call { function, argument }));
             }

@@ -1,7 +1,7 @@
 //! `extends`: a service that begins as a copy of another one of the same file.
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::schema::Service;
 use crate::yaml::{Node, Value};
@@ -11,7 +11,7 @@ const MAX_DEPTH: usize = 16;
 
 impl Converter<'_> {
     /// A service with everything that it takes from others.
-    pub fn extended(&self, service: &Field, depth: usize) -> Result<Node, ComposeError> {
+    pub fn extended(&self, service: &Field, depth: usize) -> Result<Node> {
         let extends = Service(service.clone()).extends();
         if extends.node.is_null() {
             return Ok(service.node.clone());
@@ -38,14 +38,11 @@ fn merge(into: &mut Node, from: &Node) {
         return;
     };
     for (key, value) in more {
+        let is_command = ["command", "entrypoint", "test"].contains(&key.as_str());
         match entries.iter_mut().find(|(known, _)| known == key) {
             None => entries.push((key.clone(), value.clone())),
             Some((_, known)) => match (&mut known.value, &value.value) {
-                (Value::List(items), Value::List(more))
-                    if !["command", "entrypoint", "test"].contains(&key.as_str()) =>
-                {
-                    items.extend(more.iter().cloned());
-                }
+                (Value::List(items), Value::List(more)) if !is_command => items.extend(more.iter().cloned()),
                 _ => merge(known, value),
             },
         }

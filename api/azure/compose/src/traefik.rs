@@ -6,7 +6,7 @@ use kelson_objects::networking::{HTTPIngressPath, IngressSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::ComposeError;
+use crate::error::Result;
 use crate::field::Field;
 use crate::names::dns_label;
 use crate::ports::{Port, PortKind};
@@ -47,7 +47,7 @@ struct Router {
 
 impl Converter<'_> {
     /// The Ingress of a service, if its labels have a rule with a host.
-    pub fn ingress(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>, ComposeError> {
+    pub fn ingress(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Option<Json>> {
         // Swarm's provider reads the labels of the service, the others those of the container.
         let Some(field) = service.deploy().labels().or(service.labels()).present() else { return Ok(None) };
         let labels = [service.labels().pairs()?, service.deploy().labels().pairs()?].concat();
@@ -137,11 +137,8 @@ impl Converter<'_> {
                 paths.push(("/".into(), false));
             }
             for host in &hosts {
-                routes.extend(paths.iter().map(|(path, is_exact)| Route {
-                    host: host.clone(),
-                    path: path.clone(),
-                    is_exact: *is_exact,
-                }));
+                let route = |(path, is_exact)| Route { host: host.clone(), path, is_exact };
+                routes.extend(paths.iter().cloned().map(route));
             }
         }
         routes
@@ -181,10 +178,8 @@ fn read(labels: &BTreeMap<String, String>) -> (BTreeMap<String, Router>, BTreeMa
                 _ => {}
             }
         } else if let Some(rest) = key.strip_prefix("traefik.http.services.") {
-            let port = rest
-                .strip_suffix(".loadbalancer.server.port")
-                .and_then(|name| Some((name, value.trim().parse().ok()?)));
-            servers.extend(port.map(|(name, port)| (name.to_owned(), port)));
+            let name = rest.strip_suffix(".loadbalancer.server.port").map(str::to_owned);
+            servers.extend(name.zip(value.trim().parse::<u16>().ok()));
         } else if key == "traefik.frontend.rule" {
             routers.entry("frontend".into()).or_default().rule.clone_from(value);
         } else if key == "traefik.port" {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::budget::Budget;
-use crate::error::KqlError;
+use crate::error::Result;
 use crate::eval::{Compiled, arithmetic};
 use crate::source::Column;
 use crate::value::{Row, Type, Value, key, members};
@@ -55,7 +55,7 @@ pub enum AggregateState {
 
 impl Aggregate {
     /// Takes in a row.
-    pub fn add(&self, state: &mut AggregateState, row: &Row, budget: &Budget) -> Result<(), KqlError> {
+    pub fn add(&self, state: &mut AggregateState, row: &Row, budget: &Budget) -> Result<()> {
         if self.condition.as_ref().is_some_and(|condition| !condition.of(row).is_true()) {
             return Ok(());
         }
@@ -76,10 +76,7 @@ impl Aggregate {
         }
         if is_null {
             // A row whose value is null is the answer of arg_max only if there is no other.
-            if matches!(
-                (self.kind, &state),
-                (AggregateKind::ArgLeast | AggregateKind::ArgGreatest, AggregateState::Empty)
-            ) {
+            if let (AggregateKind::ArgLeast | AggregateKind::ArgGreatest, AggregateState::Empty) = (self.kind, &state) {
                 self.keep_row(state, value, row, budget)?;
             }
             return Ok(());
@@ -122,7 +119,7 @@ impl Aggregate {
         Ok(())
     }
 
-    fn keep_row(&self, state: &mut AggregateState, value: Value, row: &Row, budget: &Budget) -> Result<(), KqlError> {
+    fn keep_row(&self, state: &mut AggregateState, value: Value, row: &Row, budget: &Budget) -> Result<()> {
         let rest = self.arguments[1..].iter().map(|argument| argument.of(row));
         let kept: Vec<Value> = std::iter::once(value).chain(rest).collect();
         if let AggregateState::Values(old) = state {
@@ -133,7 +130,7 @@ impl Aggregate {
         Ok(())
     }
 
-    fn collect(&self, state: &mut AggregateState, value: Value, budget: &Budget) -> Result<(), KqlError> {
+    fn collect(&self, state: &mut AggregateState, value: Value, budget: &Budget) -> Result<()> {
         if matches!(state, AggregateState::Empty) {
             *state = match self.kind {
                 AggregateKind::Distinct => AggregateState::Keys(HashSet::new()),
@@ -171,9 +168,7 @@ impl Aggregate {
     pub fn results(&self, state: AggregateState) -> Vec<Value> {
         let result = match (self.kind, state) {
             (AggregateKind::Count | AggregateKind::Distinct, AggregateState::Empty) => Value::Long(0),
-            (AggregateKind::Set | AggregateKind::List, AggregateState::Empty) => {
-                Value::dynamic(Vec::<Value>::new().iter().map(Value::to_json).collect())
-            }
+            (AggregateKind::Set | AggregateKind::List, AggregateState::Empty) => Value::dynamic(serde_json::json!([])),
             (AggregateKind::Sum, AggregateState::Empty) if matches!(self.columns[0].kind, Type::Int | Type::Long) => {
                 Value::Long(0)
             }
@@ -181,8 +176,7 @@ impl Aggregate {
             (_, AggregateState::Empty) => return self.columns.iter().map(|column| column.kind.empty()).collect(),
             (_, AggregateState::Count(count)) => Value::Long(count),
             (_, AggregateState::Keys(keys)) => Value::Long(keys.len() as i64),
-            (_, AggregateState::Set(_, kept)) => Value::dynamic(kept.iter().map(Value::to_json).collect()),
-            (AggregateKind::List, AggregateState::Values(kept)) => {
+            (_, AggregateState::Set(_, kept)) | (AggregateKind::List, AggregateState::Values(kept)) => {
                 Value::dynamic(kept.iter().map(Value::to_json).collect())
             }
             (AggregateKind::Percentiles, AggregateState::Values(kept)) => return self.at_percentiles(kept),

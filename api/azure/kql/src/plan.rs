@@ -27,6 +27,16 @@ pub struct QueryPlan<'r> {
 }
 
 impl QueryPlan<'_> {
+    /// Replaces the column of this name, or adds it. Returns its position.
+    pub fn set_column(&mut self, column: Column) -> usize {
+        if let Some(at) = self.columns.iter().position(|known| known.name == column.name) {
+            self.columns[at] = column;
+            return at;
+        }
+        self.columns.push(column);
+        self.columns.len() - 1
+    }
+
     /// Marks that the rows are new ones, not those of a table.
     pub fn begin_anew(&mut self) {
         self.table.clear();
@@ -49,10 +59,8 @@ pub fn table_plan<'r>(columns: Vec<Column>, rows: Vec<Row>) -> QueryPlan<'r> {
 
 /// A plan without operators.
 pub fn empty_plan(feed: RowFeed<'_>, columns: Vec<Column>) -> QueryPlan<'_> {
-    let stages = Vec::new();
     let table = String::new();
-    let range = TimeRange::ALL;
-    QueryPlan { feed, stages, columns, table, range, is_ordered: false, is_plain: false }
+    QueryPlan { feed, stages: Vec::new(), columns, table, range: TimeRange::ALL, is_ordered: false, is_plain: false }
 }
 
 /// One table with the columns of all. Columns of the same name become one; missing ones are null.

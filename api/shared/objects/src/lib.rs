@@ -38,8 +38,10 @@
 
 extern crate self as kelson_objects;
 
+pub mod azure;
 mod collections;
 pub mod documents;
+pub mod kubeconfig;
 mod object;
 mod scalar;
 #[cfg(test)]

@@ -110,11 +110,8 @@ pub async fn run(subject: &Subject<'_>, action: &str, uid: &str) -> Result<Reply
     let form = &subject.request.form;
     match action {
         "scale" => {
-            let replicas: u32 = form
-                .get("replicas")
-                .trim()
-                .parse()
-                .map_err(|_| Failure::Invalid("The number of pods is not a number.".into()))?;
+            let invalid = |_| Failure::Invalid("The number of pods is not a number.".into());
+            let replicas = form.get("replicas").trim().parse::<u32>().map_err(invalid)?;
             patch(subject, "/scale", MERGE_PATCH, json!({"spec": {"replicas": replicas}})).await?;
         }
         "restart" => {
@@ -151,12 +148,7 @@ pub async fn run(subject: &Subject<'_>, action: &str, uid: &str) -> Result<Reply
     Ok(Reply::Redirect(subject.url()))
 }
 
-async fn patch(
-    subject: &Subject<'_>,
-    subresource: &str,
-    media_type: &'static str,
-    change: Value,
-) -> Result<(), ApiError> {
+async fn patch(subject: &Subject<'_>, subresource: &str, media_type: &str, change: Value) -> Result<(), ApiError> {
     let path = format!("{}{subresource}", subject.path());
     subject.request.account.api.send(Method::PATCH, &path, media_type, &change).await.map(drop)
 }

@@ -4,11 +4,12 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use kelson_objects::meta::ObjectMeta;
 use kelson_objects::{List, Map, Object, json_object};
 use kelson_wire::kube::{ApiError, quantity};
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::Api;
 use crate::table::TableError;
@@ -96,14 +97,8 @@ fn consumers(answer: &Metrics) -> Vec<Consumer> {
 
 struct Sampler {
     history: Arc<Mutex<History>>,
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
     used: Instant,
-}
-
-impl Drop for Sampler {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 /// The histories of one user, by API path.
@@ -120,13 +115,13 @@ impl Samplers {
         let mut first = History::default();
         first.record(api.get(path).await);
         let history = Arc::new(Mutex::new(first.clone()));
-        let task = tokio::spawn(sample(api.clone(), path.into(), history.clone()));
+        let task = tokio::spawn(sample(api.clone(), path.into(), history.clone()).boxed());
         let mut samplers = self.0.lock();
         if samplers.len() >= MAX_SAMPLERS {
             let oldest = samplers.iter().min_by_key(|(_, sampler)| sampler.used).map(|(path, _)| path.clone());
             oldest.and_then(|path| samplers.remove(&path));
         }
-        samplers.insert(path.into(), Sampler { history, task, used: Instant::now() });
+        samplers.insert(path.into(), Sampler { history, _task: AbortOnDropHandle::new(task), used: Instant::now() });
         first
     }
 

@@ -2,9 +2,12 @@
 
 use super::Parser;
 use crate::ast::{Binary, Expr, Match, Step};
-use crate::error::{KqlError, Place};
+use crate::error::{Place, Result};
 use crate::lexer::Token;
 use crate::value::Value;
+
+/// Most operators in a chain such as `(a + b) * c or d`. Each is a level of recursion when the expression is compiled.
+const MAX_CHAIN: usize = 256;
 
 /// Text operators: word, kind, whether it is negated, whether it disregards letter case.
 const MATCHES: &[(&str, Match, bool, bool)] = &[
@@ -44,30 +47,43 @@ const COMPARISONS: &[(&str, Binary)] = &[
 ];
 
 impl Parser {
-    pub fn expression(&mut self) -> Result<Expr, KqlError> {
-        self.nested(|parser| {
-            let mut left = parser.conjunction()?;
-            while let Some(place) = parser.accept_at("or") {
-                left = binary(Binary::Or, left, parser.conjunction()?, place);
+    pub fn expression(&mut self) -> Result<Expr> {
+        self.nested(|parser| parser.chain(&[("or", Binary::Or)], Parser::conjunction))
+    }
+
+    /// The expression behind a word or sign that must come next.
+    pub fn expression_after(&mut self, wanted: &str) -> Result<Expr> {
+        self.expect(wanted)?;
+        self.expression()
+    }
+
+    /// The expression behind a word, if that comes next.
+    pub fn clause(&mut self, word: &str) -> Result<Option<Expr>> {
+        self.accept(word).then(|| self.expression()).transpose()
+    }
+
+    /// Operands with left-associative operators of one precedence between them.
+    fn chain(&mut self, operators: &[(&str, Binary)], operand: fn(&mut Parser) -> Result<Expr>) -> Result<Expr> {
+        let sibling_height = std::mem::take(&mut self.height);
+        let mut left = operand(self)?;
+        loop {
+            let place = self.place();
+            let Some((_, operator)) = operators.iter().find(|(sign, _)| self.accept(sign)) else { break };
+            left = binary(*operator, left, operand(self)?, place);
+            self.height += 1;
+            if self.height > MAX_CHAIN {
+                return Err(place.error(format!("more than {MAX_CHAIN} operators in a chain")));
             }
-            Ok(left)
-        })
-    }
-
-    fn accept_at(&mut self, wanted: &str) -> Option<Place> {
-        let place = self.place();
-        self.accept(wanted).then_some(place)
-    }
-
-    fn conjunction(&mut self) -> Result<Expr, KqlError> {
-        let mut left = self.comparison()?;
-        while let Some(place) = self.accept_at("and") {
-            left = binary(Binary::And, left, self.comparison()?, place);
         }
+        self.height = self.height.max(sibling_height);
         Ok(left)
     }
 
-    fn comparison(&mut self) -> Result<Expr, KqlError> {
+    fn conjunction(&mut self) -> Result<Expr> {
+        self.chain(&[("and", Binary::And)], Parser::comparison)
+    }
+
+    fn comparison(&mut self) -> Result<Expr> {
         let value = self.sum()?;
         let place = self.place();
         let word = match self.peek() {
@@ -118,7 +134,7 @@ impl Parser {
     }
 
     /// A list in parentheses, or a query in them.
-    fn values(&mut self) -> Result<Vec<Expr>, KqlError> {
+    fn values(&mut self) -> Result<Vec<Expr>> {
         if self.is_table() {
             return Ok(vec![Expr::Query(Box::new(self.query_in_parentheses()?))]);
         }
@@ -128,36 +144,15 @@ impl Parser {
         Ok(values)
     }
 
-    fn sum(&mut self) -> Result<Expr, KqlError> {
-        let mut left = self.product()?;
-        loop {
-            let place = self.place();
-            let operator = match self.peek() {
-                Token::Sign("+") => Binary::Add,
-                Token::Sign("-") => Binary::Subtract,
-                _ => return Ok(left),
-            };
-            self.at += 1;
-            left = binary(operator, left, self.product()?, place);
-        }
+    fn sum(&mut self) -> Result<Expr> {
+        self.chain(&[("+", Binary::Add), ("-", Binary::Subtract)], Parser::product)
     }
 
-    fn product(&mut self) -> Result<Expr, KqlError> {
-        let mut left = self.unary()?;
-        loop {
-            let place = self.place();
-            let operator = match self.peek() {
-                Token::Sign("*") => Binary::Multiply,
-                Token::Sign("/") => Binary::Divide,
-                Token::Sign("%") => Binary::Modulo,
-                _ => return Ok(left),
-            };
-            self.at += 1;
-            left = binary(operator, left, self.unary()?, place);
-        }
+    fn product(&mut self) -> Result<Expr> {
+        self.chain(&[("*", Binary::Multiply), ("/", Binary::Divide), ("%", Binary::Modulo)], Parser::unary)
     }
 
-    fn unary(&mut self) -> Result<Expr, KqlError> {
+    fn unary(&mut self) -> Result<Expr> {
         if self.accept("-") {
             return self.nested(|parser| Ok(Expr::Negate(Box::new(parser.unary()?))));
         }
@@ -183,7 +178,7 @@ impl Parser {
         Ok(value)
     }
 
-    fn primary(&mut self) -> Result<Expr, KqlError> {
+    fn primary(&mut self) -> Result<Expr> {
         let place = self.place();
         if self.is_table() && (self.is_sign("(") || self.is_word("materialize")) {
             return Ok(Expr::Query(Box::new(self.query_in_parentheses()?)));
@@ -221,7 +216,7 @@ impl Parser {
         }
     }
 
-    fn call(&mut self, name: String, place: Place) -> Result<Expr, KqlError> {
+    fn call(&mut self, name: String, place: Place) -> Result<Expr> {
         self.expect("(")?;
         let mut arguments = Vec::new();
         while !self.is_sign(")") {

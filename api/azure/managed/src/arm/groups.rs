@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::Method;
 use kelson_objects::Object;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::request::{Reply, Request, no_such_path};
 use crate::catalogue::normalize_region;
@@ -70,11 +70,7 @@ pub async fn one(region: &Arc<Region>, request: &Request, name: &str) -> ArmResu
         },
         Method::DELETE => {
             let location = existing(region, name)?.location.clone();
-            let marked = region.groups.change(name, |group| {
-                group.iter_mut().for_each(|group| group.deleting = true);
-                Ok(())
-            });
-            marked.await?;
+            region.groups.update(name, |group| group.deleting = true).await?;
             let operation = region.begin_group_deletion(name).await?;
             Ok(Reply::empty(202).started(region, &location, &operation))
         }
@@ -133,11 +129,5 @@ fn new_group(region: &Region, name: &str, location: Option<&str>) -> ArmResult<G
         );
         return Err(ArmError::bad("LocationNotAvailableForResourceGroup", message));
     }
-    Ok(Group {
-        name: name.into(),
-        location: location.into(),
-        tags: Map::new(),
-        deleting: false,
-        managed_by: String::new(),
-    })
+    Ok(Group { name: name.into(), location: location.into(), ..Group::default() })
 }

@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::error::{ArmError, ArmResult};
+use crate::property::overlay;
 
 pub(crate) use limits::check_new_settings;
 pub use node::{NodePhase, NodeSpec, NodeVm, SimulatedVm, SizeSpec, latest_image, node_name, node_options, node_spec};
 pub use real::{
     GATEWAY, NODE_SUBNET, NodeRegistration, POLICY_LABEL, PUBLIC_RANGE, PoolMachine, REAL_LABEL, RealVm, RealVmPlan,
 };
+pub(crate) use rules::is_label_name;
 pub use rules::{Surroundings, check_all, check_change, complete, share_of, target_version};
 pub use taint::{NodeTaint, parse_taint};
 
@@ -122,7 +124,7 @@ impl Default for PowerState {
 }
 
 /// A pool and what the region keeps of it beside the public properties.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PoolRecord {
     pub pool: Pool,
     /// Version that all nodes are to have.
@@ -174,23 +176,7 @@ pub enum PoolOwner {
 impl PoolRecord {
     /// A pool without nodes yet.
     pub fn new(pool: Pool, target_version: String, target_image: String) -> PoolRecord {
-        PoolRecord {
-            pool,
-            target_version,
-            target_image,
-            next_node: 0,
-            deleting: false,
-            paused: false,
-            applied_labels: Vec::new(),
-            applied_taints: Vec::new(),
-            operation: None,
-            revision: String::new(),
-            unset_settings: Vec::new(),
-            ignores_budgets: false,
-            lost_machines: Vec::new(),
-            is_real: false,
-            owner: PoolOwner::User,
-        }
+        PoolRecord { pool, target_version, target_image, ..PoolRecord::default() }
     }
 }
 
@@ -210,8 +196,14 @@ impl Pool {
         };
         for (name, value) in request {
             let is_open = value.is_null() || value == "" || (*value == 0 && CHOSEN.contains(&name.as_str()));
-            if !READ_ONLY.contains(&name.as_str()) && !is_open {
+            if READ_ONLY.contains(&name.as_str()) || is_open {
+                continue;
+            }
+            // Only these settings are merged. Labels, taints and tags are replaced, so that they can be removed.
+            if name == "upgradeSettings" {
                 overlay(&mut merged, name, value);
+            } else {
+                merged.insert(name.clone(), value.clone());
             }
         }
         if merged.get("enableAutoScaling") != Some(&Value::Bool(true)) {
@@ -285,21 +277,6 @@ impl Pool {
     /// Nodes that the pool is to have now.
     pub fn wanted_nodes(&self) -> usize {
         if self.is_stopped() { 0 } else { self.count as usize }
-    }
-}
-
-/// Objects of settings are merged, all else is replaced: labels, taints and tags as a whole, so that they can be
-/// removed.
-fn overlay(merged: &mut Map<String, Value>, name: &str, value: &Value) {
-    match (merged.get_mut(name), value) {
-        (Some(Value::Object(known)), Value::Object(new)) if name == "upgradeSettings" => {
-            known.extend(
-                new.iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key.clone(), value.clone())),
-            );
-        }
-        _ => {
-            merged.insert(name.into(), value.clone());
-        }
     }
 }
 

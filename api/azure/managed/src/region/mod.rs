@@ -44,7 +44,7 @@ use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
 use crate::catalogue::Catalogue;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::ArmError;
 use crate::login::{Identity, Login};
 use crate::pool::NodeVm;
@@ -58,6 +58,7 @@ use usage_record::UsageRecord;
 pub use async_trait::async_trait;
 pub(crate) use authorization::GROUPS;
 pub use clock::now;
+pub(crate) use control_plane::host_failed;
 pub use extension_hosts::{BackupHost, PortUse, SleepHost};
 pub use group::Group;
 pub use host::{ControlPlane, Host, HostError, ReviewService};
@@ -201,22 +202,32 @@ impl Region {
         let _ = self.started.send(id.into()).await;
     }
 
+    /// A request to create or change a cluster of this region now.
+    pub(crate) fn cluster_request<'a>(
+        &'a self,
+        group: &'a str,
+        name: &'a str,
+        location: &'a str,
+        body: &'a Value,
+    ) -> ClusterRequest<'a> {
+        let subscription = &self.identity().subscription;
+        ClusterRequest { subscription, group, name, location, body, catalogue: self.catalogue, now: now() }
+    }
+
     /// Gives a new cluster the names and the port that it keeps for life.
     ///
     /// # Errors
     /// `AllocationFailed` if the machine has no room for it.
     pub(crate) fn assign_identity(&self, cluster: &mut Cluster) -> Result<(), ArmError> {
         self.host.check_room().map_err(|missing| {
-            ArmError::conflict(
-                "AllocationFailed",
-                format!("Allocation failed. There is not enough capacity: {missing}."),
-            )
+            let message = format!("Allocation failed. There is not enough capacity: {missing}.");
+            ArmError::conflict("AllocationFailed", message)
         })?;
         let taken = |uid: &str| self.clusters.list("").iter().any(|(_, other)| other.uid == uid);
         while cluster.uid.is_empty() || taken(&cluster.uid) {
             cluster.uid = format!("{:08}", uuid::Uuid::new_v4().as_u128() % 100_000_000);
         }
-        cluster.port = self.host.free_port().map_err(|error| ArmError::internal(error.0))?;
+        cluster.port = self.host.free_port().map_err(host_failed)?;
         Ok(())
     }
 

@@ -88,12 +88,10 @@ fn offset(text: &str) -> UtcOffset {
 
 fn is_within(window: &MaintenanceWindow, now: OffsetDateTime) -> bool {
     let now = now.to_offset(offset(window.utc_offset()));
-    let start = window
-        .start_time()
-        .split_once(':')
-        .and_then(|(hour, minute)| Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok());
+    let start = window.start_time().split_once(':');
+    let start = start.and_then(|(hour, minute)| Time::from_hms(hour.parse().ok()?, minute.parse().ok()?, 0).ok());
     let start = start.unwrap_or(Time::MIDNIGHT);
-    let length = Duration::hours(window.duration_hours().unwrap_or(4));
+    let hours = window.duration_hours().unwrap_or(4);
     let first = date(window.start_date());
     let is_excluded = |day: Date| {
         window.not_allowed_dates().iter().any(|span| match (date(span.start()), date(span.end())) {
@@ -106,7 +104,7 @@ fn is_within(window: &MaintenanceWindow, now: OffsetDateTime) -> bool {
     days.into_iter().any(|day| {
         let begin = day.with_time(start).assume_offset(now.offset());
         now >= begin
-            && now < begin + length
+            && (now - begin).whole_hours() < hours
             && first.is_none_or(|first| day >= first)
             && !is_excluded(day)
             && is_scheduled(window.schedule(), day, first)
@@ -174,6 +172,15 @@ mod tests {
         let mut excluded = weekly;
         excluded["maintenanceWindow"]["notAllowedDates"] = json!([{"start": "2026-12-24", "end": "2026-12-26"}]);
         assert!(!is_open(&excluded, datetime!(2026-12-25 20:00 UTC)));
+    }
+
+    #[test]
+    fn extreme_durations_do_not_overflow() {
+        let mut daily = window(json!({"daily": {"intervalDays": 1}}));
+        for (hours, open) in [(1_000_000_000, true), (i64::MAX, true), (i64::MIN, false)] {
+            daily["maintenanceWindow"]["durationHours"] = json!(hours);
+            assert_eq!(is_open(&daily, datetime!(2026-12-25 12:00 UTC)), open, "{hours}");
+        }
     }
 
     #[test]

@@ -13,12 +13,13 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kelson_common::text::closest;
 use kelson_objects::Object;
+use kelson_objects::azure::CredentialResults;
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::cluster_file::Tier;
-use super::documents::{CredentialResults, ManagedCluster};
+use super::documents::ManagedCluster;
 use super::session::RegionSession;
 use crate::kubeconfig::{self, RemovedContexts, SearchPath};
 use crate::manifest::{self, Manifest};
@@ -103,8 +104,7 @@ impl Clusters<'_> {
 
     /// Posts an action, such as `stop`.
     pub async fn act(&self, name: &str, action: &str, body: Option<&Value>) -> Result<Value> {
-        self.get(name).await?;
-        self.session.client.call(Method::POST, &format!("{}/{action}", self.path(name)), body).await
+        self.call(Method::POST, name, action, body).await
     }
 
     /// Changes the number of nodes. The pool may be left out if there is one only.

@@ -1,6 +1,7 @@
 //! The start page: the cluster in numbers, what needs attention, and the namespaces.
 
-use kelson_objects::json_object;
+use kelson_common::sort;
+use kelson_objects::documents::VersionInfo;
 use maud::{Markup, html};
 
 use super::attention::{self, Share, Survey};
@@ -19,11 +20,6 @@ const MAX_NAMESPACES: usize = 12;
 /// The sum of requests needs a second watch of all pods. With more pods or nodes it is left to the node map.
 const MAX_SUMMED: usize = 10_000;
 
-#[json_object]
-struct Version {
-    git_version: Option<String>,
-}
-
 /// Answers `/`.
 pub async fn page(request: &Request) -> Result<Reply, Failure> {
     let survey = attention::survey(request).await;
@@ -41,13 +37,10 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     if let Some([used, all]) = load(request, &survey).await {
         let share = |used, all, unit: fn(f64) -> String| html! { (bar(percent(used, all))) " of " (unit(all as f64)) };
         figures.push(("CPU requested", format::cpu(used.cpu as f64), share(used.cpu, all.cpu, format::cpu)));
-        figures.push((
-            "Memory requested",
-            format::memory(used.memory as f64),
-            share(used.memory, all.memory, format::memory),
-        ));
+        let memory = share(used.memory, all.memory, format::memory);
+        figures.push(("Memory requested", format::memory(used.memory as f64), memory));
     }
-    let version: Version = request.account.api.get("/version").await.unwrap_or_default();
+    let version: VersionInfo = request.account.api.get("/version").await.unwrap_or_default();
     let chooser = namespace_chooser(request, &request.at("/"), request.resources.find("", "pods")).await;
     let create = create_button(request, request.resources.find("apps", "deployments"), "").await;
     let body = html! {
@@ -79,7 +72,7 @@ async fn load(request: &Request, survey: &Survey<'_>) -> Option<[ResourceLoad; 2
 
 fn namespaces(request: &Request, survey: &Survey) -> Markup {
     let mut all: Vec<(&String, &Share)> = survey.namespaces.iter().collect();
-    all.sort_by_key(|(_, pods)| std::cmp::Reverse((pods.total - pods.part, pods.total)));
+    sort::by_key(&mut all, |(_, pods)| std::cmp::Reverse((pods.total - pods.part, pods.total)));
     let url = |name: &str, path: &str| Query::default().with("ns", name).to_url(&request.at(path));
     let rows = html! { @for (name, pods) in all.iter().take(MAX_NAMESPACES) {
         tr data-key=(name) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kelson_common::sort;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -143,11 +144,11 @@ fn groups(usage: &NodeUsage, by: &str, of: &str) -> Vec<Group> {
     let mut groups: Vec<Group> = groups.into_iter().map(|(name, nodes)| Group { name, nodes }).collect();
     for group in &mut groups {
         let order = |node: &Node| (node.state, u8::MAX - node.load);
-        group
-            .nodes
-            .sort_by(|a, b| order(a).cmp(&order(b)).then_with(|| a.view.metadata.name.cmp(&b.view.metadata.name)));
+        sort::by(&mut group.nodes, |a, b| {
+            order(a).cmp(&order(b)).then_with(|| a.view.metadata.name.cmp(&b.view.metadata.name))
+        });
     }
-    groups.sort_by_key(|group| {
+    sort::by_key(&mut groups, |group| {
         std::cmp::Reverse(group.nodes.iter().filter(|node| node.state < NodeState::Cordoned).count())
     });
     groups
@@ -173,8 +174,7 @@ fn name(request: &Request, groups: &[Group]) -> Result<Reply, Failure> {
     let at = request.query.get("at").parse::<usize>().unwrap_or(usize::MAX);
     let node = groups.iter().flat_map(|group| &group.nodes).nth(at);
     let node = node.ok_or_else(|| Failure::NotFound("There is no such node.".into()))?;
-    let resource = request.resources.find("", "nodes");
-    let url = resource.map(|resource| resource.object_url("", &node.view.metadata.name)).unwrap_or_default();
+    let url = request.link("", "nodes", "", &node.view.metadata.name).unwrap_or_default();
     Ok(Reply::Fragment(html! { a href=(url) { (node.view.metadata.name) } " " (node.load) "% requested" }))
 }
 

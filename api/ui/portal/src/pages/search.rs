@@ -1,6 +1,7 @@
 //! Search over the names of all objects of all kinds.
 
 use futures_util::future::join_all;
+use kelson_common::sort;
 use maud::{Markup, html};
 
 use crate::format::{named, title};
@@ -23,6 +24,13 @@ struct Hit {
     name: String,
     kind: String,
     namespace: String,
+}
+
+impl Hit {
+    fn list(rank: usize, resource: &Resource, namespace: &str) -> Hit {
+        let url = Query::default().with("ns", namespace).to_url(&resource.list_url());
+        Hit { rank, url, name: title(resource), kind: "list".into(), namespace: namespace.into() }
+    }
 }
 
 /// Answers `/search?q=web` with a page, and with `part=1` with the hits alone.
@@ -64,13 +72,7 @@ fn command_hits(request: &Request, command: &str) -> Vec<Hit> {
     let begins = request.resources.0.iter().filter(|resource| resource.plural.starts_with(&name.to_lowercase()));
     let mut found: Vec<&Resource> = exact.into_iter().chain(begins).collect();
     found.dedup();
-    let hit = |resource: &Resource| Hit {
-        rank: 0,
-        url: Query::default().with("ns", namespace).to_url(&resource.list_url()),
-        name: title(resource),
-        kind: "list".into(),
-        namespace: namespace.into(),
-    };
+    let hit = |resource: &Resource| Hit::list(0, resource, namespace);
     found.into_iter().take(MAX_HITS).map(hit).collect()
 }
 
@@ -82,13 +84,7 @@ async fn objects(request: &Request, text: &str, unread: &mut Vec<String>) -> Vec
     let wanted = text.to_lowercase();
     let mut hits: Vec<Hit> = Vec::new();
     for resource in request.resources.0.iter().filter(|resource| contains(&title(resource), &wanted)) {
-        hits.push(Hit {
-            rank: 1,
-            url: resource.list_url(),
-            name: title(resource),
-            kind: "list".into(),
-            namespace: String::new(),
-        });
+        hits.push(Hit::list(1, resource, ""));
     }
     let searched = |resource: &&Resource| resource.allows("watch") && !NOT_SEARCHED.contains(&resource.plural.as_str());
     let resources: Vec<&Resource> = request.resources.0.iter().filter(searched).collect();
@@ -118,11 +114,11 @@ async fn objects(request: &Request, text: &str, unread: &mut Vec<String>) -> Vec
                 break;
             }
         }
-        of_kind.sort_by_key(|found| (found.rank, found.name.len()));
+        sort::by_key(&mut of_kind, |found| (found.rank, found.name.len()));
         of_kind.truncate(MAX_OF_KIND);
         hits.append(&mut of_kind);
     }
-    hits.sort_by_key(|hit| hit.rank);
+    sort::by_key(&mut hits, |hit| hit.rank);
     hits.truncate(MAX_HITS);
     hits
 }

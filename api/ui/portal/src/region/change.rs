@@ -1,24 +1,25 @@
 //! Changes of a cluster: each shows what it costs and what it does before it is made.
 
 use http::Method;
+use kelson_common::sort;
 use kelson_objects::Object;
+use kelson_objects::azure::{PowerState, Simulation};
 use maud::{Markup, html};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::account::managed_path;
 use super::confirmation;
-use super::documents::{Cluster, Pool, Power, Simulation};
+use super::documents::{Cluster, Pool, node_kind};
 use super::header::head;
 use super::request::RegionRequest;
 use super::view::pool_cost;
 use crate::blockers;
 use crate::format::{self, counted};
-use crate::money::{cents, parse, usd};
+use crate::money::{NANOS_PER_CENT, cents, parse, usd};
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::cluster_url;
 
-pub const NANOS_PER_CENT: i64 = 10_000_000;
 /// Most nodes of a pool, as the service has it.
 const MAX_NODES: u32 = 1000;
 
@@ -132,7 +133,8 @@ async fn scale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failu
     let change = json!({"pools": {pool.name(): {"count": count}}});
     let path = format!("{}/simulate", managed_path(cluster.group(), cluster.name()));
     let outcome = Simulation::from(request.account.send(Method::POST, &path, &change).await?);
-    plan.cost = Some((parse(outcome.monthly_cost().now()), parse(outcome.monthly_cost().then())));
+    let amount = |cost: &Value| parse(cost.as_str().unwrap_or_default());
+    plan.cost = Some((amount(outcome.monthly_cost().now()), amount(outcome.monthly_cost().then())));
     plan.text = Some(html! {
         p { "It has " (format::count(pool.count() as usize, "node")) " of " (pool.vm_size()) "." }
         @if outcome.pods_without_node() > 0 { p.notice.wrn { "! " (format::count(outcome.pods_without_node() as usize, "pod")) " would find no node." } }
@@ -146,12 +148,9 @@ async fn scale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failu
 fn autoscale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let query = &request.query;
     let pool = pool(cluster, query.get("pool"))?;
-    let value = |name: &str, known: Option<u64>, usual: u64| match query.get(name) {
-        "" => known.unwrap_or(usual).to_string(),
-        asked => asked.to_string(),
-    };
-    let least = value("min", pool.min_count(), pool.count());
-    let most = value("max", pool.max_count(), pool.count().saturating_mul(2).max(1));
+    let value = |name: &str, usual: u64| query.get_or(name, &usual.to_string()).to_string();
+    let least = value("min", pool.min_count().unwrap_or(pool.count()));
+    let most = value("max", pool.max_count().unwrap_or(pool.count().saturating_mul(2).max(1)));
     let number = |text: &str| text.parse::<u32>().ok().filter(|number| *number <= MAX_NODES);
     let problem = match (number(&least), number(&most)) {
         (Some(least), Some(most)) if least <= most => String::new(),
@@ -183,10 +182,10 @@ pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Mar
     let prices = request.shared.config.prices.as_ref();
     let mut sizes = prices.map(|prices| prices.sizes(location)).unwrap_or_default();
     sizes.retain(|size| size.gpus == 0);
-    sizes.sort_by_key(|size| size.on_demand);
+    sort::by_key(&mut sizes, |size| size.on_demand);
     sizes.truncate(MAX_OFFERED);
     let pool = Pool::from(json!({"vmSize": size}));
-    let one = prices.and_then(|prices| prices.node(pool.kind(location)));
+    let one = prices.and_then(|prices| prices.node(node_kind(&pool, location)));
     let fields = html! {
         p.field { label for="size" { "VM size " } input #size name="size" list="sizes" value=(size) required autocomplete="off" spellcheck="false"; " "
             a href=(Query::default().with("location", location).to_url("/sizes")) { "Compare sizes" } }
@@ -230,10 +229,7 @@ fn add_pool(request: &RegionRequest, cluster: &Cluster) -> Plan {
 
 async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let versions = super::upgrades::next_versions(request, cluster).await?;
-    let chosen = match request.query.get("version") {
-        "" => versions.last().cloned().unwrap_or_default(),
-        version => version.to_string(),
-    };
+    let chosen = request.query.get_or("version", versions.last().map_or("", String::as_str)).to_string();
     let surges = cluster.pools().iter().map(|pool| pool.with_count(surge(pool))).collect::<Vec<_>>();
     let extra: u64 = surges.iter().map(|pool| pool.count()).sum();
     let hourly: i64 = surges.iter().filter_map(|pool| pool_cost(request, cluster, pool)).sum::<i64>() / 730;
@@ -277,11 +273,7 @@ fn surge(pool: &Pool) -> u64 {
 }
 
 fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
-    let chosen = match request.query.get("tier") {
-        "" if cluster.sku().tier() == "Free" => "Standard",
-        "" => "Free",
-        tier => tier,
-    };
+    let chosen = request.query.get_or("tier", if cluster.sku().tier() == "Free" { "Standard" } else { "Free" });
     let prices = request.shared.config.prices.as_ref();
     let price = |tier: &str| Some(prices?.control_plane(tier)? / NANOS_PER_CENT);
     Plan {
@@ -304,7 +296,7 @@ fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
 fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
     // What it costs while it runs, also if it is stopped now.
     let mut running = cluster.clone();
-    *running.properties_mut().power_state_mut() = Power::default();
+    *running.properties_mut().power_state_mut() = PowerState::default();
     let nodes: i64 =
         running.pools().iter().filter_map(|pool| pool_cost(request, &running, pool)).sum::<i64>() / NANOS_PER_CENT;
     let prices = request.shared.config.prices.as_ref();

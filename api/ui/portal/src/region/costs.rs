@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kelson_common::sort;
+use kelson_objects::azure::{Invoice, InvoiceLine};
 use maud::{Markup, html};
 
-use super::documents::{Invoice, InvoiceLine};
 use super::request::RegionRequest;
 use super::view::{cards, grid, invoice, month};
 use crate::format::{counted, number, spreadsheet_text};
@@ -33,22 +34,19 @@ struct Sum {
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let query = &request.query;
     let present = month(request.now, 0);
-    let chosen = if query.get("month").is_empty() { present.clone() } else { query.get("month").to_string() };
+    let chosen = query.get_or("month", &present).to_string();
     let so_far = invoice(request, &chosen, false).await?;
     // A month that is over has no forecast.
     let forecast = if chosen == present { invoice(request, &chosen, true).await? } else { so_far.clone() };
     let tags: BTreeSet<&str> = forecast.lines().iter().flat_map(|line| line.tags().keys()).collect();
-    let tag = match query.get("tag") {
-        "" => tags.first().copied().unwrap_or_default(),
-        tag => tag,
-    };
+    let tag = query.get_or("tag", tags.first().copied().unwrap_or_default());
     let by = query.get("by");
     let sums = sums(&so_far, &forecast, by, tag);
     if query.get("format") == "csv" {
         let name = Some(format!("costs-{chosen}.csv"));
         return Ok(Reply::File { media_type: "text/csv; charset=utf-8", name, bytes: Bytes::from(csv(&sums, by)) });
     }
-    let unpriced = so_far.lines().iter().filter(|line| !line.is_priced()).count();
+    let unpriced = so_far.lines().iter().filter(|line| line.is_priced() != Some(true)).count();
     let saved: u64 = so_far.lines().iter().map(|line| line.reserved_seconds()).sum();
     let months = by_month(request).await?;
     let parts = ["Spent", "Still to come"];
@@ -118,13 +116,13 @@ fn sums(so_far: &Invoice, forecast: &Invoice, by: &str, tag: &str) -> Vec<(Strin
     for line in so_far.lines() {
         let sum = sums.entry(name(line, by, tag)).or_default();
         sum.so_far += line.cents();
-        sum.seconds += line.seconds();
+        sum.seconds += line.seconds() as u64;
     }
     for line in forecast.lines() {
         sums.entry(name(line, by, tag)).or_default().forecast += line.cents();
     }
     let mut sums: Vec<(String, Sum)> = sums.into_iter().collect();
-    sums.sort_by(|(one, a), (other, b)| (b.forecast, b.so_far, one).cmp(&(a.forecast, a.so_far, other)));
+    sort::by(&mut sums, |(one, a), (other, b)| (b.forecast, b.so_far, one).cmp(&(a.forecast, a.so_far, other)));
     sums
 }
 

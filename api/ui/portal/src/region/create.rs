@@ -1,15 +1,16 @@
 //! A new cluster, with its cost before it exists.
 
 use http::Method;
+use kelson_objects::azure::ResourceReference;
 use maud::html;
 use serde_json::json;
 
 use super::account::managed_path;
-use super::change::{NANOS_PER_CENT, cost, size_fields};
+use super::change::{cost, size_fields};
 use super::confirmation;
-use super::documents::Scope;
 use super::request::RegionRequest;
 use crate::api::{code, escape};
+use crate::money::NANOS_PER_CENT;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::managed_url;
 
@@ -20,10 +21,7 @@ const USUAL_LOCATION: &str = "westus2";
 /// Answers `/create?name=shop&location=westus2&size=…&count=3`.
 pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let query = &request.query;
-    let or = |name: &str, usual: &str| match query.get(name) {
-        "" => usual.to_string(),
-        value => value.trim().to_string(),
-    };
+    let or = |name: &str, usual: &str| query.get_or(name, usual).trim().to_string();
     let name = query.get("name").trim();
     let group = or("group", "default");
     let location = or("location", USUAL_LOCATION);
@@ -89,7 +87,7 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
     }
     let account = &request.account;
     let folder = format!("/resourceGroups/{}", escape(group));
-    match account.get::<Scope>(&folder).await {
+    match account.get::<ResourceReference>(&folder).await {
         Err(error) if code(&error) == 404 => {
             account.send(Method::PUT, &folder, &json!({"location": form.get("location")})).await?;
         }

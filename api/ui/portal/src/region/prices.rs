@@ -1,5 +1,6 @@
 //! VM sizes with their prices.
 
+use kelson_common::sort;
 use maud::html;
 
 use super::request::RegionRequest;
@@ -17,7 +18,7 @@ pub fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     let query = &request.query;
     let prices = request.shared.config.prices.as_ref();
     let prices = prices.ok_or_else(|| Failure::NotFound("This region has no prices.".into()))?;
-    let location = if query.get("location").is_empty() { "westus2" } else { query.get("location") };
+    let location = query.get_or("location", "westus2");
     let wanted = query.get("q").to_lowercase();
     let least = |name: &str| query.get(name).parse::<u64>().unwrap_or(0);
     let cpus = least("cpus");
@@ -31,9 +32,9 @@ pub fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     });
     let per_cpu = |size: &VmSize| size.on_demand / i64::from(size.vcpus.max(1));
     match query.get("sort") {
-        "cpu" => sizes.sort_by_key(|size| (per_cpu(size), size.name.clone())),
-        "name" => sizes.sort_by(|a, b| a.name.cmp(&b.name)),
-        _ => sizes.sort_by_key(|size| (size.on_demand, size.name.clone())),
+        "cpu" => sort::by_key(&mut sizes, |size| (per_cpu(size), size.name.clone())),
+        "name" => sort::by(&mut sizes, |a, b| a.name.cmp(&b.name)),
+        _ => sort::by_key(&mut sizes, |size| (size.on_demand, size.name.clone())),
     }
     let found = sizes.len();
     sizes.truncate(MAX_ROWS);

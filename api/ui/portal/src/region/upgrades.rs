@@ -1,6 +1,7 @@
 //! Upgrades: how far each one is, what blocks it, and which ones are possible.
 
 use futures_util::future::join_all;
+use kelson_common::sort;
 use maud::{Markup, html};
 
 use super::account::managed_path;
@@ -29,7 +30,7 @@ pub async fn next_versions(request: &RegionRequest, cluster: &Cluster) -> Result
     let profile: UpgradeProfile = request.account.get(&path).await?;
     let upgrades = profile.properties().control_plane_profile().upgrades();
     let mut versions: Vec<String> = upgrades.iter().map(|upgrade| upgrade.kubernetes_version().into()).collect();
-    versions.sort_by_key(|version| parts(version));
+    sort::by_key(&mut versions, |version| parts(version));
     Ok(versions)
 }
 
@@ -129,13 +130,9 @@ fn card(cluster: &Cluster, pools: &[Progress], blocked: &Result<Vec<Blocker>, Fa
                 Ok(blocked) => { @for blocker in blocked { p { span.s.wrn { "! Waits" } " " (blocker.html(&base)) } } }
                 Err(failure) => { (blockers::unchecked(&failure.to_string())) }
             }
-            p { a.button href=(abort) { "Pause…" } " " a.button href={ (progress_url(cluster)) } { "Nodes" } }
+            p { a.button href=(abort) { "Pause…" } " " a.button href={ (cluster.url()) "list/core/v1/nodes" } { "Nodes" } }
         }
     }
-}
-
-fn progress_url(cluster: &Cluster) -> String {
-    format!("{}list/core/v1/nodes", cluster.url())
 }
 
 #[cfg(test)]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use http::Method;
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use kelson_wire::kube::ApiError;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::Deserialize;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::row::TableResponse;
 use super::snapshot::{Snapshot, TableError};
@@ -48,23 +48,17 @@ pub struct Table {
 }
 
 struct Watcher {
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
     /// The API as the last user that opened the table: the credentials of earlier ones may have ended.
     api: Arc<Mutex<Api>>,
-}
-
-impl Drop for Watcher {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }
 
 impl Table {
     fn open(api: Api, path: String) -> Table {
         let mut table = Table::fixed(Snapshot::default());
         let api = Arc::new(Mutex::new(api));
-        let task = tokio::spawn(follow(path, table.state.clone(), api.clone()));
-        table.watcher = Some(Watcher { task, api });
+        let task = tokio::spawn(follow(path, table.state.clone(), api.clone()).boxed());
+        table.watcher = Some(Watcher { _task: AbortOnDropHandle::new(task), api });
         table
     }
 
@@ -226,7 +220,7 @@ struct Event<'a> {
 /// Applies changes until the server ends the watch.
 async fn watch(api: &Api, path: &str, state: &State, version: &mut String) -> Result<(), ApiError> {
     let path = format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={}", escape(version));
-    let mut body = api.stream(Method::GET, &path, TABLE, "", bytes::Bytes::new()).await?;
+    let mut body = api.stream(&path, TABLE).await?;
     let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(ApiError::Transport)?.into_data() else { continue };

@@ -3,9 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream, StreamExt, select_all};
-use http::Method;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
+use kelson_common::sort;
 use kelson_wire::kube::{Body, BoxError};
 use maud::html;
 use serde_json::Value;
@@ -71,7 +71,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     }
     let wanted = query.get("q").to_lowercase();
     lines.retain(|line| contains(&line.text, &wanted));
-    lines.sort_by(|a, b| a.time.cmp(&b.time));
+    sort::by(&mut lines, |a, b| a.time.cmp(&b.time));
     if query.get("format") == "text" {
         let text: String = lines.iter().map(|line| format!("{} {} {}\n", line.time, line.pod, line.text)).collect();
         let name = Some(format!("{}.log", subject.name));
@@ -190,7 +190,7 @@ async fn follow(subject: &Subject<'_>, sources: Vec<Source>) -> Body {
     let since = since.as_str();
     let opened = sources.into_iter().map(|source| async move {
         let path = source.path(&format!("timestamps=true&follow=true&{since}"));
-        let body = api.stream(Method::GET, &path, "*/*", "", Bytes::new()).await.ok()?;
+        let body = api.stream(&path, "*/*").await.ok()?;
         Some(lines(body, source.pod))
     });
     let streams: Vec<BoxStream<'static, LogLine>> = join_all(opened).await.into_iter().flatten().collect();
@@ -214,10 +214,8 @@ fn lines(body: Body, pod: String) -> BoxStream<'static, LogLine> {
                 let line = LogLine::read(&pod, String::from_utf8_lossy(&line).trim_end());
                 return Some((line, (body, buffer, pod)));
             }
-            match body.frame().await? {
-                Ok(frame) => frame.data_ref().into_iter().for_each(|data| buffer.extend_from_slice(data)),
-                Err(_) => return None,
-            }
+            let frame = body.frame().await?.ok()?;
+            frame.data_ref().into_iter().for_each(|data| buffer.extend_from_slice(data));
         }
     });
     lines.boxed()

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use kelson_common::sort;
 use kelson_objects::core::Node;
 use kelson_wire::kube::quantity;
 use maud::{Markup, html};
@@ -47,10 +48,8 @@ pub async fn page(subject: &Subject<'_>) -> Reply {
             Some(format!("The cluster does not serve metrics.k8s.io, which has the usage: {}", error.message))
         }
         Some(error) if error.code != 404 => Some(error.gap("The usage")),
-        _ => history
-            .consumers
-            .is_empty()
-            .then(|| "No kubelet reports usage for it now. Only running containers have any.".into()),
+        _ if !history.consumers.is_empty() => None,
+        _ => Some("No kubelet reports usage for it now. Only running containers have any.".into()),
     };
     let body = html! {
         (gap(missing.as_deref()))
@@ -99,7 +98,7 @@ fn panel(subject: &Subject, history: &History, resource: &str) -> Markup {
 
 fn table(subject: &Subject, history: &History) -> Markup {
     let mut containers: Vec<_> = history.consumers.iter().filter(|one| !one.container.is_empty()).collect();
-    containers.sort_by_key(|one| -one.millicores);
+    sort::by_key(&mut containers, |one| -one.millicores);
     let namespace = if subject.namespace.is_empty() { subject.name } else { subject.namespace };
     let rows = html! { @for one in containers.iter().take(MAX_ROWS) {
         tr data-key={ (one.name) "/" (one.container) } {

@@ -1,5 +1,6 @@
 //! Any fields as names and values: tables for lists of records, ages for times, links for references.
 
+use kelson_common::sort;
 use kelson_objects::{Map, Object, json_object};
 use maud::{Markup, html};
 use serde_json::Value;
@@ -132,10 +133,8 @@ impl Fields<'_> {
             value.is_null() || ALWAYS_THERE.contains(&name) && value.as_object().is_some_and(|map| map.is_empty())
         };
         // Name and state come first.
-        let (mut shown, others): (Vec<_>, Vec<_>) = Map::<Value>::of(map)
-            .iter()
-            .filter(|(name, value)| !is_empty(name, value))
-            .partition(|(name, _)| matches!(*name, "name" | "state"));
+        let filled = Map::<Value>::of(map).iter().filter(|(name, value)| !is_empty(name, value));
+        let (mut shown, others): (Vec<_>, Vec<_>) = filled.partition(|(name, _)| matches!(*name, "name" | "state"));
         shown.extend(others);
         html! { @if !shown.is_empty() { dl.fields { @for (name, value) in shown {
             dt { (self.label(name)) } dd { (self.member(field, map, name, value, depth)) }
@@ -202,7 +201,7 @@ impl Fields<'_> {
         let is_cell =
             |value: &Value| is_scalar(value) || value.as_array().is_some_and(|items| items.iter().all(is_scalar));
         let mut names: Vec<&str> = items.iter().flat_map(|item| Map::<Value>::of(item).keys()).collect();
-        names.sort_by_key(|name| (!matches!(*name, "name" | "key" | "type"), *name));
+        sort::by_key(&mut names, |name| (!matches!(*name, "name" | "key" | "type"), *name));
         names.dedup();
         let is_flat = items.iter().all(|item| item.as_object().is_some_and(|map| map.values().all(is_cell)));
         let shown = if items.iter().all(is_scalar) {

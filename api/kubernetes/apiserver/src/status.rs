@@ -4,13 +4,15 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
+use kelson_generic::config_file::aggregate;
 use kelson_wire::kube::{Body, full};
 use kelson_wire::store::StoreError;
 use serde_json::{Map, Value, json};
 
 use crate::auth::{Attributes, ResourceAttributes};
 use crate::registry::Resource;
-use crate::validate::Errors;
+use crate::validate::read::{list, text};
+use crate::validate::{Errors, FieldError};
 
 /// One entry of `details.causes`.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,11 +24,30 @@ pub struct Cause {
     pub field: String,
 }
 
+impl Cause {
+    pub fn new(reason: &str, field: &str, message: impl Into<String>) -> Cause {
+        Cause { reason: reason.into(), message: message.into(), field: field.into() }
+    }
+
+    /// A value that breaks a rule. `detail` is the value as Go prints it, a colon, and the rule.
+    pub fn invalid(field: &str, detail: &str) -> Cause {
+        Cause::new("FieldValueInvalid", field, format!("Invalid value: {detail}"))
+    }
+
+    pub fn forbidden(field: &str, why: &str) -> Cause {
+        Cause::new("FieldValueForbidden", field, format!("Forbidden: {why}"))
+    }
+
+    pub fn of(error: &FieldError) -> Cause {
+        Cause::new(error.reason.cause(), &error.field, error.body())
+    }
+}
+
 /// A refused or failed request.
 #[derive(Clone, Debug)]
 pub struct StatusError(Box<Parts>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Parts {
     code: StatusCode,
     reason: Cow<'static, str>,
@@ -47,18 +68,7 @@ pub type ApiResult<T> = Result<T, StatusError>;
 impl StatusError {
     /// A failure without details.
     pub fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> StatusError {
-        StatusError(Box::new(Parts {
-            code,
-            reason: reason.into(),
-            message: message.into(),
-            name: String::new(),
-            group: String::new(),
-            kind: String::new(),
-            causes: Vec::new(),
-            retry_after: 0,
-            continue_token: String::new(),
-            has_details: false,
-        }))
+        StatusError(Box::new(Parts { code, reason: reason.into(), message: message.into(), ..Parts::default() }))
     }
 
     /// Writes `details` even if it is empty.
@@ -67,17 +77,18 @@ impl StatusError {
         self
     }
 
-    fn about(mut self, resource: &Resource, name: &str) -> StatusError {
+    /// Names the object in `details`. `kind` is mostly the plural name of its resource.
+    pub fn about(mut self, group: &str, kind: &str, name: &str) -> StatusError {
         self.0.name = name.to_string();
-        self.0.group = resource.group.to_string();
-        self.0.kind = resource.plural.to_string();
+        self.0.group = group.to_string();
+        self.0.kind = kind.to_string();
         self
     }
 
     /// 404 for an object.
     pub fn not_found(resource: &Resource, name: &str) -> StatusError {
         let message = format!("{} \"{name}\" not found", resource.qualified());
-        StatusError::new(StatusCode::NOT_FOUND, "NotFound", message).about(resource, name)
+        StatusError::new(StatusCode::NOT_FOUND, "NotFound", message).about(&resource.group, &resource.plural, name)
     }
 
     /// 404 for a path that is no resource.
@@ -95,39 +106,25 @@ impl StatusError {
     /// 409 for a name that is taken.
     pub fn already_exists(resource: &Resource, name: &str) -> StatusError {
         let message = format!("{} \"{name}\" already exists", resource.qualified());
-        StatusError::new(StatusCode::CONFLICT, "AlreadyExists", message).about(resource, name)
+        StatusError::new(StatusCode::CONFLICT, "AlreadyExists", message).about(&resource.group, &resource.plural, name)
     }
 
     /// 409 with the reason spelled out.
     pub fn conflict(resource: &Resource, name: &str, why: &str) -> StatusError {
-        let message = format!("Operation cannot be fulfilled on {} \"{name}\": {why}", resource.qualified());
-        StatusError::new(StatusCode::CONFLICT, "Conflict", message).about(resource, name)
+        StatusError::conflict_kind(&resource.group, &resource.plural, name, why)
     }
 
     /// [`StatusError::conflict`] for what is no resource of its own (`TokenRequest`).
     pub fn conflict_kind(group: &str, kind: &str, name: &str, why: &str) -> StatusError {
-        let qualified = if group.is_empty() { kind.to_string() } else { format!("{kind}.{group}") };
+        let qualified = qualified(group, kind);
         let message = format!("Operation cannot be fulfilled on {qualified} \"{name}\": {why}");
-        let mut failure = StatusError::new(StatusCode::CONFLICT, "Conflict", message);
-        failure.0.name = name.to_string();
-        failure.0.group = group.to_string();
-        failure.0.kind = kind.to_string();
-        failure
+        StatusError::new(StatusCode::CONFLICT, "Conflict", message).about(group, kind, name)
     }
 
     /// 409 because the object changed since it was read.
     pub fn modified(resource: &Resource, name: &str) -> StatusError {
         let why = "the object has been modified; please apply your changes to the latest version and try again";
         StatusError::conflict(resource, name, why)
-    }
-
-    /// 409 of a binding: kube-apiserver names the subresource here.
-    pub fn binding_conflict(name: &str, why: &str) -> StatusError {
-        let message = format!("Operation cannot be fulfilled on pods/binding \"{name}\": {why}");
-        let mut failure = StatusError::new(StatusCode::CONFLICT, "Conflict", message);
-        failure.0.name = name.to_string();
-        failure.0.kind = "pods/binding".into();
-        failure
     }
 
     /// 400.
@@ -138,7 +135,7 @@ impl StatusError {
     /// 403 with the reason spelled out.
     pub fn forbidden(resource: &Resource, name: &str, why: &str) -> StatusError {
         let message = format!("{} \"{name}\" is forbidden: {why}", resource.qualified());
-        StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about(resource, name)
+        StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about(&resource.group, &resource.plural, name)
     }
 
     /// 403 of the authorizer.
@@ -160,16 +157,11 @@ impl StatusError {
             "" => "at the cluster scope".to_string(),
             namespace => format!("in the namespace {namespace:?}"),
         };
-        let qualified =
-            if group.is_empty() { resource.resource.to_string() } else { format!("{}.{group}", resource.resource) };
+        let qualified = qualified(group, resource.resource);
         let subject = if name.is_empty() { format!("{qualified} is") } else { format!("{qualified} {name:?} is") };
         let message = format!("User {user:?} cannot {verb} resource {plural:?} in API group {group:?} {scope}");
         let message = format!("{subject} forbidden: {}{reason}", escape_html(&message));
-        let mut error = StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message);
-        error.0.name = name.to_string();
-        error.0.group = group.to_string();
-        error.0.kind = resource.resource.to_string();
-        error
+        StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about(group, resource.resource, name)
     }
 
     /// 422: the object breaks rules, each of them a cause.
@@ -179,30 +171,19 @@ impl StatusError {
 
     /// [`StatusError::invalid`] for what is no resource of its own (`ListOptions`, `Scale`).
     pub fn invalid_kind(group: &str, kind: &str, name: &str, causes: Vec<Cause>) -> StatusError {
-        let mut listed: Vec<_> = causes
-            .iter()
-            .map(|cause| {
-                if cause.field.is_empty() {
-                    cause.message.clone()
-                } else {
-                    format!("{}: {}", cause.field, cause.message)
-                }
-            })
-            .collect();
+        let describe = |cause: &Cause| match cause.field.as_str() {
+            "" => cause.message.clone(),
+            field => format!("{field}: {}", cause.message),
+        };
+        let mut listed: Vec<_> = causes.iter().map(describe).collect();
         let mut seen = std::collections::HashSet::new();
         listed.retain(|text| seen.insert(text.clone()));
-        let what = match listed.as_slice() {
-            [one] => one.clone(),
-            many => format!("[{}]", many.join(", ")),
-        };
-        let qualified = if group.is_empty() { kind.to_string() } else { format!("{kind}.{group}") };
+        let what = aggregate(&listed);
+        let qualified = qualified(group, kind);
         let message = format!("{qualified} \"{name}\" is invalid: {what}");
         let mut failure = StatusError::new(StatusCode::UNPROCESSABLE_ENTITY, "Invalid", message);
-        failure.0.name = name.to_string();
-        failure.0.group = group.to_string();
-        failure.0.kind = kind.to_string();
         failure.0.causes = causes;
-        failure
+        failure.about(group, kind, name)
     }
 
     /// Refuses options of this kind, such as `ListOptions`, if they break any rule.
@@ -210,16 +191,10 @@ impl StatusError {
     /// # Errors
     /// 422 with one cause for each.
     pub fn of_options(kind: &str, errors: &Errors) -> ApiResult<()> {
-        let causes = errors.0.iter().map(|error| Cause {
-            reason: error.reason.cause().into(),
-            message: error.body(),
-            field: error.field.clone(),
-        });
         if errors.0.is_empty() {
-            Ok(())
-        } else {
-            Err(StatusError::invalid_kind("meta.k8s.io", kind, "", causes.collect()))
+            return Ok(());
         }
+        Err(StatusError::invalid_kind("meta.k8s.io", kind, "", errors.0.iter().map(Cause::of).collect()))
     }
 
     /// 406: no form of the response suits the client.
@@ -245,14 +220,8 @@ impl StatusError {
     /// 504: a resource version that has not happened yet.
     pub fn too_large(requested: i64, current: i64) -> StatusError {
         let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
-        let mut failure = StatusError::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message);
-        failure.0.causes.push(Cause {
-            reason: "ResourceVersionTooLarge".into(),
-            message: "Too large resource version".into(),
-            field: String::new(),
-        });
-        failure.0.retry_after = 1;
-        failure
+        let failure = StatusError::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message);
+        failure.with_cause("ResourceVersionTooLarge", "Too large resource version", "").with_retry_after(1)
     }
 
     /// 504: the request took longer than it may.
@@ -264,9 +233,7 @@ impl StatusError {
     /// 429.
     pub fn too_many_requests() -> StatusError {
         let message = "Too many requests, please try again later.";
-        let mut failure = StatusError::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message);
-        failure.0.retry_after = 1;
-        failure
+        StatusError::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message).with_retry_after(1)
     }
 
     /// 413.
@@ -283,9 +250,13 @@ impl StatusError {
     /// 500.
     pub fn internal(message: impl std::fmt::Display) -> StatusError {
         let text = format!("Internal error occurred: {message}");
-        let mut failure = StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", text);
-        failure.0.causes.push(Cause { reason: String::new(), message: message.to_string(), field: String::new() });
-        failure
+        let failure = StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", text);
+        failure.with_cause("", message.to_string(), "")
+    }
+
+    /// 500 without a reason, for a failure that has no status code of its own in kube-apiserver.
+    pub fn plain(message: impl Into<String>) -> StatusError {
+        StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
     }
 
     /// 500 for a stored value that is no object.
@@ -299,27 +270,15 @@ impl StatusError {
 
     /// The failure that another server describes by a `Status` object. Codes of success become `default`.
     pub fn from_status(status: &Value, default: StatusCode) -> StatusError {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
         let code = status["code"].as_u64().and_then(|code| u16::try_from(code).ok());
         let code = code.and_then(|code| StatusCode::from_u16(code).ok()).filter(|code| code.as_u16() >= 400);
-        let mut failure = StatusError::new(code.unwrap_or(default), "", text(&status["message"]));
+        let mut failure = StatusError::new(code.unwrap_or(default), "", text(status, "message"));
         let details = &status["details"];
-        failure.0.reason = text(&status["reason"]).into();
-        failure.0.name = text(&details["name"]);
-        failure.0.group = text(&details["group"]);
-        failure.0.kind = text(&details["kind"]);
+        failure.0.reason = text(status, "reason").to_owned().into();
         failure.0.retry_after = details["retryAfterSeconds"].as_u64().and_then(|s| s.try_into().ok()).unwrap_or(0);
-        failure.0.causes = details["causes"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|cause| Cause {
-                reason: text(&cause["reason"]),
-                message: text(&cause["message"]),
-                field: text(&cause["field"]),
-            })
-            .collect();
-        failure
+        let cause = |cause: &Value| Cause::new(text(cause, "reason"), text(cause, "field"), text(cause, "message"));
+        failure.0.causes = list(details, "causes").iter().map(cause).collect();
+        failure.about(text(details, "group"), text(details, "kind"), text(details, "name"))
     }
 
     /// Replaces code and reason.
@@ -337,7 +296,7 @@ impl StatusError {
 
     /// Adds a cause.
     pub fn with_cause(mut self, reason: &str, message: impl Into<String>, field: &str) -> StatusError {
-        self.0.causes.push(Cause { reason: reason.to_string(), message: message.into(), field: field.to_string() });
+        self.0.causes.push(Cause::new(reason, field, message));
         self
     }
 
@@ -365,21 +324,14 @@ impl StatusError {
     /// The `Status` object.
     pub fn to_value(&self) -> Value {
         let parts = &self.0;
-        let mut details = Map::new();
-        for (name, value) in [("name", &parts.name), ("group", &parts.group), ("kind", &parts.kind)] {
-            if !value.is_empty() {
-                details.insert(name.into(), json!(value));
-            }
-        }
+        let mut details = non_empty([("name", &parts.name), ("group", &parts.group), ("kind", &parts.kind)]);
         if !parts.causes.is_empty() {
             let causes = parts.causes.iter().map(|cause| {
-                let mut entry = Map::new();
-                for (name, value) in [("reason", &cause.reason), ("message", &cause.message), ("field", &cause.field)] {
-                    if !value.is_empty() {
-                        entry.insert(name.into(), json!(value));
-                    }
-                }
-                Value::Object(entry)
+                Value::Object(non_empty([
+                    ("reason", &cause.reason),
+                    ("message", &cause.message),
+                    ("field", &cause.field),
+                ]))
             });
             details.insert("causes".into(), causes.collect());
         }
@@ -425,6 +377,17 @@ impl StatusError {
     }
 }
 
+/// An object with the members that are not empty.
+fn non_empty(members: [(&str, &String); 3]) -> Map<String, Value> {
+    let present = members.into_iter().filter(|(_, value)| !value.is_empty());
+    present.map(|(name, value)| (name.to_owned(), json!(value))).collect()
+}
+
+/// `pods`, or `deployments.apps`.
+fn qualified(group: &str, kind: &str) -> String {
+    if group.is_empty() { kind.to_string() } else { format!("{kind}.{group}") }
+}
+
 /// Text from a request that browsers cannot take for HTML, as kube-apiserver writes it into refusals.
 fn escape_html(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
@@ -447,7 +410,7 @@ impl From<StoreError> for StatusError {
                     .with_retry_after(u32::from(!down.may_have_written()))
             }
             // What kube-apiserver makes of an error that it does not know: etcd's text, and no reason.
-            full @ StoreError::NoSpace => StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", full.to_string()),
+            full @ StoreError::NoSpace => StatusError::plain(full.to_string()),
             other => StatusError::internal(other),
         }
     }

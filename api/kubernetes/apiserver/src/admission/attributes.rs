@@ -192,8 +192,7 @@ impl<'a> Attributes<'a> {
             return StatusError::forbidden(self.resource(), name, why.as_ref());
         }
         let message = format!("bindings \"{name}\" is forbidden: {}", why.as_ref());
-        let status = json!({"reason": "Forbidden", "message": message, "details": {"name": name, "kind": "bindings"}});
-        StatusError::from_status(&status, StatusCode::FORBIDDEN)
+        StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about("", "bindings", name)
     }
 
     /// `CreateOptions`, `UpdateOptions` (also for a patch) or `DeleteOptions`, as far as they are set.
@@ -224,9 +223,4 @@ impl<'a> Attributes<'a> {
         }
         options
     }
-}
-
-/// The failure of a plugin that has no status code of its own in kube-apiserver: 500 without a reason.
-pub fn plain_error(message: impl Into<String>) -> StatusError {
-    StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
 }

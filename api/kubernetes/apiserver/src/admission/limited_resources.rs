@@ -8,8 +8,7 @@ use kelson_wire::kube::quota::{self, resource_list};
 use serde_json::{Value, json};
 
 use super::Attributes;
-use super::attributes::plain_error;
-use crate::status::ApiResult;
+use crate::status::{ApiResult, StatusError};
 
 /// Checks that quotas of the namespace cover what an object adds.
 ///
@@ -53,7 +52,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let show = |one: &ScopeRequirement| format!("{{{} {} [{}]}}", one.scope_name, one.operator, one.values.join(" "));
     match missing.map(show).collect::<Vec<_>>().join(" ") {
         none if none.is_empty() => Ok(()),
-        listed => Err(plain_error(format!("insufficient quota to match these scopes: [{listed}]"))),
+        listed => Err(StatusError::plain(format!("insufficient quota to match these scopes: [{listed}]"))),
     }
 }
 

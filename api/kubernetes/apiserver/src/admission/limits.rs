@@ -1,5 +1,6 @@
 //! LimitRanger: the defaults and limits of LimitRanges for containers, pods and claims.
 
+use kelson_generic::config_file::aggregate;
 use kelson_wire::kube::amount::Amount;
 use kelson_wire::kube::quota::{ResourceList, resource_list, sum_containers};
 use serde_json::{Map, Value, json};
@@ -112,11 +113,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         }
         let mut seen = std::collections::HashSet::new();
         errors.retain(|error| seen.insert(error.clone()));
-        match errors.as_slice() {
-            [] => Ok(()),
-            [one] => Err(attributes.forbidden(object, one)),
-            all => Err(attributes.forbidden(object, format!("[{}]", all.join(", ")))),
-        }
+        if errors.is_empty() { Ok(()) } else { Err(attributes.forbidden(object, aggregate(&errors))) }
     })
 }
 

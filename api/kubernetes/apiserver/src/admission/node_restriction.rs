@@ -11,7 +11,6 @@ use kelson_objects::resource::ResourceSlice;
 use kelson_schema::features::{self, Feature};
 use serde_json::Value;
 
-use super::attributes::plain_error;
 use super::{Attributes, Operation, token_audiences};
 use crate::auth::enrollment;
 use crate::auth::node::{node_of, refers_to_anything};
@@ -301,7 +300,7 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
         let actual = metadata_text(&found, "uid");
         if actual != uid {
             let names = format!("PodCertificateRequest for pod {path:?} names {kind} UID {uid:?}");
-            return Err(plain_error(format!("{names}, inconsistent with the running {kind} ({actual:?})")));
+            return Err(StatusError::plain(format!("{names}, inconsistent with the running {kind} ({actual:?})")));
         }
         Ok(found)
     };

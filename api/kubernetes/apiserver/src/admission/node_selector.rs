@@ -3,8 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::Attributes;
-use super::attributes::plain_error;
-use crate::status::ApiResult;
+use crate::status::{ApiResult, StatusError};
 use crate::validate::format;
 
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
@@ -37,13 +36,13 @@ fn of_namespace(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Map<Strin
         |name: &str| attributes.request.admission.settings.node_selectors.get(name).map_or("", String::as_str);
     let annotation = attributes.namespace_annotation(ANNOTATION);
     let labels =
-        parse(annotation.as_deref().unwrap_or(configured("clusterDefaultNodeSelector"))).map_err(plain_error)?;
+        parse(annotation.as_deref().unwrap_or(configured("clusterDefaultNodeSelector"))).map_err(StatusError::plain)?;
     let own = &pod["spec"]["nodeSelector"];
     if labels.iter().any(|(name, value)| own.get(name).is_some_and(|own| own != value)) {
         let why = "pod node label selector conflicts with its namespace node label selector";
         return Err(attributes.forbidden(pod, why));
     }
-    let allowed = parse(configured(&attributes.namespace)).map_err(plain_error)?;
+    let allowed = parse(configured(&attributes.namespace)).map_err(StatusError::plain)?;
     let mut selected = labels.iter().chain(own.as_object().into_iter().flatten());
     if !allowed.is_empty() && selected.any(|(name, value)| allowed.get(name) != Some(value)) {
         return Err(attributes.forbidden(pod, "pod node label selector labels conflict with its namespace whitelist"));

@@ -21,22 +21,16 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         let pointer = format!("{pointer}/spec/{list}");
         let containers = object.pointer(&pointer).and_then(Value::as_array).into_iter().flatten();
         for (at, _) in containers.enumerate().filter(|(_, one)| one["securityContext"]["privileged"] == true) {
-            causes.push(Cause {
-                reason: "FieldValueForbidden".into(),
-                message: "Forbidden: disallowed by cluster policy".into(),
-                field: format!("{}[{at}].securityContext.privileged", pointer[1..].replace('/', ".")),
-            });
+            let field = format!("{}[{at}].securityContext.privileged", pointer[1..].replace('/', "."));
+            causes.push(Cause::forbidden(&field, "disallowed by cluster policy"));
         }
     }
     let spec = format!("{pointer}/spec");
     let has_processes = |object: &Value| object.pointer(&spec).is_some_and(has_host_process);
     // An object that has them already stays updatable.
     if has_processes(object) && !attributes.old.is_some_and(has_processes) {
-        causes.push(Cause {
-            reason: "FieldValueForbidden".into(),
-            message: "Forbidden: hostProcess containers are disallowed by cluster policy".into(),
-            field: spec[1..].replace('/', "."),
-        });
+        let why = "hostProcess containers are disallowed by cluster policy";
+        causes.push(Cause::forbidden(&spec[1..].replace('/', "."), why));
     }
     if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(resource, metadata_text(object, "name"), causes)) }
 }

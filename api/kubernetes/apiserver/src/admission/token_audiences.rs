@@ -1,6 +1,7 @@
 //! The audiences for which a kubelet needs tokens on behalf of a pod: those of its projected volumes, and those that
 //! the CSI drivers of its other volumes ask for.
 
+use kelson_generic::config_file::aggregate;
 use serde_json::Value;
 
 use crate::cluster::ClusterState;
@@ -35,11 +36,7 @@ pub(super) fn pod_uses(cluster: &ClusterState, pod: &Value, audience: &str) -> R
             Err(why) => missing.push(why),
         }
     }
-    match missing.as_slice() {
-        [] => Ok(false),
-        [one] => Err(one.clone()),
-        several => Err(format!("[{}]", several.join(", "))),
-    }
+    if missing.is_empty() { Ok(false) } else { Err(aggregate(&missing)) }
 }
 
 /// The CSIDriver of a pod's volume; null if the volume is of another type.

@@ -4,10 +4,9 @@ use kelson_wire::kube::quota;
 use serde_json::{Map, Value, json};
 
 use super::Attributes;
-use super::attributes::plain_error;
 use super::tolerations::{self, Tolerated};
 use crate::registry::strategy;
-use crate::status::ApiResult;
+use crate::status::{ApiResult, StatusError};
 
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
@@ -19,7 +18,7 @@ fn annotated(attributes: &Attributes<'_>, name: &str, configured: &[Map<String, 
         .or_else(|| (!configured.is_empty()).then(|| json!(configured).to_string()));
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let malformed =
-        |why: &str| plain_error(format!("annotation {name} of the namespace is no list of tolerations: {why}"));
+        |why: &str| StatusError::plain(format!("annotation {name} of the namespace is no list of tolerations: {why}"));
     let list: Value = serde_json::from_str(&text).map_err(|error| malformed(&error.to_string()))?;
     let mut pod = json!({"spec": {"tolerations": list}});
     strategy::normalize(attributes.resource(), &mut pod).map_err(|error| malformed(error.message()))?;
@@ -66,7 +65,7 @@ pub fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
         return Ok(());
     }
     let scope = if attributes.namespace_annotation(ALLOWED).is_some() { "namespace" } else { "cluster" };
-    Err(plain_error(format!(
+    Err(StatusError::plain(format!(
         "pod tolerations (possibly merged with namespace default tolerations) conflict with its {scope} whitelist"
     )))
 }

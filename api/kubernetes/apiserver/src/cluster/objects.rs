@@ -134,11 +134,8 @@ pub(crate) fn serialize_apart(
     };
     let bytes = bytes.map_err(StatusError::internal)?;
     if bytes.len() > limit {
-        return Err(StatusError::too_large_body(limit).with_cause(
-            "",
-            format!("the {} is too large", resource.kind),
-            "",
-        ));
+        let cause = format!("the {} is too large", resource.kind);
+        return Err(StatusError::too_large_body(limit).with_cause("", cause, ""));
     }
     Ok(bytes.into())
 }

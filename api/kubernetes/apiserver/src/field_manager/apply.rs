@@ -94,8 +94,9 @@ impl FieldManager<'_> {
         if entries(config).is_some_and(Value::is_array) {
             return Err(StatusError::bad_request("metadata.managedFields must be nil"));
         }
-        configuration::check(config, self.ty)
-            .map_err(|why| failure(format!("failed to create typed patch object ({}): {why}", described(config))))
+        configuration::check(config, self.ty).map_err(|why| {
+            StatusError::plain(format!("failed to create typed patch object ({}): {why}", described(config)))
+        })
     }
 
     /// Takes the entries out of a stored object. One without entries gets one for all its fields.
@@ -158,14 +159,9 @@ fn prune(
     Ok(versions.convert(&pruned, version, own_version)?.into_owned())
 }
 
-/// An error for which kube-apiserver has no reason.
-fn failure(message: String) -> StatusError {
-    StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
-}
-
 /// The refusal of a configuration that fits the schema and cannot be decoded all the same.
 pub(crate) fn undecodable(config: &Value, why: &str) -> StatusError {
-    failure(format!("failed to convert new object ({}) to proper version: {why}", described(config)))
+    StatusError::plain(format!("failed to convert new object ({}) to proper version: {why}", described(config)))
 }
 
 fn described_kind(config: &Value) -> String {

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use http::StatusCode;
 use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
 
@@ -91,12 +90,11 @@ impl<'a> Versions<'a> {
         }
         let mut object = object.clone();
         if let Some(codec) = self.codec() {
-            let failure = |why: String| StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", why);
             if codec.object_type(to).is_none() {
-                return Err(failure(format!("request to convert CR to an invalid group/version: {to}")));
+                return Err(StatusError::plain(format!("request to convert CR to an invalid group/version: {to}")));
             }
             codec.convert_unpruned(&mut object, to).map_err(ConversionError)?;
-            configuration::check(&object, self.ty(to)).map_err(failure)?;
+            configuration::check(&object, self.ty(to)).map_err(StatusError::plain)?;
         } else if let (Some(from), Some(to)) = (self.served(from).or(self.own), self.served(to).or(self.own)) {
             from.to_storage(&mut object)?;
             to.to_served(&mut object)?;

@@ -120,7 +120,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
         if has_version {
             claims.undo(request.cluster).await;
             let message = "resourceVersion should not be set on objects to be created";
-            return Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message));
+            return Err(StatusError::plain(message));
         }
         let key = Bytes::from(resource.key(namespace, &name));
         let text = serialize_apart(&value, entries.as_deref(), resource, request.cluster.config.max_body);
@@ -219,6 +219,5 @@ fn check_name(resource: &Resource, name: &str) -> ApiResult<()> {
         _ => return Ok(()),
     };
     let reason = if name.is_empty() { "FieldValueRequired" } else { "FieldValueInvalid" };
-    let cause = Cause { reason: reason.into(), message: why, field: "metadata.name".into() };
-    Err(StatusError::invalid(resource, name, vec![cause]))
+    Err(StatusError::invalid(resource, name, vec![Cause::new(reason, "metadata.name", why)]))
 }

@@ -169,8 +169,7 @@ fn check_kind(resource: &Resource, value: &mut Value) -> ApiResult<()> {
         )));
     }
     if is_custom && kind != resource.kind {
-        let message = format!("Invalid value: {kind:?}: must be {}", resource.kind);
-        let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "kind".into() };
+        let cause = Cause::invalid("kind", &format!("{kind:?}: must be {}", resource.kind));
         let name = map.get("metadata").and_then(|metadata| metadata["name"].as_str()).unwrap_or_default();
         return Err(StatusError::invalid_kind(&resource.group, kind, name, vec![cause]));
     }

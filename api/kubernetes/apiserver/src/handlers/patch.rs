@@ -211,7 +211,6 @@ fn json_type(value: &Value) -> &'static str {
 /// The refusal of a patch whose result cannot be decoded.
 fn invalid_patch(kind: PatchKind, patch: &Value, patched: &Value, why: &str) -> StatusError {
     let shown = if kind == PatchKind::Strategic { go_text(patch) } else { patched.to_string() };
-    let message = format!("Invalid value: {shown:?}: {why}");
-    let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "patch".into() };
+    let cause = Cause::invalid("patch", &format!("{shown:?}: {why}"));
     StatusError::invalid_kind("", "", "", vec![cause])
 }

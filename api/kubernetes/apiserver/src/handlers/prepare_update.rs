@@ -61,19 +61,17 @@ pub(super) fn check_preconditions(
     }
     let version = metadata_mut(new)?.remove("resourceVersion");
     let version = version.as_ref().and_then(Value::as_str).unwrap_or("");
-    let invalid = |message: String| {
-        vec![Cause { reason: "FieldValueInvalid".into(), message, field: "metadata.resourceVersion".into() }]
-    };
+    let invalid = |detail: &str| vec![Cause::invalid("metadata.resourceVersion", detail)];
     match if version.is_empty() { Ok(0) } else { version.parse::<u64>() } {
         Ok(0) if resource.strategy.conditional_updates && !is_indirect => {
             // The message names the resource in place of the kind, as upstream's does.
-            let causes = invalid("Invalid value: 0: must be specified for an update".into());
+            let causes = invalid("0: must be specified for an update");
             Err(StatusError::invalid_kind(&resource.group, &resource.plural, name, causes))
         }
         Ok(version) if version == 0 || i64::try_from(version) == Ok(current.object.mod_revision) => Ok(()),
         Ok(_) => Err(StatusError::modified(resource, name)),
         Err(_) => {
-            let causes = invalid(format!("Invalid value: {version:?}: must be an unsigned integer"));
+            let causes = invalid(&format!("{version:?}: must be an unsigned integer"));
             Err(StatusError::invalid(resource, name, causes))
         }
     }

@@ -4,8 +4,8 @@ use http::Method;
 
 use crate::field_manager;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
-use crate::validate::{Errors, FieldError, Path};
+use crate::status::{ApiResult, StatusError};
+use crate::validate::{Errors, Path};
 
 /// The values of `fieldValidation`.
 const VALIDATIONS: [&str; 4] = ["", "Ignore", "Strict", "Warn"];
@@ -36,12 +36,9 @@ pub(crate) fn check_options(request: &ApiRequest<'_>) -> ApiResult<()> {
         errors.not_supported(&Path::ROOT.field("fieldValidation"), validation, &VALIDATIONS);
     }
     let kind = match *method {
-        _ if errors.0.is_empty() => return Ok(()),
         Method::PATCH => "PatchOptions",
         Method::PUT => "UpdateOptions",
         _ => "CreateOptions",
     };
-    let cause =
-        |error: FieldError| Cause { reason: error.reason.cause().into(), message: error.body(), field: error.field };
-    Err(StatusError::invalid_kind("meta.k8s.io", kind, "", errors.0.into_iter().map(cause).collect()))
+    StatusError::of_options(kind, &errors)
 }

@@ -7,7 +7,6 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use http::StatusCode;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Map, Value};
 
@@ -153,7 +152,7 @@ pub struct ConversionError(pub String);
 impl From<ConversionError> for StatusError {
     /// Like kube-apiserver, which knows no reason for such errors.
     fn from(error: ConversionError) -> StatusError {
-        StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", error.0)
+        StatusError::plain(error.0)
     }
 }
 

@@ -144,12 +144,7 @@ pub(crate) fn reject_invalid(resource: &Resource, value: &Value, errors: &[valid
     if errors.is_empty() {
         return Ok(());
     }
-    let causes = errors.iter().map(|error| Cause {
-        reason: error.reason.cause().to_string(),
-        message: error.body(),
-        field: error.field.clone(),
-    });
-    Err(StatusError::invalid(resource, metadata_text(value, "name"), causes.collect()))
+    Err(StatusError::invalid(resource, metadata_text(value, "name"), errors.iter().map(Cause::of).collect()))
 }
 
 /// Prepares and checks a changed, normalized object. A custom resource gets no defaults here. Returns warnings about
@@ -285,8 +280,8 @@ fn check_type((group, version, kind): (&str, &str, &str), object: &Value) -> Api
     if (named_kind.is_empty() || named_kind == kind) && (named.is_empty() || named_group == group && is_known) {
         return Ok(());
     }
-    let message = format!("Invalid value: {named_kind:?} in version {named:?} cannot be handled as a {kind}");
-    let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "patch".into() };
+    let detail = format!("{named_kind:?} in version {named:?} cannot be handled as a {kind}");
+    let cause = Cause::invalid("patch", &detail);
     Err(StatusError::invalid_kind("", "", "", vec![cause]))
 }
 

@@ -96,11 +96,7 @@ fn check_spec(spec: &Value, names_user: bool) -> Vec<Cause> {
             errors.push(Cause { reason: "FieldValueRequired".into(), message, field: format!("{field}.requirements") });
         }
         let found = validate::selector_requirements(selector, kind == "labelSelector", &field);
-        errors.extend(found.iter().map(|error| Cause {
-            reason: error.reason.cause().into(),
-            message: error.body(),
-            field: error.field.clone(),
-        }));
+        errors.extend(found.iter().map(Cause::of));
     }
     errors
 }
@@ -242,6 +238,5 @@ fn problem(kind: &str, valid: usize, all: usize) -> Option<String> {
 
 /// A value that breaks a rule; `value` as Go prints it.
 fn invalid(field: &str, value: &str, why: &str) -> Cause {
-    let message = format!("Invalid value: {value}: {why}");
-    Cause { reason: "FieldValueInvalid".into(), message, field: field.into() }
+    Cause::invalid(field, &format!("{value}: {why}"))
 }

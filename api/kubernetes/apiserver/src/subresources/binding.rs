@@ -1,6 +1,7 @@
 //! `pods/binding`: a scheduler's decision becomes the pod's node.
 
-use http::{Response, StatusCode};
+use http::Response;
+use kelson_generic::config_file::aggregate;
 use kelson_wire::kube::{Body, timestamp};
 use serde_json::{Map, Value, json};
 
@@ -49,7 +50,7 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
             let why = format!(
                 "Precondition failed: ResourceVersion in precondition: {version}, ResourceVersion in object meta: {found}"
             );
-            return Err(StatusError::binding_conflict(pod, &why));
+            return Err(StatusError::conflict_kind("", "pods/binding", pod, &why));
         }
         let mut value = current.value.clone();
         bind(&request, &mut value, node, uid)?;
@@ -75,19 +76,13 @@ fn check(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<()> {
 
     let ty = schema::kind("", "v1", "Binding").ok_or_else(|| StatusError::internal("no schema for Binding"))?;
     let errors: Vec<String> = validate::create(binding, ty).iter().map(ToString::to_string).collect();
-    let message = match errors.as_slice() {
-        [] => return Ok(()),
-        [one] => one.clone(),
-        several => format!("[{}]", several.join(", ")),
-    };
-    // kube-apiserver gives these errors no status code of their own.
-    Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message))
+    if errors.is_empty() { Ok(()) } else { Err(StatusError::plain(aggregate(&errors))) }
 }
 
 /// Puts the pod on the node, if it may be put anywhere yet.
 fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> ApiResult<()> {
     let name = request.target.name.as_str();
-    let refused = |why: &str| StatusError::binding_conflict(name, why);
+    let refused = |why: &str| StatusError::conflict_kind("", "pods/binding", name, why);
     let current_uid = metadata_text(pod, "uid").to_string();
     if !uid.is_empty() && uid != current_uid {
         return Err(refused(&format!(

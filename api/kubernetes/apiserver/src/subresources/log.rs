@@ -109,10 +109,7 @@ pub(crate) fn container(name: &str, asked: &str, pod: &Value) -> ApiResult<Strin
 /// The kubelet's query, checked as `PodLogOptions` are.
 fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
     let query = &request.query;
-    let invalid = |field: &str, message: String| {
-        let cause = Cause { reason: "FieldValueInvalid".into(), message, field: field.into() };
-        Err(StatusError::invalid_kind("", "PodLogOptions", &request.target.name, vec![cause]))
-    };
+    let refuse = |cause| Err(StatusError::invalid_kind("", "PodLogOptions", &request.target.name, vec![cause]));
     let mut pairs = Vec::new();
     for flag in ["follow", "previous", "timestamps"] {
         if query.flag(flag) {
@@ -123,7 +120,7 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
         if let Some(number) = query.number(field)? {
             if number < least {
                 let bound = if least == 0 { "greater than or equal to 0" } else { "greater than 0" };
-                return invalid(field, format!("Invalid value: {number}: must be {bound}"));
+                return refuse(Cause::invalid(field, &format!("{number}: must be {bound}")));
             }
             pairs.push(format!("{field}={number}"));
         }
@@ -131,16 +128,7 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
     let since = query.get("sinceTime");
     if !since.is_empty() {
         if query.has("sinceSeconds") {
-            return Err(StatusError::invalid_kind(
-                "",
-                "PodLogOptions",
-                &request.target.name,
-                vec![Cause {
-                    reason: "FieldValueForbidden".into(),
-                    message: "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified".into(),
-                    field: String::new(),
-                }],
-            ));
+            return refuse(Cause::forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified"));
         }
         if kelson_wire::kube::timestamp::parse(since).is_none() {
             return Err(StatusError::bad_request(format!("parsing time {since:?}: not an RFC 3339 time (sinceTime)")));

@@ -90,11 +90,7 @@ async fn write(request: &ApiRequest<'_>, change: impl Fn(Value) -> ApiResult<Val
         }
         // The number of a custom resource is checked with the object.
         if replicas < 0 && request.resource().codec.is_none() {
-            let cause = Cause {
-                reason: "FieldValueInvalid".into(),
-                message: format!("Invalid value: {replicas}: must be greater than or equal to 0"),
-                field: "spec.replicas".into(),
-            };
+            let cause = Cause::invalid("spec.replicas", &format!("{replicas}: must be greater than or equal to 0"));
             return Err(StatusError::invalid_kind("autoscaling", "Scale", name, vec![cause]));
         }
         scale::set_replicas(&mut value, &paths.spec, json!(replicas))?;

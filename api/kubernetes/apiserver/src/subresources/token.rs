@@ -126,8 +126,8 @@ fn check_names(request: &ApiRequest<'_>, body: &Value, account: &Value) -> ApiRe
     for (field, wanted) in [("name", &target.name), ("namespace", &target.namespace)] {
         let given = metadata_text(body, field);
         if !given.is_empty() && given != wanted {
-            let message = format!("Invalid value: {given:?}: must match the service account {field} if specified");
-            let cause = Cause { reason: "FieldValueInvalid".into(), message, field: format!("metadata.{field}") };
+            let detail = format!("{given:?}: must match the service account {field} if specified");
+            let cause = Cause::invalid(&format!("metadata.{field}"), &detail);
             return Err(StatusError::invalid_kind(GROUP, KIND, &target.name, vec![cause]));
         }
     }
@@ -147,8 +147,7 @@ fn check_expiration(seconds: i64) -> ApiResult<()> {
         MIN_EXPIRATION..=MAX_EXPIRATION => return Ok(()),
         _ => "may not specify a duration larger than 2^32 seconds",
     };
-    let message = format!("Invalid value: {seconds}: {why}");
-    let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "spec.expirationSeconds".into() };
+    let cause = Cause::invalid("spec.expirationSeconds", &format!("{seconds}: {why}"));
     Err(StatusError::invalid_kind(GROUP, KIND, "", vec![cause]))
 }
 

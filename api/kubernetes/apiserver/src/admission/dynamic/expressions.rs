@@ -1,5 +1,6 @@
 //! Expressions of webhooks and policies: their budgets, match conditions and composited variables.
 
+use kelson_generic::config_file::aggregate;
 use serde_json::Value;
 
 use crate::cel::{self, Budget, EvaluationError, Expression, admission};
@@ -74,11 +75,7 @@ impl MatchConditions {
                 }
             }
         }
-        match errors.as_slice() {
-            [] => Ok(true),
-            [one] => Err(one.clone()),
-            all => Err(format!("[{}]", all.join(", "))),
-        }
+        if errors.is_empty() { Ok(true) } else { Err(aggregate(&errors)) }
     }
 }
 

@@ -74,11 +74,8 @@ impl Policy {
             let level = text("");
             let version = text("-version");
             let mut refuse = |suffix: &str, value: &str, detail: &str| {
-                errors.push(Cause {
-                    reason: "FieldValueInvalid".into(),
-                    message: format!("Invalid value: {value:?}: {detail}"),
-                    field: format!("metadata.labels[pod-security.kubernetes.io/{name}{suffix}]"),
-                });
+                let field = format!("metadata.labels[pod-security.kubernetes.io/{name}{suffix}]");
+                errors.push(Cause::invalid(&field, &format!("{value:?}: {detail}")));
             };
             let mut is_valid = false;
             if let Some(text) = level {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use kelson_generic::config_file::aggregate;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::binding::{Binding, MissingRole, Source};
@@ -138,11 +139,7 @@ impl Policy {
         let missing = self.grants(user, namespace).filter(|grant| grant.role.is_none());
         let missing: BTreeSet<String> = missing.map(|grant| MissingRole(&grant.binding.role_ref).to_string()).collect();
         let missing: Vec<String> = missing.into_iter().collect();
-        match missing.as_slice() {
-            [] => String::new(),
-            [one] => one.clone(),
-            many => format!("[{}]", many.join(", ")),
-        }
+        if missing.is_empty() { String::new() } else { aggregate(&missing) }
     }
 
     /// Every rule that applies to a user in a namespace. A binding counts once, however many of its subjects match.

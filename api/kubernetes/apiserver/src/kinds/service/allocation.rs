@@ -171,9 +171,8 @@ impl Claim<'_> {
                 )));
             }
             (Err(why), Some(_)) => {
-                let message =
-                    format!("Invalid value: {}: failed to allocate IP {asked}: {why}", Value::from(addresses.clone()));
-                let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "spec.clusterIPs".into() };
+                let detail = format!("{}: failed to allocate IP {asked}: {why}", Value::from(addresses.clone()));
+                let cause = Cause::invalid("spec.clusterIPs", &detail);
                 return Err(StatusError::invalid_kind("", "Service", &self.owner.name, vec![cause]));
             }
         }

@@ -94,8 +94,7 @@ impl PortChoice<'_> {
             return self.any().ok_or_else(|| StatusError::internal("failed to allocate a nodePort: range is full"));
         }
         self.exact(asked).map_err(|why| {
-            let message = format!("Invalid value: {asked}: {why}");
-            let cause = Cause { reason: "FieldValueInvalid".into(), message, field };
+            let cause = Cause::invalid(&field, &format!("{asked}: {why}"));
             StatusError::invalid_kind("", "Service", self.name, vec![cause])
         })
     }

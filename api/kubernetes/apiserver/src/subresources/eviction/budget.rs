@@ -69,7 +69,7 @@ async fn find(request: &ApiRequest<'_>, pod: &Value) -> ApiResult<Option<Current
         if selects == Some(true) && found.replace(budget).is_some() {
             let message =
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
-            return Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message));
+            return Err(StatusError::plain(message));
         }
     }
     Ok(found)
@@ -101,11 +101,8 @@ fn check(budget: &Value) -> ApiResult<()> {
         0 => return Err(violation(&format!("The disruption budget {name} {}", shortage(budget)), 0)),
         1.. => return Ok(()),
     };
-    let status = json!({
-        "reason": "Forbidden", "message": format!("poddisruptionbudget.policy {name:?} is forbidden: {why}"),
-        "details": {"name": name, "group": "policy", "kind": "poddisruptionbudget"},
-    });
-    Err(StatusError::from_status(&status, StatusCode::FORBIDDEN))
+    let message = format!("poddisruptionbudget.policy {name:?} is forbidden: {why}");
+    Err(StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about("policy", "poddisruptionbudget", name))
 }
 
 /// Why a budget allows no disruption, as the end of a sentence.
@@ -147,9 +144,7 @@ pub(super) fn unsettled(budget: &str) -> StatusError {
 }
 
 fn violation(cause: &str, retry_after: u32) -> StatusError {
-    let status = json!({
-        "reason": "TooManyRequests", "message": "Cannot evict pod as it would violate the pod's disruption budget.",
-        "details": {"causes": [{"reason": "DisruptionBudget", "message": cause}], "retryAfterSeconds": retry_after},
-    });
-    StatusError::from_status(&status, StatusCode::TOO_MANY_REQUESTS)
+    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+    let refusal = StatusError::too_many_requests().with_message(message);
+    refusal.with_cause("DisruptionBudget", cause, "").with_retry_after(retry_after)
 }

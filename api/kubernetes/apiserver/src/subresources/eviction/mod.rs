@@ -53,11 +53,8 @@ fn check(request: &ApiRequest<'_>, eviction: &Value) -> ApiResult<()> {
         return Err(StatusError::bad_request("name in URL does not match name in Eviction object"));
     }
     if eviction["deleteOptions"][UNSAFE_DELETION] == true {
-        let cause = Cause {
-            reason: "FieldValueInvalid".into(),
-            message: "Invalid value: true: can not be set for pod eviction, try after removing the option".into(),
-            field: format!("deleteOptions.{UNSAFE_DELETION}"),
-        };
+        let detail = "true: can not be set for pod eviction, try after removing the option";
+        let cause = Cause::invalid(&format!("deleteOptions.{UNSAFE_DELETION}"), detail);
         return Err(StatusError::invalid_kind("policy", "Eviction", &request.target.name, vec![cause]));
     }
     Ok(())

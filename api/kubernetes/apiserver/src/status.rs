@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_generic::config_file::aggregate;
 use kelson_wire::kube::{Body, full};
@@ -366,12 +365,9 @@ impl StatusError {
 
     /// The HTTP response.
     pub fn response(&self) -> Response<Body> {
-        let mut response = Response::new(full(Bytes::from(self.to_value().to_string())));
-        *response.status_mut() = self.0.code;
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let mut response = response_with(self.0.code, "application/json", full(self.to_value().to_string()));
         if self.0.retry_after > 0 {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from(self.0.retry_after));
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(self.0.retry_after));
         }
         response
     }
@@ -418,9 +414,24 @@ impl From<StoreError> for StatusError {
 
 /// A 200 response with a JSON body.
 pub(crate) fn json(value: serde_json::Value) -> Response<Body> {
-    let mut response = Response::new(full(value.to_string()));
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response_with(StatusCode::OK, "application/json", full(value.to_string()))
+}
+
+/// A response with a body of this media type.
+#[inline]
+pub(crate) fn response_with(status: StatusCode, media_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
+}
+
+/// A 301 response.
+pub(crate) fn moved(location: &str) -> ApiResult<Response<Body>> {
+    let mut response = Response::new(full(""));
+    *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
+    response.headers_mut().insert(header::LOCATION, HeaderValue::from_str(location).map_err(StatusError::internal)?);
+    Ok(response)
 }
 
 #[cfg(test)]

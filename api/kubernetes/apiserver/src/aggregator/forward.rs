@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION};
+use http::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION};
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use kelson_schema::features::{self, Feature};
@@ -14,7 +14,7 @@ use super::{AggregatedApi, Aggregator, ApiBackend, resource_metrics};
 use crate::User;
 use crate::cluster::ClusterState;
 use crate::request::info::RequestInfo;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, response_with};
 use crate::subresources::connect::{is_upgrade, relay};
 use crate::subresources::proxy::remove_hop_by_hop;
 
@@ -27,10 +27,7 @@ const REMOTE: &str = "x-remote-";
 
 /// A refusal as text, which is how upstream reports problems with aggregated servers.
 fn refusal(status: StatusCode, message: &str) -> Response<Body> {
-    let mut response = Response::new(full(format!("{message}\n")));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
+    response_with(status, "text/plain; charset=utf-8", full(format!("{message}\n")))
 }
 
 fn unavailable(message: &str) -> Response<Body> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{Response, StatusCode};
 use kelson_wire::kube::{Body, full};
 use serde_json::Value;
 
@@ -14,17 +14,9 @@ use crate::json_scan;
 use crate::protobuf;
 use crate::registry::{Resource, Subresource, strategy};
 use crate::request::ApiRequest;
-use crate::request::negotiation::{Encoding, Form};
-use crate::status::{ApiResult, StatusError};
+use crate::request::negotiation::Form;
+use crate::status::{ApiResult, StatusError, response_with};
 use crate::table::{self, Include};
-
-/// A response with this body.
-pub fn respond(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
-    let mut response = Response::new(full(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
-}
 
 /// A stored object as the response.
 ///
@@ -128,11 +120,7 @@ pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiR
 /// JSON text as the response, in the encoding that the client accepts.
 pub fn encoded(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Response<Body> {
     let (body, encoding) = request.accept.encoding.of_json(text);
-    let mut response = respond(status, body);
-    if encoding != Encoding::Json {
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(encoding.media_type()));
-    }
-    response
+    response_with(status, encoding.media_type(), full(body))
 }
 
 /// The `Status` that answers a `Binding` or an `Eviction`.

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{Response, StatusCode};
 use http_body::Frame;
 use http_body_util::BodyExt;
-use kelson_wire::kube::{Body, BoxError};
+use kelson_wire::kube::{Body, BoxError, full};
 use kelson_wire::store::{ListOptions, StoreError};
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ use crate::request::negotiation::{Accept, Encoding, Form, PROTOBUF};
 use crate::request::query::Freshness;
 use crate::request::selector::Selector;
 use crate::schema::{self, Type};
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, response_with};
 
 /// Number of `items` in the protobuf form of every list.
 const ITEMS: u32 = 2;
@@ -102,9 +102,7 @@ pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response
         }
         return Ok(encoded(request, StatusCode::OK, whole.into()));
     }
-    let mut response = Response::new(Chunks { first: Some(chunk.into()), items }.boxed_unsync());
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Ok(response)
+    Ok(response_with(StatusCode::OK, "application/json", Chunks { first: Some(chunk.into()), items }.boxed_unsync()))
 }
 
 /// A list in protobuf. Objects that changed recently are encoded once, whatever the number of clients.
@@ -124,9 +122,7 @@ fn protobuf_list(
     }
     let mut body = encode::head(&resource.api_version(), &resource.list_kind, items.len());
     body.append(&mut items);
-    let mut response = super::encode::respond(StatusCode::OK, body);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(PROTOBUF));
-    Ok(response)
+    Ok(response_with(StatusCode::OK, PROTOBUF, full(body)))
 }
 
 /// The objects that a list (or a deletion of a collection) is about.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use kelson_schema::features::{self, Feature};
@@ -22,7 +22,7 @@ use crate::request::negotiation::Encoding;
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
 use crate::request::{ApiRequest, list_options};
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, response_with};
 use crate::subresources::connect::messages;
 
 /// Changes taken from the ring at a time.
@@ -149,10 +149,8 @@ fn stream_of(request: &ApiRequest<'_>, events: Body) -> ApiResult<Response<Body>
         Ok(accepted) => return Ok(accepted),
         Err(events) => events,
     };
-    let mut response = Response::new(events);
     let media_type = if is_protobuf { "application/vnd.kubernetes.protobuf;stream=watch" } else { "application/json" };
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
-    Ok(response)
+    Ok(response_with(StatusCode::OK, media_type, events))
 }
 
 /// Whether the existing objects come first, if the client says so or asks for no particular version.

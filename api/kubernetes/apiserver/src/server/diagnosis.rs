@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::request::Parts;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{Response, StatusCode, header};
 use kelson_common::prometheus::{CONTENT_TYPE, TextWriter};
 use kelson_generic::metrics::{Metric, Registry};
 use kelson_generic::zpages::{Component, NOT_ACCEPTABLE};
@@ -13,7 +13,7 @@ use kelson_wire::kube::{Body, full};
 
 use super::{ServerState, health};
 use crate::request::info::RequestInfo;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, response_with};
 use crate::version;
 
 /// Time that a store gets to report its size.
@@ -87,9 +87,7 @@ async fn store_sizes(server: &ServerState) -> Registry {
 }
 
 fn exposition(text: String) -> Response<Body> {
-    let mut response = Response::new(full(text));
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
-    response
+    response_with(StatusCode::OK, CONTENT_TYPE, full(text))
 }
 
 fn metrics(server: &ServerState) -> String {

@@ -13,6 +13,7 @@ use super::{ServerState, log_probe};
 use crate::cluster::Backend;
 use crate::controlplane::progress::CHECKS;
 use crate::request::query::Query;
+use crate::status::response_with;
 
 /// How long the store gets to answer a health check.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -106,9 +107,7 @@ async fn check_store(backend: Option<&Backend>, name: String) -> Check {
 
 /// A response in plain text.
 pub fn text(status: StatusCode, body: String) -> Response<Body> {
-    let mut response = Response::new(full(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    let mut response = response_with(status, "text/plain; charset=utf-8", full(body));
     response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }

@@ -18,7 +18,7 @@ use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::route::Route;
 use crate::schema;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, moved, response_with};
 use crate::version::GIT_VERSION;
 
 /// The documents of the stable built-in resources, which all gateways of a process share.
@@ -232,12 +232,7 @@ const JSON: &str = "application/json";
 fn group(parts: &http::request::Parts, documents: &Documents, path: &str, wanted: &str) -> ApiResult<Response<Body>> {
     let part = documents.groups().get(path).ok_or_else(StatusError::no_such_path)?;
     if !wanted.is_empty() && wanted != part.hash {
-        let mut response = Response::new(full(""));
-        *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-        let location = format!("/openapi/v3/{path}?hash={}", part.hash);
-        let location = HeaderValue::from_str(&location).map_err(StatusError::internal)?;
-        response.headers_mut().insert(header::LOCATION, location);
-        return Ok(response);
+        return moved(&format!("/openapi/v3/{path}?hash={}", part.hash));
     }
     let text = || documents.group(path).map(|document| document.json).unwrap_or_default();
     let mut response = respond(parts, &part.hash, JSON, text);
@@ -257,12 +252,9 @@ fn respond(
     let tag = format!("\"{hash}\"");
     let known = parts.headers.get(header::IF_NONE_MATCH).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_known = known.split(',').any(|known| known.trim().trim_start_matches("W/") == tag);
-    let mut response = Response::new(full(if is_known { Bytes::new() } else { body() }));
-    if is_known {
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-    }
+    let status = if is_known { StatusCode::NOT_MODIFIED } else { StatusCode::OK };
+    let mut response = response_with(status, media_type, full(if is_known { Bytes::new() } else { body() }));
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     headers.insert(header::VARY, HeaderValue::from_static("Accept"));
     if let Ok(tag) = HeaderValue::from_str(&tag) {
         headers.insert(header::ETAG, tag);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Body, full};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::outbound::Trust;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{ApiResult, Cause, StatusError, response_with};
 use crate::subresources::connect::messages;
 use crate::subresources::kubelet::kubelet_of;
 
@@ -65,9 +65,7 @@ pub(crate) async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 fn text(body: Body) -> Response<Body> {
-    let mut response = Response::new(body);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    response
+    response_with(StatusCode::OK, "text/plain", body)
 }
 
 fn names(pod: &Value, list: &str) -> Vec<String> {

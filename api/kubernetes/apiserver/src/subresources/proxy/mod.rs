@@ -19,7 +19,7 @@ use crate::admission;
 use crate::request::ApiRequest;
 use crate::request::path::clean;
 use crate::request::route::Target;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, moved};
 use links::Links;
 
 /// Maximum duration until the server begins its response.
@@ -114,13 +114,6 @@ fn prefix(target: &Target) -> String {
     let scope = if target.namespace.is_empty() { String::new() } else { format!("/namespaces/{}", target.namespace) };
     let path = format!("/api/v1{scope}/{}/{}/proxy", target.resource().plural, target.name);
     utf8_percent_encode(&path, ESCAPED).to_string()
-}
-
-fn moved(location: &str) -> ApiResult<Response<Body>> {
-    let mut response = Response::new(full(""));
-    *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-    response.headers_mut().insert(LOCATION, HeaderValue::from_str(location).map_err(StatusError::internal)?);
-    Ok(response)
 }
 
 /// The client's headers without its credentials. Compression is not requested, so that links can be changed.

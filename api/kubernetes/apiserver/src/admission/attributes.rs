@@ -155,7 +155,7 @@ impl<'a> Attributes<'a> {
         }
         self.namespace_text.get_or_init(|| {
             let namespaces = &self.request.cluster.core.namespaces.storage;
-            let found = namespaces.cache.get(namespaces.resource.key("", &self.namespace).as_bytes());
+            let found = namespaces.entry("", &self.namespace);
             found.map(|entry| entry.object()).unwrap_or_default()
         })
     }

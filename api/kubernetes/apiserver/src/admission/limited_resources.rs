@@ -24,10 +24,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     if usage.iter().all(|(name, amount)| *amount <= before.get(name).copied().unwrap_or(Amount::count(0))) {
         return Ok(());
     }
-    let storage = &attributes.request.cluster.core.resource_quotas.storage;
-    let entries = storage.cache.snapshot(storage.resource.prefix(&attributes.namespace).as_bytes(), b"", 0).entries;
-    let quotas: Vec<Value> =
-        entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).collect();
+    let quotas = attributes.request.cluster.core.resource_quotas.storage.objects(&attributes.namespace);
     let applying = quotas.iter().filter(|quota| quota::is_in_scope(group, plural, object, quota));
     let covered: BTreeSet<String> =
         applying.flat_map(|quota| resource_list(quota.pointer("/status/hard")).into_keys()).collect();

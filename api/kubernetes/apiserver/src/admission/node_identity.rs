@@ -57,12 +57,9 @@ fn check_kubelet(attributes: &Attributes<'_>, new: &Value) -> Result<(), String>
         return Err(format!("a Service has the address {address}"));
     }
 
-    let nodes = &core.nodes.storage;
-    let entries = nodes.cache.snapshot(nodes.resource.prefix("").as_bytes(), b"", 0).entries;
+    let entries = core.nodes.storage.entries("");
     let others = entries.into_iter().filter(|entry| entry.name() != metadata_text(new, "name"));
-    others
-        .filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok())
-        .try_for_each(|other| check_unused(&added, &other))
+    others.filter_map(|entry| entry.parse()).try_for_each(|other| check_unused(&added, &other))
 }
 
 fn check_own_fields(old: &Value, new: &Value) -> Result<(), String> {

@@ -15,7 +15,6 @@ use super::{Attributes, Operation, token_audiences};
 use crate::auth::enrollment;
 use crate::auth::node::{node_of, refers_to_anything};
 use crate::auth::{self, Authorizer, Decision};
-use crate::cache::Entry;
 use crate::object::metadata_text;
 use crate::registry::{Served, Subresource};
 use crate::status::{ApiResult, StatusError};
@@ -105,9 +104,7 @@ fn name<'a>(attributes: &'a Attributes<'_>, object: &'a Value) -> &'a str {
 /// # Errors
 /// 404 if it does not exist.
 fn cached(served: &Served, namespace: &str, name: &str) -> ApiResult<Value> {
-    let entry = served.storage.cache.get(served.storage.resource.key(namespace, name).as_bytes());
-    let object = entry.as_deref().map(Entry::object_bytes).and_then(|text| serde_json::from_slice(&text).ok());
-    object.ok_or_else(|| StatusError::not_found(&served.resource, name))
+    served.storage.object(namespace, name).ok_or_else(|| StatusError::not_found(&served.resource, name))
 }
 
 /// Kubelets create mirror pods of their static pods, and delete pods that have ended.

@@ -28,8 +28,7 @@ pub fn taint(_: &Attributes<'_>, node: &mut Value) -> ApiResult<()> {
 
 /// Zone and region of a node, as labels for its pods.
 pub fn topology_labels(cluster: &ClusterState, node: &str) -> Vec<(&'static str, String)> {
-    let nodes = &cluster.core.nodes.storage;
-    let Some(entry) = nodes.cache.get(nodes.resource.key("", node).as_bytes()) else { return Vec::new() };
+    let Some(entry) = cluster.core.nodes.storage.entry("", node) else { return Vec::new() };
     let labels = &entry.labels();
     let value = |name: &'static str| {
         let range = json_scan::member(labels, 0, name)?;
@@ -67,8 +66,7 @@ fn add_labels(metadata: &mut ObjectMeta, labels: Vec<(&'static str, String)>) {
 
 /// The node of a pod, as the cache has it.
 fn node(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiResult<Node> {
-    let nodes = &attributes.request.cluster.core.nodes.storage;
-    let entry = nodes.cache.get(nodes.resource.key("", name).as_bytes());
+    let entry = attributes.request.cluster.core.nodes.storage.entry("", name);
     let entry = entry.ok_or_else(|| attributes.forbidden(pod, format!("node {name:?} not found")))?;
     Ok(serde_json::from_slice(&entry.object_bytes()).unwrap_or_default())
 }

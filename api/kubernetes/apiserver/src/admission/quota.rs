@@ -68,11 +68,9 @@ pub async fn charge(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()
 
     let cluster = attributes.request.cluster;
     let quotas = &cluster.core.resource_quotas.storage;
-    let prefix = quotas.resource.prefix(&attributes.namespace);
     let _turn = attributes.request.admission.quota_locks.of(&attributes.namespace).lock().await;
-    let entries = quotas.cache.snapshot(prefix.as_bytes(), b"", 0).entries;
     let mut charges = Vec::new();
-    for entry in entries {
+    for entry in quotas.entries(&attributes.namespace) {
         // The cache may be behind the last charge.
         let Some(stored) = cluster.store.get(entry.key.clone()).await?.object else { continue };
         let current = CurrentObject::parse(&quotas.resource, stored)?;

@@ -26,7 +26,7 @@ fn default_class(storage: &Storage, annotations: &[&str]) -> Option<String> {
         return None;
     }
 
-    let entries = storage.cache.snapshot(storage.resource.prefix("").as_bytes(), b"", 0).entries;
+    let entries = storage.entries("");
     let parsed = entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok());
     let classes: Vec<PartialObjectMetadata> = parsed.collect();
     let is_default = |class: &&ObjectMeta| annotations.iter().any(|name| class.annotations().get(name) == Some("true"));
@@ -99,7 +99,7 @@ pub fn check_growth(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()
 
     let classes = &attributes.request.cluster.core.storage_classes.storage;
     let name = class_of(claim).filter(|name| !name.is_empty() && Some(*name) == class_of(old));
-    let entry = name.and_then(|name| classes.cache.get(classes.resource.key("", name).as_bytes()));
+    let entry = name.and_then(|name| classes.entry("", name));
     let class = entry.and_then(|entry| serde_json::from_slice::<StorageClass>(&entry.object_bytes()).ok());
     if class.is_some_and(|class| class.allow_volume_expansion() == Some(true)) {
         return Ok(());

@@ -44,9 +44,7 @@ fn driver(cluster: &ClusterState, pod: &Value, volume: &Value) -> Result<Value, 
     let catalog = cluster.catalog.load();
     let read = |group: &str, singular: &str, name: &str| {
         let storage = catalog.find(group, "v1", &format!("{singular}s")).map(|served| &served.storage);
-        let namespace = metadata_text(pod, "namespace");
-        let entry = storage.and_then(|storage| storage.cache.get(storage.resource.key(namespace, name).as_bytes()));
-        let object = entry.and_then(|entry| serde_json::from_slice::<Value>(&entry.object_bytes()).ok());
+        let object = storage.and_then(|storage| storage.object(metadata_text(pod, "namespace"), name));
         object.ok_or_else(|| format!("{} {name:?} not found", format!("{singular}.{group}").trim_end_matches('.')))
     };
     let generated = volume.get("ephemeral").map(|_| format!("{}-{}", metadata_text(pod, "name"), text(volume, "name")));

@@ -13,7 +13,6 @@ use super::resources::{self, DiscoveredResource};
 use super::{AggregatedApi, Aggregator, ApiBackend, openapi};
 use crate::cluster::ClusterState;
 use crate::outbound::{Address, Server};
-use crate::registry::Storage;
 
 /// Maximum duration of a discovery request.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,11 +34,6 @@ pub(super) struct Check {
 
 fn refuse(reason: &'static str, message: String) -> Check {
     Check { is_available: false, reason, message, resources: None, document: None }
-}
-
-fn load(storage: &Storage, namespace: &str, name: &str) -> Option<Value> {
-    let entry = storage.cache.get(storage.resource.key(namespace, name).as_bytes())?;
-    serde_json::from_slice(&entry.object_bytes()).ok()
 }
 
 /// Checks the Service, its endpoints, and the discovery document of the API.
@@ -71,10 +65,9 @@ pub(super) async fn check(cluster: &ClusterState, aggregator: &Aggregator, api: 
 }
 
 fn check_service(cluster: &ClusterState, namespace: &str, name: &str, port: u16) -> Result<(), Check> {
-    let core = &cluster.core;
     let place = format!("service/{name} in {namespace:?}");
-    let service = load(&core.services.storage, namespace, name)
-        .ok_or_else(|| refuse("ServiceNotFound", format!("{place} is not present")))?;
+    let service = cluster.core.services.storage.object(namespace, name);
+    let service = service.ok_or_else(|| refuse("ServiceNotFound", format!("{place} is not present")))?;
     if service.pointer("/spec/type").and_then(Value::as_str).unwrap_or("ClusterIP") != "ClusterIP" {
         return Ok(());
     }

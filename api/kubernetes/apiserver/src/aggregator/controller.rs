@@ -51,7 +51,7 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
     drop(inner);
     let _trust = AbortOnDropHandle::new(tokio::spawn(trust::run(gateway.clone())));
     let mut handled = Handled::default();
-    let snapshot = || storage.storage.cache.snapshot(storage.storage.resource.prefix("").as_bytes(), b"", 0).entries;
+    let snapshot = || storage.storage.entries("");
     loop {
         let Some(inner) = gateway.upgrade() else { return };
         let entries = snapshot();
@@ -105,8 +105,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
             *handled = Handled { catalog: Arc::downgrade(&catalog), revisions };
         }
     }
-    let objects: Vec<Value> =
-        entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).collect();
+    let objects: Vec<Value> = entries.iter().filter_map(|entry| entry.parse()).collect();
     for object in objects.iter().filter(|object| is_local(object) && !is_available(object)) {
         put_status(&client, object, local_availability()).await;
     }

@@ -65,8 +65,7 @@ async fn publish(state: Arc<ServerState>, maps: &Storage, published: &mut Map<St
     if own.is_empty() {
         return Ok(());
     }
-    let stored = maps.cache.get(maps.resource.key("kube-system", NAME).as_bytes());
-    let stored: Option<Value> = stored.and_then(|entry| serde_json::from_slice(&entry.object_bytes()).ok());
+    let stored = maps.object("kube-system", NAME);
     let data = stored.as_ref().and_then(|object| object["data"].as_object()).cloned().unwrap_or_default();
     let known = certificates(&data, PROXY_CA);
     if own == *published && stored.is_some() && certificates(&own, PROXY_CA).iter().all(|ca| known.contains(ca)) {

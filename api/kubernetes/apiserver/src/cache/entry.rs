@@ -234,6 +234,11 @@ impl Entry {
         self.text((self.kind.head().len() as u32, (self.size() - TAIL.len()) as u32))
     }
 
+    /// The object as a tree; `None` if it is too deep for the parser.
+    pub fn parse(&self) -> Option<serde_json::Value> {
+        serde_json::from_slice(&self.object_bytes()).ok()
+    }
+
     /// The object in protobuf, without `apiVersion` and `kind`. Most packed entries encode it for each call.
     pub fn protobuf(&self, ty: &'static Type) -> Cow<'_, [u8]> {
         let encode = || {

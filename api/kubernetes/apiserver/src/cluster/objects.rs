@@ -193,8 +193,7 @@ impl ClusterState {
     /// # Errors
     /// Those of the store.
     pub async fn read(&self, served: &Served, namespace: &str, name: &str) -> ApiResult<Option<Bytes>> {
-        let key = served.storage.resource.key(namespace, name);
-        match served.storage.cache.get(key.as_bytes()) {
+        match served.storage.entry(namespace, name) {
             Some(entry) => Ok(Some(entry.object())),
             None => self.read_stored(served, namespace, name).await,
         }

@@ -34,11 +34,10 @@ pub async fn run(cluster: &ClusterState) -> Result<(), Error> {
     let catalog = cluster.catalog.load_full();
     let mut missing = Vec::new();
     let mut want = |group: &str, plural: &str, object: Value| {
-        if let Some(served) = catalog.find(group, "v1", plural) {
-            let key = served.storage.resource.key("", metadata_text(&object, "name"));
-            if served.storage.cache.get(key.as_bytes()).is_none() {
-                missing.push((served.clone(), object));
-            }
+        if let Some(served) = catalog.find(group, "v1", plural)
+            && served.storage.entry("", metadata_text(&object, "name")).is_none()
+        {
+            missing.push((served.clone(), object));
         }
     };
     for object in flow_control(cluster.config.component_roles) {

@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::leases::{cached, delete_unchanged};
+use super::leases::delete_unchanged;
 use crate::object::metadata_text;
 use crate::registry::Served;
 use crate::server::{ServerState, local};
@@ -64,7 +64,7 @@ async fn conduct(server: &Weak<ServerState>, client: &Client) {
     while let Some([leases, candidates]) = server.upgrade().and_then(|server| resources(&server)) {
         let mut elections = BTreeMap::<_, Vec<Value>>::new();
         let mut outcomes = Vec::new();
-        for candidate in cached(&candidates, "") {
+        for candidate in candidates.storage.objects("") {
             if is_abandoned(&candidate, SystemTime::now()) {
                 outcomes.push(delete_unchanged(client, &CANDIDATES, &candidate).await);
                 continue;
@@ -73,8 +73,7 @@ async fn conduct(server: &Weak<ServerState>, client: &Client) {
             elections.entry((metadata_text(&candidate, "namespace").to_owned(), lease)).or_default().push(candidate);
         }
         for ((namespace, name), candidates) in elections {
-            let entry = leases.storage.cache.get(leases.resource.key(&namespace, &name).as_bytes());
-            let lease = entry.and_then(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).unwrap_or_default();
+            let lease = leases.storage.object(&namespace, &name).unwrap_or_default();
             outcomes.push(advance(client, &namespace, &name, &candidates, lease).await);
         }
         drop((leases, candidates));

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::default_objects::{self, FLOW_CONTROL_GROUP, dangling_condition};
-use super::leases::cached;
 use super::progress::Step;
 use crate::object::metadata_text;
 use crate::registry::{Served, strategy};
@@ -49,7 +48,7 @@ fn resources(server: &ServerState) -> Option<[Arc<Served>; 2]> {
 fn configure(server: &ServerState, resources: &[Arc<Served>; 2]) {
     let Some(flow) = &server.flow else { return };
     let [levels, schemas] = resources.each_ref().map(|served| {
-        let mut objects = cached(served, "");
+        let mut objects = served.storage.objects("");
         for mandatory in MANDATORY.iter().filter(|object| object["kind"] == served.resource.kind) {
             if objects.iter().all(|object| name(object) != name(mandatory)) {
                 objects.push(mandatory.clone());
@@ -127,7 +126,7 @@ pub async fn keep_objects(server: Weak<ServerState>) {
 /// Returns whether it has written any.
 async fn write_conditions(server: &Arc<ServerState>, [levels, schemas]: &[Arc<Served>; 2]) -> bool {
     let mut has_written = false;
-    for schema in cached(schemas, "") {
+    for schema in schemas.storage.objects("") {
         let level = schema["spec"]["priorityLevelConfiguration"]["name"].as_str().unwrap_or_default();
         let mut wanted =
             dangling_condition(level, levels.storage.cache.contains(levels.resource.key("", level).as_bytes()));
@@ -156,7 +155,7 @@ async fn write_conditions(server: &Arc<ServerState>, [levels, schemas]: &[Arc<Se
 async fn restore(server: &Arc<ServerState>, served: &Arc<Served>) {
     let mut defaults = default_objects::flow_control(server.cluster.config.component_roles);
     defaults.retain(|object| object["kind"] == served.resource.kind);
-    let stored = cached(served, "");
+    let stored = served.storage.objects("");
     for object in stored.iter().filter(|object| defaults.iter().all(|default| name(default) != name(object))) {
         if auto_update(object) == Some(true) {
             let options =

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::object::metadata_text;
-use crate::registry::Served;
 use crate::server::{ServerState, local};
 
 const NAMESPACE: &str = "kube-system";
@@ -18,12 +17,6 @@ const LABEL: &str = "apiserver.kubernetes.io/identity";
 const COMPONENT: &str = "kube-apiserver";
 /// Time after which the Lease of a server that has ended is deleted, in seconds.
 const LEASE_SECONDS: u32 = 3600;
-
-/// The cached objects of a namespace, or of all.
-pub(super) fn cached(served: &Served, namespace: &str) -> Vec<Value> {
-    let entries = served.storage.cache.snapshot(served.resource.prefix(namespace).as_bytes(), b"", 0).entries;
-    entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).collect()
-}
 
 /// Deletes an object, unless it has changed since it was read or its deletion has begun.
 pub(super) async fn delete_unchanged(client: &Client, gvr: &Gvr, object: &Value) -> Result<(), ApiError> {
@@ -57,7 +50,7 @@ pub async fn keep_identity(server: Weak<ServerState>) {
         let leases = server.cluster.catalog.load().find(Gvr::LEASES.group, "v1", "leases").cloned();
         let pause = server.cluster.config.keep_interval;
         let now = SystemTime::now();
-        let mut others = leases.map(|leases| cached(&leases, NAMESPACE)).unwrap_or_default();
+        let mut others = leases.map(|leases| leases.storage.objects(NAMESPACE)).unwrap_or_default();
         drop(server);
         let own = others.iter().position(|lease| lease["metadata"]["name"] == name).map(|at| others.remove(at));
         let mut lease = own.unwrap_or_else(|| json!({"metadata": {"name": name}}));

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use http::{Response, StatusCode};
 use kelson_wire::kube::{Body, timestamp};
 use kelson_wire::store::Object;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{encode, list};
 use crate::cache::Entry;
@@ -65,8 +65,7 @@ async fn store(cluster: &ClusterState) -> Result<(), String> {
 /// Whether a component renews its lease; `None` if it has none.
 fn leader(cluster: &ClusterState, lease: &str) -> Option<Result<(), String>> {
     let leases = cluster.catalog.load().find("coordination.k8s.io", "v1", "leases")?.clone();
-    let entry = leases.storage.cache.get(leases.resource.key("kube-system", lease).as_bytes())?;
-    let spec = serde_json::from_slice::<Value>(&entry.object_bytes()).ok()?["spec"].take();
+    let spec = leases.storage.object("kube-system", lease)?["spec"].take();
     let duration = Duration::from_secs(spec["leaseDurationSeconds"].as_u64().unwrap_or(0));
     let end = spec["renewTime"].as_str().and_then(timestamp::parse).and_then(|renewed| renewed.checked_add(duration));
     let is_held = spec["holderIdentity"].as_str().is_some_and(|holder| !holder.is_empty());

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use rand::seq::SliceRandom;
 use serde_json::Value;
 
+use super::Address;
 use super::kubelet::{KubeletClient, kubelet_address};
-use super::{Address, Server};
-use crate::cache::Entry;
 use crate::registry::Storage;
 
 /// Label of an EndpointSlice with the name of its Service.
@@ -23,10 +22,6 @@ pub(crate) struct ServiceResolver {
     /// Credentials for kubelets, if pods are reached through them.
     pub kubelets: Option<KubeletClient>,
     pub kubelet_address_types: Arc<[String]>,
-}
-
-fn parse(entry: &Entry) -> Option<Value> {
-    serde_json::from_slice(&entry.object_bytes()).ok()
 }
 
 fn list<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> {
@@ -74,8 +69,7 @@ impl ServiceResolver {
             if ip.is_empty() || text(endpoint, "/targetRef/namespace") != namespace {
                 return None;
             }
-            let entry = self.pods.cache.get(self.pods.resource.key(namespace, pod_name).as_bytes())?;
-            let pod = parse(&entry)?;
+            let pod = self.pods.object(namespace, pod_name)?;
             if text(&pod, "/status/podIP") != ip && list(&pod, "/status/podIPs").all(|own| own["ip"] != ip) {
                 return None;
             }
@@ -85,9 +79,7 @@ impl ServiceResolver {
     }
 
     fn service(&self, namespace: &str, name: &str) -> Result<Value, String> {
-        let key = self.services.resource.key(namespace, name);
-        let service = self.services.cache.get(key.as_bytes()).and_then(|entry| parse(&entry));
-        service.ok_or_else(|| format!("service {name:?} not found"))
+        self.services.object(namespace, name).ok_or_else(|| format!("service {name:?} not found"))
     }
 
     /// Chooses by chance among the ready endpoints for which `address`, given endpoint and its port, has a result.
@@ -102,12 +94,11 @@ impl ServiceResolver {
             .find(|entry| entry["port"] == port)
             .map(|entry| text(entry, "/name"))
             .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
-        let prefix = self.slices.resource.prefix(namespace);
-        let slices = self.slices.cache.snapshot(prefix.as_bytes(), b"", 0).entries;
+        let slices = self.slices.entries(namespace);
         let of_service: Vec<Value> = slices
             .iter()
             .filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some())
-            .filter_map(|entry| parse(entry))
+            .filter_map(|entry| entry.parse())
             .filter(|slice| text(slice, SERVICE_LABEL) == name)
             .collect();
         let mut endpoints: Vec<_> = of_service.iter().flat_map(|slice| ready(slice, port_name)).collect();
@@ -119,16 +110,8 @@ impl ServiceResolver {
     /// The address of a port of a pod, if pods are reached through kubelets.
     pub fn through_kubelet(&self, node: &str, namespace: &str, name: &str, port: u16) -> Option<Address> {
         let kubelets = self.kubelets.as_ref()?;
-        let kubelet = self.kubelet(kubelets, node)?;
-        let namespace = namespace.to_string();
-        let name = name.to_string();
-        Some(Address::Pod { kubelet: Box::new(kubelet), namespace, name, port })
-    }
-
-    fn kubelet(&self, kubelets: &KubeletClient, node: &str) -> Option<Server> {
-        let key = self.nodes.resource.key("", node);
-        let object = self.nodes.cache.get(key.as_bytes()).and_then(|entry| parse(&entry))?;
-        let (host, port) = kubelet_address(&object, &self.kubelet_address_types)?;
-        Some(kubelets.server(node, host, port))
+        let (host, kubelet_port) = kubelet_address(&self.nodes.object("", node)?, &self.kubelet_address_types)?;
+        let kubelet = Box::new(kubelets.server(node, host, kubelet_port));
+        Some(Address::Pod { kubelet, namespace: namespace.into(), name: name.into(), port })
     }
 }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use kelson_wire::store::Store;
+use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::resource::Resource;
-use crate::cache::{self, Cache};
+use crate::cache::{self, Cache, Entry};
 
 /// The objects of one resource as the store has them, which all of its versions share.
 pub struct Storage {
@@ -35,5 +36,25 @@ impl Storage {
     /// The same objects in another version of a custom resource.
     pub fn in_version(&self, resource: &Arc<Resource>) -> Arc<Storage> {
         Arc::new(Storage { resource: resource.clone(), cache: self.cache.clone(), reflector: self.reflector.clone() })
+    }
+
+    /// The cached object with this name.
+    pub fn entry(&self, namespace: &str, name: &str) -> Option<Arc<Entry>> {
+        self.cache.get(self.resource.key(namespace, name).as_bytes())
+    }
+
+    /// The cached objects of a namespace (empty: of all), in the order of their keys.
+    pub fn entries(&self, namespace: &str) -> Vec<Arc<Entry>> {
+        self.cache.snapshot(self.resource.prefix(namespace).as_bytes(), b"", 0).entries
+    }
+
+    /// [`Storage::entry`] as a tree.
+    pub fn object(&self, namespace: &str, name: &str) -> Option<Value> {
+        self.entry(namespace, name)?.parse()
+    }
+
+    /// [`Storage::entries`] as trees.
+    pub fn objects(&self, namespace: &str) -> Vec<Value> {
+        self.entries(namespace).iter().filter_map(|entry| entry.parse()).collect()
     }
 }

@@ -115,8 +115,7 @@ fn is_migrated(cluster: &ClusterState) -> bool {
         metadata: ObjectMeta,
     }
 
-    let nodes = &cluster.core.nodes.storage;
-    let mut entries = nodes.cache.snapshot(nodes.resource.prefix("").as_bytes(), b"", 0).entries;
+    let mut entries = cluster.core.nodes.storage.entries("");
     entries.retain(|entry| memchr::memmem::find(&entry.labels(), REAL_LABEL.as_bytes()).is_some());
 
     let has_own_token = |text: &[u8]| {

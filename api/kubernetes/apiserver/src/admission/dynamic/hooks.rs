@@ -1,11 +1,8 @@
 //! All webhooks and policies of the cluster, compiled.
 
-use serde_json::Value;
-
 use super::policy::Policy;
 use super::webhook_config::Webhook;
 use crate::cluster::ClusterState;
-use crate::registry::Served;
 
 /// Everything that is configured.
 #[derive(Default)]
@@ -20,7 +17,7 @@ pub struct CompiledHooks {
 pub fn compile(cluster: &ClusterState) -> CompiledHooks {
     let of = |plural: &str| {
         let found = cluster.core.admission.iter().find(|served| served.resource.plural == plural);
-        found.map(|served| objects(served)).unwrap_or_default()
+        found.map(|served| served.storage.objects("")).unwrap_or_default()
     };
     let webhooks = |plural: &str| of(plural).iter().flat_map(Webhook::parse).collect();
     let policies = |plural: &str, bindings: &str| {
@@ -33,11 +30,4 @@ pub fn compile(cluster: &ClusterState) -> CompiledHooks {
         mutating_policies: policies("mutatingadmissionpolicies", "mutatingadmissionpolicybindings"),
         validating_policies: policies("validatingadmissionpolicies", "validatingadmissionpolicybindings"),
     }
-}
-
-/// The objects of one resource, by name.
-fn objects(served: &Served) -> Vec<Value> {
-    let storage = &served.storage;
-    let entries = storage.cache.snapshot(storage.resource.prefix("").as_bytes(), b"", 0).entries;
-    entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).collect()
 }

@@ -50,12 +50,12 @@ impl Policy {
         };
         let storage = &served.storage;
         let entries = match text("name") {
-            "" => storage.cache.snapshot(storage.resource.prefix(namespace).as_bytes(), b"", 0).entries,
-            name => storage.cache.get(storage.resource.key(namespace, name).as_bytes()).into_iter().collect(),
+            "" => storage.entries(namespace),
+            name => storage.entry(namespace, name).into_iter().collect(),
         };
         let mut params = Vec::new();
         for entry in entries {
-            let mut param: Value = serde_json::from_slice(&entry.object_bytes()).unwrap_or_default();
+            let mut param: Value = entry.parse().unwrap_or_default();
             let selector = &reference["selector"];
             if text("name").is_empty() && selector_matches(selector, &param["metadata"]["labels"]) != Some(true) {
                 continue;

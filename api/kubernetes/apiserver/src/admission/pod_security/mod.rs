@@ -248,9 +248,8 @@ pub fn check_namespace(attributes: &Attributes<'_>, namespace: &Value) -> ApiRes
 }
 
 fn existing_pods(attributes: &Attributes<'_>, standard: Standard) -> Vec<String> {
-    let pods = &attributes.request.cluster.core.pods.storage;
     let namespace = &*attributes.name;
-    let entries = pods.cache.snapshot(pods.resource.prefix(namespace).as_bytes(), b"", 0).entries;
+    let entries = attributes.request.cluster.core.pods.storage.entries(namespace);
     let total = entries.len();
     // One pod of each controller first: the others are alike.
     let mut controllers = FxHashSet::default();
@@ -263,7 +262,7 @@ fn existing_pods(attributes: &Attributes<'_>, standard: Standard) -> Vec<String>
     });
     let mut found: BTreeMap<String, (String, usize)> = BTreeMap::new();
     for entry in first.into_iter().chain(others).take(MAX_PODS) {
-        let pod = &serde_json::from_slice::<Value>(&entry.object_bytes()).unwrap_or_default();
+        let pod = &entry.parse().unwrap_or_default();
         let reasons: Vec<_> = checks::evaluate(standard, pod).into_iter().map(|violation| violation.reason).collect();
         if !reasons.is_empty() && !has_exempt_runtime_class(attributes, pod) {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();

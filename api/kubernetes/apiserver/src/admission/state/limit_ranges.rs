@@ -35,10 +35,9 @@ impl Limit {
 
 /// Reads all LimitRanges from the cache.
 pub fn all(cluster: &ClusterState) -> LimitRanges {
-    let storage = &cluster.core.limit_ranges.storage;
     let mut ranges = LimitRanges::default();
-    for entry in storage.cache.snapshot(storage.resource.prefix("").as_bytes(), b"", 0).entries {
-        let object: Value = serde_json::from_slice(&entry.object_bytes()).unwrap_or_default();
+    for entry in cluster.core.limit_ranges.storage.entries("") {
+        let object: Value = entry.parse().unwrap_or_default();
         let limits = object["spec"]["limits"].as_array().into_iter().flatten().map(Limit::parse).collect();
         ranges.entry(entry.namespace().to_string()).or_default().push(limits);
     }

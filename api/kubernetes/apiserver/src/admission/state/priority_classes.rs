@@ -26,8 +26,7 @@ pub struct PriorityClass {
 
 impl PriorityClasses {
     pub fn of(cluster: &ClusterState) -> PriorityClasses {
-        let storage = &cluster.core.priority_classes.storage;
-        let entries = storage.cache.snapshot(storage.resource.prefix("").as_bytes(), b"", 0).entries;
+        let entries = cluster.core.priority_classes.storage.entries("");
         let parsed = entries
             .iter()
             .filter_map(|entry| Some((entry.name().to_string(), serde_json::from_slice(&entry.object_bytes()).ok()?)));

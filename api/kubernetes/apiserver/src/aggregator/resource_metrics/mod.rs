@@ -98,16 +98,14 @@ pub(super) async fn answer(
     };
     let wanted = Wanted { kind, served, namespace: path.namespace, name: path.name };
     let samples = metrics.current(cluster).await;
-    let resource = &wanted.served.resource;
     if !wanted.name.is_empty() {
-        let entry = wanted.served.storage.cache.get(resource.key(wanted.namespace, wanted.name).as_bytes());
+        let entry = served.storage.entry(wanted.namespace, wanted.name);
         let item = entry.and_then(|entry| item(&wanted, &samples, &entry));
         return item.map(respond).ok_or_else(|| not_found(&wanted));
     }
     let selector = Selector::of(wanted.served, &info.query)?;
-    let entries = wanted.served.storage.cache.snapshot(resource.prefix(wanted.namespace).as_bytes(), b"", 0).entries;
     let mut items = Vec::new();
-    for entry in &entries {
+    for entry in &served.storage.entries(wanted.namespace) {
         if selector.matches(wanted.served, entry)? {
             items.extend(item(&wanted, &samples, entry));
         }

@@ -72,10 +72,9 @@ impl Samples {
 /// One kubelet for each address: simulated nodes share theirs.
 fn kubelets(cluster: &ClusterState) -> Vec<Server> {
     let Some(client) = cluster.credentials.kubelet_client() else { return Vec::new() };
-    let nodes = &cluster.core.nodes.storage;
     let mut found = HashMap::new();
-    for entry in nodes.cache.snapshot(nodes.resource.prefix("").as_bytes(), b"", 0).entries {
-        let node: Value = serde_json::from_slice(&entry.object_bytes()).unwrap_or_default();
+    for entry in cluster.core.nodes.storage.entries("") {
+        let node: Value = entry.parse().unwrap_or_default();
         if let Some((host, port)) = kubelet_address(&node, &cluster.config.kubelet_address_types) {
             found.entry((host.clone(), port)).or_insert_with(|| client.server(entry.name(), host, port));
         }

@@ -152,10 +152,9 @@ impl<'a> Reader<'a> {
     }
 
     async fn read<T: DeserializeOwned>(self, served: &Served, name: &str) -> ApiResult<Option<T>> {
-        let resource = &served.storage.resource;
-        let namespace = if resource.namespaced { NAMESPACE } else { "" };
+        let namespace = if served.storage.resource.namespaced { NAMESPACE } else { "" };
         let text = match self.is_cached {
-            true => served.storage.cache.get(resource.key(namespace, name).as_bytes()).map(|entry| entry.object()),
+            true => served.storage.entry(namespace, name).map(|entry| entry.object()),
             false => self.cluster.read_stored(served, namespace, name).await?,
         };
         text.map(|text| serde_json::from_slice(&text).map_err(StatusError::internal)).transpose()

@@ -82,7 +82,7 @@ impl Relations {
         let prefix = self.pods.resource().prefix(namespace);
         let pods = self.pods.snapshot_of(&Scope::Field(node.to_owned().into()), prefix.as_bytes()).entries;
         pods.iter().any(|entry| {
-            let Ok(pod) = serde_json::from_slice::<Value>(&entry.object_bytes()) else { return false };
+            let Some(pod) = entry.parse() else { return false };
             pod["metadata"]["annotations"].get(MIRROR).is_none() && refers(&pod, reference, name)
         })
     }
@@ -102,15 +102,14 @@ impl Relations {
         let mentions = |entry: &&Arc<Entry>| memchr::memmem::find(&entry.object_bytes(), quoted.as_bytes()).is_some();
         let volumes = self.volumes.snapshot(b"", b"", 0).entries;
         volumes.iter().filter(mentions).any(|entry| {
-            let Ok(volume) = serde_json::from_slice::<Value>(&entry.object_bytes()) else { return false };
+            let Some(volume) = entry.parse() else { return false };
             refers_to_volume_secret(&volume, namespace, name) && self.uses_volume(node, &volume)
         })
     }
 }
 
 fn read(cache: &Cache, name: &str) -> Option<Value> {
-    let entry = cache.get(cache.resource().key("", name).as_bytes())?;
-    serde_json::from_slice(&entry.object_bytes()).ok()
+    cache.get(cache.resource().key("", name).as_bytes())?.parse()
 }
 
 fn names_node(cache: &Cache, name: &str, node: &str) -> bool {

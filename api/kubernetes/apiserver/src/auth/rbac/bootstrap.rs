@@ -60,7 +60,7 @@ async fn reconcile(cluster: &ClusterState, served: &Served, object: &DefaultObje
     let resource = &served.storage.resource;
     let key = Bytes::from(resource.key(&object.namespace, &object.name));
     let current = served.storage.cache.get(&key);
-    let existing: Option<Value> = current.as_ref().and_then(|entry| serde_json::from_slice(&entry.object_bytes()).ok());
+    let existing: Option<Value> = current.as_ref().and_then(|entry| entry.parse());
     let (value, expected) = match (existing, &current) {
         (Some(mut value), Some(entry)) => {
             if !complete(object, &mut value) {
@@ -93,9 +93,7 @@ fn inherit_restriction(served: &Served, object: &DefaultObject, value: &mut Valu
     if object.role_ref.is_none() || object.name != "system:public-info-viewer" {
         return;
     }
-    let entry = served.storage.cache.get(served.resource.key("", "system:discovery").as_bytes());
-    let source = entry.and_then(|entry| serde_json::from_slice::<Value>(&entry.object_bytes()).ok());
-    let Some(source) = source else { return };
+    let Some(source) = served.storage.object("", "system:discovery") else { return };
     for (pointer, field) in [("", "subjects"), ("/metadata", "labels"), ("/metadata", "annotations")] {
         let Some(Value::Object(target)) = value.pointer_mut(pointer) else { continue };
         target.remove(field);

@@ -30,12 +30,11 @@ pub(crate) fn key(address: IpAddr) -> Bytes {
 
 /// The ranges from which addresses are given out: those of ServiceCIDRs that are ready and not being deleted.
 pub(super) fn ranges(cluster: &ClusterState) -> Vec<IpNet> {
-    let served = &cluster.core.service_cidrs;
-    let entries = served.storage.cache.snapshot(served.resource.prefix("").as_bytes(), b"", 0).entries;
+    let entries = cluster.core.service_cidrs.storage.entries("");
     // The default one is about to be created.
     let lacks_default = entries.iter().all(|entry| entry.name() != DEFAULT_RANGE);
     let mut ranges = if lacks_default { cluster.config.service_ranges() } else { Vec::new() };
-    for object in entries.iter().filter_map(|entry| serde_json::from_slice::<Value>(&entry.object_bytes()).ok()) {
+    for object in entries.iter().filter_map(|entry| entry.parse()) {
         let ready = list(&object["status"], "conditions").iter().find(|condition| condition["type"] == "Ready");
         if ready.is_none_or(|ready| ready["status"] == "True") && object["metadata"]["deletionTimestamp"].is_null() {
             let texts = list(&object["spec"], "cidrs").iter().filter_map(Value::as_str);

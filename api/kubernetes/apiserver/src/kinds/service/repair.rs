@@ -125,10 +125,9 @@ impl Repair {
 
 /// Returns whether nothing is left to do. The store confirms what the caches suggest.
 async fn addresses(cluster: &ClusterState, owners: &Owners) -> Result<bool, StoreError> {
-    let served = &cluster.core.ip_addresses;
     let mut is_settled = true;
     let mut missing = owners.addresses.clone();
-    for entry in served.storage.cache.snapshot(served.resource.prefix("").as_bytes(), b"", 0).entries {
+    for entry in cluster.core.ip_addresses.storage.entries("") {
         let Ok(address) = entry.name().parse() else { continue };
         let stored = entry.object();
         let user = missing.remove(&address);

@@ -120,8 +120,7 @@ enum Found {
 
 /// Looks an object up. The store is asked where the cache disagrees with the token, as it may be behind.
 async fn find(cluster: &ClusterState, served: &Served, namespace: &str, wanted: &BoundObject, now: i64) -> Found {
-    let key = served.storage.resource.key(namespace, &wanted.name);
-    if let Some(entry) = served.storage.cache.get(key.as_bytes())
+    if let Some(entry) = served.storage.entry(namespace, &wanted.name)
         && let Found::Alive = compare(&entry.object_bytes(), wanted, now)
     {
         return Found::Alive;

@@ -1,9 +1,19 @@
-//! Access to the metadata of an object.
+//! Access to the members and the metadata of an object.
 
 pub(crate) use kelson_schema::table::selector_text;
 use serde_json::{Map, Value, json};
 
 use crate::status::{ApiResult, StatusError};
+
+/// The string at a JSON pointer, empty if there is none.
+pub(crate) fn text_at<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The list at a JSON pointer, empty if there is none.
+pub(crate) fn list_at<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
+    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+}
 
 /// A string member of `metadata`, empty if it is absent.
 pub(crate) fn metadata_text<'a>(value: &'a Value, field: &str) -> &'a str {

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use super::resources::DiscoveredResource;
+use crate::object::{list_at, text_at};
 use crate::openapi::Content;
 use crate::outbound::{Address, Server, Trust};
 use crate::pki::Identity;
@@ -45,7 +46,7 @@ impl AggregatedApi {
 
     /// The API of an APIService that names a Service. `None` for local ones.
     pub(super) fn of(service: &Value, identity: Option<&Arc<Identity>>) -> Option<AggregatedApi> {
-        let text = |pointer: &str| service.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_string();
+        let text = |pointer: &str| text_at(service, pointer).to_string();
         let number = |pointer: &str| service.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
         service.pointer("/spec/service").filter(|reference| reference.is_object())?;
         let bundle = STANDARD.decode(text("/spec/caBundle")).unwrap_or_default();
@@ -73,8 +74,9 @@ impl AggregatedApi {
 
 /// Whether the condition `Available` is true.
 pub(super) fn is_available(service: &Value) -> bool {
-    let conditions = service.pointer("/status/conditions").and_then(Value::as_array);
-    conditions.into_iter().flatten().any(|condition| condition["type"] == "Available" && condition["status"] == "True")
+    list_at(service, "/status/conditions")
+        .iter()
+        .any(|condition| condition["type"] == "Available" && condition["status"] == "True")
 }
 
 /// What another server's document of version 2 says about one API.

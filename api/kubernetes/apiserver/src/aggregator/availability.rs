@@ -12,6 +12,7 @@ use super::api::RemoteDocument;
 use super::resources::{self, DiscoveredResource};
 use super::{AggregatedApi, Aggregator, ApiBackend, openapi};
 use crate::cluster::ClusterState;
+use crate::object::list_at;
 use crate::outbound::{Address, Server};
 
 /// Maximum duration of a discovery request.
@@ -71,8 +72,7 @@ fn check_service(cluster: &ClusterState, namespace: &str, name: &str, port: u16)
     if service.pointer("/spec/type").and_then(Value::as_str).unwrap_or("ClusterIP") != "ClusterIP" {
         return Ok(());
     }
-    let ports = service.pointer("/spec/ports").and_then(Value::as_array);
-    let Some(found) = ports.into_iter().flatten().find(|entry| entry["port"] == port) else {
+    let Some(found) = list_at(&service, "/spec/ports").iter().find(|entry| entry["port"] == port) else {
         return Err(refuse("ServicePortError", format!("{place} is not listening on port {port}")));
     };
     let port_name = found["name"].as_str().unwrap_or("");

@@ -18,6 +18,7 @@ use crate::cache::Entry;
 use crate::controlplane::progress::Step;
 use crate::custom::priority;
 use crate::defaults::local_availability;
+use crate::object::list_at;
 use crate::registry::Catalog;
 use crate::server::{ServerState, local};
 
@@ -159,8 +160,7 @@ fn is_local(object: &Value) -> bool {
 /// Writes the condition `Available` if it has changed.
 async fn write_status(client: &Arc<dyn Transport>, object: &Value, check: &Check) {
     let status = if check.is_available { "True" } else { "False" };
-    let conditions = object.pointer("/status/conditions").and_then(Value::as_array);
-    let old = conditions.into_iter().flatten().find(|condition| condition["type"] == "Available");
+    let old = list_at(object, "/status/conditions").iter().find(|condition| condition["type"] == "Available");
     let is_same = |old: &Value| {
         old["status"] == status && old["reason"] == check.reason && old["message"] == check.message.as_str()
     };

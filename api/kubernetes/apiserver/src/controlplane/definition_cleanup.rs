@@ -11,7 +11,7 @@ use super::served_definition::{ServedDefinition, has_builtin_keys};
 use crate::cache::Entry;
 use crate::cluster::CurrentObject;
 use crate::kinds::custom_resource_definition::CLEANUP;
-use crate::object::{has_finalizers, metadata_mut, metadata_text};
+use crate::object::{has_finalizers, list_at, metadata_mut, metadata_text};
 use crate::registry::Storage;
 use crate::request::DeleteOptions;
 use crate::server::ServerState;
@@ -23,9 +23,8 @@ const LEAST_TERMINATION: Duration = Duration::from_secs(2);
 
 /// Whether a definition is deleted and waits for the deletion of its objects.
 pub(super) fn has_cleanup_finalizer(definition: &Value) -> bool {
-    let finalizers = definition.pointer("/metadata/finalizers").and_then(Value::as_array);
     !metadata_text(definition, "deletionTimestamp").is_empty()
-        && finalizers.is_some_and(|finalizers| finalizers.iter().any(|name| name == CLEANUP))
+        && list_at(definition, "/metadata/finalizers").iter().any(|name| name == CLEANUP)
 }
 
 /// One round for a definition. `served` is `None` if it was never established.

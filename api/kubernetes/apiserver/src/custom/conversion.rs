@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
+use crate::object::text_at;
 use crate::outbound::{Outbound, WebhookTarget};
 
 /// Maximum duration of a conversion.
@@ -215,9 +216,8 @@ fn result(review: &mut Value) -> Result<Vec<Value>, String> {
     let Some(response) = review.get_mut("response").filter(|response| response.is_object()) else {
         return Err("no response provided".into());
     };
-    let text = |pointer: &str| response.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_string();
-    let status = text("/result/status");
-    let message = text("/result/message");
+    let status = text_at(response, "/result/status").to_owned();
+    let message = text_at(response, "/result/message").to_owned();
     match (status.as_str(), message.as_str()) {
         ("Success", _) => match response["convertedObjects"].take() {
             Value::Array(objects) => Ok(objects),
@@ -238,11 +238,9 @@ enum Part {
 
 /// Checks that a webhook returned the same object in the wanted version.
 fn check(original: &Value, converted: &Value, api_version: &str) -> Result<(), (Part, String)> {
-    let text =
-        |object: &Value, pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or("").to_string();
-    let (kind, got) = (text(original, "/kind"), text(converted, "/kind"));
-    if text(converted, "/apiVersion") != api_version {
-        let got = text(converted, "/apiVersion");
+    let (kind, got) = (text_at(original, "/kind"), text_at(converted, "/kind"));
+    if text_at(converted, "/apiVersion") != api_version {
+        let got = text_at(converted, "/apiVersion");
         return Err((Part::Type, format!("invalid groupVersion (expected {api_version}, received {got})")));
     }
     if kind != got {
@@ -250,8 +248,8 @@ fn check(original: &Value, converted: &Value, api_version: &str) -> Result<(), (
     }
     for (name, pointer) in [("name", "/metadata/name"), ("namespace", "/metadata/namespace"), ("UID", "/metadata/uid")]
     {
-        let expected = text(original, pointer);
-        let got = text(converted, pointer);
+        let expected = text_at(original, pointer);
+        let got = text_at(converted, pointer);
         if expected != got {
             return Err((Part::Identity, format!("must have the same {name}: {expected} != {got}")));
         }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::conversion::WebhookConverter;
+use crate::object::{list_at, text_at};
 use crate::registry::{Codec, Converter, Field, Generation, ObjectType, Resource, Scale, Subresource, resource_labels};
 
 /// The verbs of discovery, in the order of kube-apiserver.
@@ -22,14 +23,6 @@ pub struct Version {
     pub is_served: bool,
     /// Whether objects are stored in this version.
     pub is_storage: bool,
-}
-
-fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
-    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
 fn flag(value: &Value, name: &str) -> bool {
@@ -72,17 +65,17 @@ fn schemas(text: &Bytes) -> Vec<Bytes> {
 }
 
 fn api_version(definition: &Value, version: &Value) -> String {
-    format!("{}/{}", text(definition, "/spec/group"), text(version, "/name"))
+    format!("{}/{}", text_at(definition, "/spec/group"), text_at(version, "/name"))
 }
 
 /// The schemas and the conversion of a definition whose JSON text is `source`. `None` if it has no storage version.
 pub fn codec(definition: &Value, source: &Bytes, webhook: Option<Arc<WebhookConverter>>) -> Option<Codec> {
-    let versions = list(definition, "/spec/versions");
+    let versions = list_at(definition, "/spec/versions");
     let storage = versions.iter().find(|version| flag(version, "storage"))?;
     let types = versions.iter().zip(schemas(source)).map(|(version, schema)| {
         let has_status = version.pointer("/subresources/status").is_some();
         let mut object =
-            CustomType::new(schema, has_status, Columns::parse(list(version, "/additionalPrinterColumns")));
+            CustomType::new(schema, has_status, Columns::parse(list_at(version, "/additionalPrinterColumns")));
         object.preserves_unknown = flag(&definition["spec"], "preserveUnknownFields");
         object.scale = version.pointer("/subresources/scale").map(ScalePaths::parse);
         (api_version(definition, version), Arc::new(object))
@@ -95,10 +88,10 @@ pub fn codec(definition: &Value, source: &Bytes, webhook: Option<Arc<WebhookConv
 /// The resources of a definition: one for each version, the preferred one first.
 pub fn resources(definition: &Value, codec: &Arc<Codec>) -> Vec<Version> {
     let fields = selectable_fields(definition);
-    let mut versions: Vec<Version> = list(definition, "/spec/versions")
+    let mut versions: Vec<Version> = list_at(definition, "/spec/versions")
         .iter()
         .filter_map(|version| {
-            let own: Vec<&str> = list(version, "/selectableFields").iter().map(field_path).collect();
+            let own: Vec<&str> = list_at(version, "/selectableFields").iter().map(field_path).collect();
             let field = |path: &String| {
                 let name = if own.contains(&path.as_str()) { path.clone() } else { String::new() };
                 Field { name, ..Field::plain(path) }
@@ -116,14 +109,15 @@ pub fn resources(definition: &Value, codec: &Arc<Codec>) -> Vec<Version> {
 
 /// `spec.size` for `.spec.size`.
 fn field_path(field: &Value) -> &str {
-    text(field, "/jsonPath").trim_start_matches('.')
+    text_at(field, "/jsonPath").trim_start_matches('.')
 }
 
 /// The selectable fields of all versions, which the watch cache finds in the stored version. Those of other versions
 /// have no name in a resource, so that selectors cannot use them.
 fn selectable_fields(definition: &Value) -> Vec<String> {
     let mut fields = Vec::new();
-    for field in list(definition, "/spec/versions").iter().flat_map(|version| list(version, "/selectableFields")) {
+    for field in list_at(definition, "/spec/versions").iter().flat_map(|version| list_at(version, "/selectableFields"))
+    {
         let path = field_path(field).to_string();
         if !path.is_empty() && !fields.contains(&path) {
             fields.push(path);
@@ -135,31 +129,31 @@ fn selectable_fields(definition: &Value) -> Vec<String> {
 fn resource(definition: &Value, version: &Value, codec: &Arc<Codec>, fields: Vec<Field>) -> Option<Resource> {
     let object = codec.object_type(&api_version(definition, version))?;
     let names = definition.pointer("/status/acceptedNames")?;
-    let group = text(definition, "/spec/group");
-    let plural = text(names, "/plural");
-    let kind = text(names, "/kind");
+    let group = text_at(definition, "/spec/group");
+    let plural = text_at(names, "/plural");
+    let kind = text_at(names, "/kind");
     if plural.is_empty() || kind.is_empty() {
         return None;
     }
     let or = |text: &str, other: String| if text.is_empty() { other } else { text.to_string() };
     // Nothing would delete an object that is created after the cleanup.
-    let is_terminating = !text(definition, "/metadata/deletionTimestamp").is_empty();
+    let is_terminating = !text_at(definition, "/metadata/deletionTimestamp").is_empty();
     let verbs = VERBS.into_iter().filter(|verb| !is_terminating || !matches!(*verb, "patch" | "create" | "update"));
     let is_deprecated = flag(version, "deprecated");
     Some(Resource {
         group: group.into(),
-        version: text(version, "/name").into(),
+        version: text_at(version, "/name").into(),
         plural: plural.into(),
-        singular: or(text(names, "/singular"), kind.to_lowercase()),
+        singular: or(text_at(names, "/singular"), kind.to_lowercase()),
         kind: kind.into(),
-        list_kind: or(text(names, "/listKind"), format!("{kind}List")),
+        list_kind: or(text_at(names, "/listKind"), format!("{kind}List")),
         short_names: strings(names.get("shortNames")),
         categories: strings(names.get("categories")),
-        namespaced: text(definition, "/spec/scope") != "Cluster",
+        namespaced: text_at(definition, "/spec/scope") != "Cluster",
         verbs: verbs.map(String::from).collect(),
         object: ObjectType::Custom(object.clone()),
         strategy: if is_deprecated { &Strategy::DEPRECATED_CUSTOM } else { &Strategy::CUSTOM },
-        storage: format!("{group}/{}", text(definition, "/spec/names/plural")),
+        storage: format!("{group}/{}", text_at(definition, "/spec/names/plural")),
         subresources: [(object.has_status, Subresource::Status), (object.scale.is_some(), Subresource::Scale)]
             .into_iter()
             .filter_map(|(present, subresource)| present.then_some(subresource))
@@ -167,7 +161,7 @@ fn resource(definition: &Value, version: &Value, codec: &Arc<Codec>, fields: Vec
         fields,
         generation: if object.has_status { Generation::Content } else { Generation::ContentAndStatus },
         scale: object.scale.as_ref().map(scale_pointers).unwrap_or_default(),
-        labels: resource_labels(group, text(version, "/name"), plural).into(),
+        labels: resource_labels(group, text_at(version, "/name"), plural).into(),
         codec: Some(codec.clone()),
         deprecation_warning: is_deprecated.then(|| deprecation_warning(definition, version)),
         is_terminating,
@@ -181,13 +175,13 @@ fn deprecation_warning(definition: &Value, version: &Value) -> String {
         return warning.to_string();
     }
     let order = |version: &Value| {
-        let name = text(version, "/name");
+        let name = text_at(version, "/name");
         (priority(name), Reverse(name.to_string()))
     };
     let is_better =
         |other: &&Value| flag(other, "served") && !flag(other, "deprecated") && order(other) > order(version);
-    let best = list(definition, "/spec/versions").iter().filter(is_better).max_by_key(|other| order(other));
-    let kind = text(definition, "/spec/names/kind");
+    let best = list_at(definition, "/spec/versions").iter().filter(is_better).max_by_key(|other| order(other));
+    let kind = text_at(definition, "/spec/names/kind");
     let advice = best.map(|best| format!("; use {} {kind}", api_version(definition, best))).unwrap_or_default();
     format!("{} {kind} is deprecated{advice}", api_version(definition, version))
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{Address, Server, Trust};
 use crate::Error;
+use crate::object::list_at;
 use crate::pki::Identity;
 
 /// The kubelet's usual port, for nodes that do not say.
@@ -55,9 +56,8 @@ impl KubeletClient {
 
 /// Host and port of a node's kubelet; `None` if the node reports no address of these types.
 pub(crate) fn kubelet_address(node: &Value, types: &[String]) -> Option<(String, u16)> {
-    let addresses = node.pointer("/status/addresses").and_then(Value::as_array);
     let address = types.iter().find_map(|kind| {
-        let found = addresses.into_iter().flatten().find(|address| address["type"] == *kind);
+        let found = list_at(node, "/status/addresses").iter().find(|address| address["type"] == *kind);
         found.and_then(|address| address["address"].as_str())
     })?;
     let port = node.pointer("/status/daemonEndpoints/kubeletEndpoint/Port").and_then(Value::as_u64);

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::Address;
 use super::kubelet::{KubeletClient, kubelet_address};
+use crate::object::{list_at, text_at};
 use crate::registry::Storage;
 
 /// Label of an EndpointSlice with the name of its Service.
@@ -24,37 +25,30 @@ pub(crate) struct ServiceResolver {
     pub kubelet_address_types: Arc<[String]>,
 }
 
-fn list<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> {
-    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
-}
-
-fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or("")
-}
-
 /// The ready endpoints of a slice, each with the port of this name.
 fn ready<'a>(slice: &'a Value, port_name: &str) -> Vec<(&'a Value, u16)> {
-    let port = list(slice, "/ports")
-        .find(|port| text(port, "/name") == port_name)
+    let port = list_at(slice, "/ports")
+        .iter()
+        .find(|port| text_at(port, "/name") == port_name)
         .and_then(|port| port["port"].as_u64())
         .and_then(|port| u16::try_from(port).ok());
     let is_ready = |endpoint: &&Value| endpoint.pointer("/conditions/ready") != Some(&Value::Bool(false));
-    list(slice, "/endpoints").filter(is_ready).filter_map(|endpoint| Some((endpoint, port?))).collect()
+    list_at(slice, "/endpoints").iter().filter(is_ready).filter_map(|endpoint| Some((endpoint, port?))).collect()
 }
 
 impl ServiceResolver {
     /// Chooses a ready endpoint by chance. `port` is a port of the Service, not of the endpoint.
     pub fn resolve(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
         let service = self.service(namespace, name)?;
-        match text(&service, "/spec/type") {
+        match text_at(&service, "/spec/type") {
             "" | "ClusterIP" | "NodePort" | "LoadBalancer" => {}
-            "ExternalName" => return Ok(Address::Host(text(&service, "/spec/externalName").to_string(), port)),
+            "ExternalName" => return Ok(Address::Host(text_at(&service, "/spec/externalName").to_string(), port)),
             other => return Err(format!("unsupported service type {other:?}")),
         }
         self.choose(&service, (namespace, name), port, |endpoint, port| {
-            let node = text(endpoint, "/nodeName");
+            let node = text_at(endpoint, "/nodeName");
             let target = &endpoint["targetRef"];
-            let pod = (target["kind"] == "Pod").then(|| (text(target, "/namespace"), text(target, "/name")));
+            let pod = (target["kind"] == "Pod").then(|| (text_at(target, "/namespace"), text_at(target, "/name")));
             let forwarded = pod.and_then(|(namespace, name)| self.through_kubelet(node, namespace, name, port));
             forwarded.or_else(|| Some(Address::Host(endpoint.pointer("/addresses/0")?.as_str()?.to_string(), port)))
         })
@@ -64,16 +58,17 @@ impl ServiceResolver {
     /// have. The right to write EndpointSlices gives no access to other servers.
     pub fn resolve_pod(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
         self.choose(&self.service(namespace, name)?, (namespace, name), port, |endpoint, port| {
-            let ip = text(endpoint, "/addresses/0");
-            let pod_name = text(endpoint, "/targetRef/name");
-            if ip.is_empty() || text(endpoint, "/targetRef/namespace") != namespace {
+            let ip = text_at(endpoint, "/addresses/0");
+            let pod_name = text_at(endpoint, "/targetRef/name");
+            if ip.is_empty() || text_at(endpoint, "/targetRef/namespace") != namespace {
                 return None;
             }
             let pod = self.pods.object(namespace, pod_name)?;
-            if text(&pod, "/status/podIP") != ip && list(&pod, "/status/podIPs").all(|own| own["ip"] != ip) {
+            if text_at(&pod, "/status/podIP") != ip && list_at(&pod, "/status/podIPs").iter().all(|own| own["ip"] != ip)
+            {
                 return None;
             }
-            let forwarded = self.through_kubelet(text(&pod, "/spec/nodeName"), namespace, pod_name, port);
+            let forwarded = self.through_kubelet(text_at(&pod, "/spec/nodeName"), namespace, pod_name, port);
             forwarded.or_else(|| Some(Address::Host(ip.to_string(), port)))
         })
     }
@@ -90,16 +85,17 @@ impl ServiceResolver {
         port: u16,
         address: impl Fn(&Value, u16) -> Option<Address>,
     ) -> Result<Address, String> {
-        let port_name = list(service, "/spec/ports")
+        let port_name = list_at(service, "/spec/ports")
+            .iter()
             .find(|entry| entry["port"] == port)
-            .map(|entry| text(entry, "/name"))
+            .map(|entry| text_at(entry, "/name"))
             .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
         let slices = self.slices.entries(namespace);
         let of_service: Vec<Value> = slices
             .iter()
             .filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some())
             .filter_map(|entry| entry.parse())
-            .filter(|slice| text(slice, SERVICE_LABEL) == name)
+            .filter(|slice| text_at(slice, SERVICE_LABEL) == name)
             .collect();
         let mut endpoints: Vec<_> = of_service.iter().flat_map(|slice| ready(slice, port_name)).collect();
         endpoints.shuffle(&mut rand::rng());

@@ -6,7 +6,7 @@ use kelson_wire::kube::{Body, timestamp};
 use serde_json::{Map, Value, json};
 
 use crate::admission::{self, Attributes};
-use crate::object::metadata_text;
+use crate::object::{list_at, metadata_text, text_at};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -27,7 +27,7 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
     check(request, &body)?;
     admission::validate(&attributes, &body).await?;
 
-    let text = |pointer: &str| body.pointer(pointer).and_then(Value::as_str).unwrap_or("");
+    let text = |pointer: &str| text_at(&body, pointer);
     let pod = text("/metadata/name");
     if pod.is_empty() {
         return Err(StatusError::bad_request("Name parameter required."));
@@ -92,12 +92,11 @@ fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> Api
     if pod.pointer("/metadata/deletionTimestamp").is_some() {
         return Err(refused(&format!("pod {name} is being deleted, cannot be assigned to a host")));
     }
-    let before = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("");
+    let before = text_at(pod, "/spec/nodeName");
     if !before.is_empty() {
         return Err(refused(&format!("pod {name} is already assigned to node \"{before}\"")));
     }
-    let gated = pod.pointer("/spec/schedulingGates").and_then(Value::as_array).is_some_and(|gates| !gates.is_empty());
-    if gated {
+    if !list_at(pod, "/spec/schedulingGates").is_empty() {
         return Err(refused(&format!("pod {name} has non-empty .spec.schedulingGates")));
     }
     if let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) {

@@ -8,6 +8,7 @@ use kelson_wire::kube::{Body, full};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::object::text_at;
 use crate::outbound::Trust;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError, response_with};
@@ -26,7 +27,7 @@ pub(crate) async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let pod = request.cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     let container = container(&request.target.name, request.query.get("container"), &pod)?;
     let options = options(request)?;
-    let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("");
+    let node = text_at(&pod, "/spec/nodeName");
     if node.is_empty() {
         return Ok(text(full("")));
     }

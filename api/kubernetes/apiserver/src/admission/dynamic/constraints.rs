@@ -1,5 +1,6 @@
 //! The match constraints of webhooks, policies and bindings, parsed.
 
+use kelson_schema::custom::strings;
 use serde_json::Value;
 
 /// Resources and operations.
@@ -27,10 +28,6 @@ pub struct MatchConstraints {
     pub(super) objects: Value,
 }
 
-fn strings(value: &Value) -> Vec<String> {
-    value.as_array().into_iter().flatten().filter_map(Value::as_str).map(String::from).collect()
-}
-
 fn rules(list: &Value) -> Vec<Rule> {
     list.as_array().into_iter().flatten().map(Rule::parse).collect()
 }
@@ -38,12 +35,12 @@ fn rules(list: &Value) -> Vec<Rule> {
 impl Rule {
     fn parse(value: &Value) -> Rule {
         Rule {
-            groups: strings(&value["apiGroups"]),
-            versions: strings(&value["apiVersions"]),
-            resources: strings(&value["resources"]),
-            operations: strings(&value["operations"]),
+            groups: strings(value.get("apiGroups")),
+            versions: strings(value.get("apiVersions")),
+            resources: strings(value.get("resources")),
+            operations: strings(value.get("operations")),
             scope: value["scope"].as_str().unwrap_or("*").to_string(),
-            names: strings(&value["resourceNames"]),
+            names: strings(value.get("resourceNames")),
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::cel::admission::{PolicyVariables, authorizer_variable, request_variab
 use crate::cel::types::{self, Type};
 use crate::cel::{Checked, Dialect};
 use crate::registry::{Catalog, ObjectType, Served};
+use crate::validate::read::list;
 
 /// Kinds that are looked at.
 const MAX_KINDS: usize = 10;
@@ -25,7 +26,7 @@ pub fn status(catalog: &Catalog, policy: &Value) -> Value {
         catalog.served().find(of_kind).map_or(Type::Dyn, |served| object_type(served))
     });
     let mut warnings = Vec::new();
-    for (at, validation) in list(&spec["validations"]).iter().enumerate() {
+    for (at, validation) in list(spec, "validations").iter().enumerate() {
         for field in ["expression", "messageExpression"] {
             let source = validation[field].as_str().unwrap_or_default();
             if source.is_empty() {
@@ -46,10 +47,6 @@ pub fn status(catalog: &Catalog, policy: &Value) -> Value {
     json!({"observedGeneration": policy["metadata"]["generation"], "typeChecking": checked})
 }
 
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
 /// Checks an expression for one type of `object`.
 fn check(spec: &Value, source: &str, object: &Type, params: Option<&Type>) -> Result<Type, String> {
     let check = |source: &str, own: &PolicyVariables| {
@@ -62,7 +59,7 @@ fn check(spec: &Value, source: &str, object: &Type, params: Option<&Type>) -> Re
         Checked::new(source, &find, Dialect::Base).map(|checked| checked.ty)
     };
     let mut own = PolicyVariables::default();
-    for variable in list(&spec["variables"]) {
+    for variable in list(spec, "variables") {
         let text = |field: &str| variable[field].as_str().unwrap_or_default();
         let ty = check(text("expression"), &own).unwrap_or(Type::Dyn);
         own.add(text("name"), &ty);
@@ -73,8 +70,8 @@ fn check(spec: &Value, source: &str, object: &Type, params: Option<&Type>) -> Re
 /// The types that the rules of a policy name, with the names of their kinds. Rules with wildcards name none.
 fn kinds(catalog: &Catalog, spec: &Value) -> Vec<(String, Type)> {
     let mut found = BTreeSet::new();
-    for rule in list(&spec["matchConstraints"]["resourceRules"]) {
-        let names = |field: &str| list(&rule[field]).iter().filter_map(Value::as_str).collect::<Vec<_>>();
+    for rule in list(&spec["matchConstraints"], "resourceRules") {
+        let names = |field: &str| list(rule, field).iter().filter_map(Value::as_str).collect::<Vec<_>>();
         let groups = names("apiGroups");
         let versions = names("apiVersions");
         if groups.iter().chain(&versions).any(|name| name.contains('*')) {

@@ -11,6 +11,7 @@ use super::versions::Versions;
 use crate::cel::Budget;
 use crate::long_work;
 use crate::status::{ApiResult, StatusError};
+use crate::validate::read::list;
 
 /// Longest value of an audit annotation, in bytes.
 const MAX_ANNOTATION: usize = 10 * 1024;
@@ -179,7 +180,7 @@ fn validate<'v>(
     budget: &mut Budget,
 ) -> Vec<Failure> {
     let mut failures = Vec::new();
-    for (index, validation) in list(&policy.spec["validations"]).iter().enumerate() {
+    for (index, validation) in list(&policy.spec, "validations").iter().enumerate() {
         let source = &validation["expression"];
         let failed = |error: String| {
             let source = source.as_str().unwrap_or_default();
@@ -212,7 +213,7 @@ fn annotate<'v>(
     annotations: &mut Vec<(String, Vec<String>)>,
 ) -> Vec<Failure> {
     let mut failures = Vec::new();
-    for annotation in list(&policy.spec["auditAnnotations"]) {
+    for annotation in list(&policy.spec, "auditAnnotations") {
         let source = &annotation["valueExpression"];
         let value = policy.expression(source).and_then(|expression| {
             let value = evaluate(expression, facts, variables, budget).map_err(|error| {
@@ -231,10 +232,6 @@ fn annotate<'v>(
         }
     }
     failures
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Adds a value to an annotation, once.

@@ -10,7 +10,7 @@ use super::rule::{ALL, PolicyRule, quoted};
 use super::tables::GROUP;
 use crate::auth::user::MASTERS;
 use crate::auth::{Attributes, Authorizer, Decision, ResourceAttributes, field_permissions};
-use crate::object::metadata_text;
+use crate::object::{list_at, metadata_text};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
 
@@ -33,10 +33,7 @@ pub async fn check(request: &ApiRequest<'_>, old: Option<&Value>, new: &Value) -
     let Some(rules) = rules else { return Ok(()) };
     let name = metadata_text(new, "name");
     confirm(request, &rules).await.map_err(|why| StatusError::forbidden(resource, name, &why))?;
-    let aggregates = |role: &Value| {
-        let selectors = role.pointer("/aggregationRule/clusterRoleSelectors").and_then(Value::as_array);
-        selectors.is_some_and(|selectors| !selectors.is_empty())
-    };
+    let aggregates = |role: &Value| !list_at(role, "/aggregationRule/clusterRoleSelectors").is_empty();
     // Such a role can gather any rule.
     if !is_binding && (aggregates(new) || old.is_some_and(aggregates)) && confirm(request, &everything()).await.is_err()
     {

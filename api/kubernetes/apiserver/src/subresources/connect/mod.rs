@@ -19,6 +19,7 @@ use super::log::container;
 use crate::admission;
 use crate::auth::request::check;
 use crate::auth::{Attributes, ResourceAttributes};
+use crate::object::text_at;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -77,7 +78,7 @@ pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) 
     if !query.is_empty() {
         path = format!("{path}?{}", query.join("&"));
     }
-    let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("");
+    let node = text_at(&pod, "/spec/nodeName");
     if node.is_empty() {
         return Err(StatusError::bad_request(format!("pod {} does not have a host assigned", target.name)));
     }

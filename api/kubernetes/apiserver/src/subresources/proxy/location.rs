@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
+use crate::object::{list_at, text_at};
 use crate::outbound::{Address, Server, Trust};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -74,11 +75,11 @@ async fn pod(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server>
         }
         port => parse_port(port)?,
     };
-    let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("");
+    let node = text_at(&pod, "/spec/nodeName");
     if let Some(address) = cluster.outbound.through_kubelet(node, &target.namespace, wanted.name, port) {
         return Ok(wanted.server(address));
     }
-    let ip = pod.pointer("/status/podIP").and_then(Value::as_str).unwrap_or("");
+    let ip = text_at(&pod, "/status/podIP");
     check_address(ip)?;
     Ok(wanted.server(Address::Host(ip.to_string(), port)))
 }
@@ -89,9 +90,8 @@ async fn service(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Ser
     let service = cluster.load(target.resource(), &target.namespace, wanted.name).await?.value;
     let unavailable =
         |message: String| StatusError::new(http::StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message);
-    let ports = service.pointer("/spec/ports").and_then(Value::as_array);
     let number = wanted.port.parse::<u16>().ok();
-    let port = ports.into_iter().flatten().find(|port| match number {
+    let port = list_at(&service, "/spec/ports").iter().find(|port| match number {
         Some(number) => port["port"] == number,
         None => port["name"].as_str().unwrap_or("") == wanted.port,
     });

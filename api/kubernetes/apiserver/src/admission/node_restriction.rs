@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{Attributes, Operation, token_audiences};
 use crate::auth::enrollment;
 use crate::auth::node::{node_of, refers_to_anything};
-use crate::auth::{self, Authorizer, Decision};
+use crate::auth::{self, Decision};
 use crate::object::metadata_text;
 use crate::registry::{Served, Subresource};
 use crate::status::{ApiResult, StatusError};
@@ -360,7 +360,6 @@ fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> A
     if is_used.map_err(|why| format!("error validating audience {audience:?}: {why}"))? {
         return Ok(());
     }
-    let user = attributes.request.user;
     let resource = auth::ResourceAttributes {
         version: "v1",
         resource: audience,
@@ -368,14 +367,12 @@ fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> A
         name: &attributes.name,
         ..auth::ResourceAttributes::default()
     };
-    let verb = "request-serviceaccounts-token-audience";
-    let asked = auth::Attributes { user, verb, path: "", resource: Some(resource) };
-    if attributes.request.access.authorizer.authorize(&asked) == Decision::Allow {
+    if attributes.request.authorize("request-serviceaccounts-token-audience", resource) == Decision::Allow {
         return Ok(());
     }
     Err(format!(
         "audience {audience:?} not found in pod spec volume, {} is not authorized to request tokens for this audience",
-        user.name
+        attributes.request.user.name
     ))
 }
 

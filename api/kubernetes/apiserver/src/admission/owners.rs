@@ -10,7 +10,7 @@ use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
 
 use super::Attributes;
-use crate::auth::{self, Authorizer, Decision, ResourceAttributes};
+use crate::auth::{Decision, ResourceAttributes};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
@@ -30,17 +30,13 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         return Ok(());
     }
     if attributes.old.is_some() {
-        let resource = &attributes.request.target.served.resource;
         let itself = ResourceAttributes {
-            group: &resource.group,
-            version: &resource.version,
-            resource: &resource.plural,
             subresource: attributes.subresource.map_or("", Subresource::name),
             namespace: &attributes.namespace,
             name: &attributes.name,
-            ..ResourceAttributes::default()
+            ..attributes.request.target.attributes()
         };
-        if let Decision::Deny(reason) = authorize(attributes, "delete", itself) {
+        if let Decision::Deny(reason) = attributes.request.authorize("delete", itself) {
             let why = format!("cannot set an ownerRef on a resource you can't delete: {reason}, <nil>");
             return Err(attributes.forbidden(object, why));
         }
@@ -49,7 +45,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let blocked: HashSet<&str> = old.iter().filter(blocks).map(OwnerReference::uid).collect();
     let mut added = new.iter().filter(blocks).filter(|owner| !blocked.contains(owner.uid())).peekable();
     let anything = finalizers(("*", "*", "*"), "", "*");
-    if added.peek().is_none() || authorize(attributes, "update", anything) == Decision::Allow {
+    if added.peek().is_none() || attributes.request.authorize("update", anything) == Decision::Allow {
         return Ok(());
     }
     added.try_for_each(|owner| check_blocking(attributes, owner)).map_err(|why| attributes.forbidden(object, why))
@@ -70,7 +66,7 @@ fn check_blocking(attributes: &Attributes<'_>, owner: &OwnerReference) -> Result
     for (plural, is_namespaced) in resources {
         let namespace = if is_namespaced { &*attributes.namespace } else { "" };
         let asked = finalizers((group, version, &plural), namespace, owner.name());
-        if let Decision::Deny(reason) = authorize(attributes, "update", asked) {
+        if let Decision::Deny(reason) = attributes.request.authorize("update", asked) {
             return Err(format!(
                 "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on: \
                  {reason}, <nil>"
@@ -101,9 +97,4 @@ fn finalizers<'a>(
 ) -> ResourceAttributes<'a> {
     let subresource = "finalizers";
     ResourceAttributes { group, version, resource, subresource, namespace, name, ..ResourceAttributes::default() }
-}
-
-fn authorize(attributes: &Attributes<'_>, verb: &str, resource: ResourceAttributes<'_>) -> Decision {
-    let asked = auth::Attributes { user: attributes.request.user, verb, path: "", resource: Some(resource) };
-    attributes.request.access.authorizer.authorize(&asked)
 }

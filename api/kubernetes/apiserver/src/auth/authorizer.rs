@@ -2,8 +2,6 @@
 
 pub use kelson_generic::ResourceAttributes;
 
-use std::sync::Arc;
-
 use futures_util::future::BoxFuture;
 
 use super::User;
@@ -48,20 +46,6 @@ pub trait Authorizer: Send + Sync {
     /// Why a request is allowed, for reviews and the audit log.
     fn reason(&self, _: &Attributes<'_>) -> String {
         String::new()
-    }
-}
-
-impl<T: Authorizer + ?Sized> Authorizer for Arc<T> {
-    fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
-        (**self).authorize(attributes)
-    }
-
-    fn decide<'a>(&'a self, attributes: &'a Attributes<'a>) -> BoxFuture<'a, Decision> {
-        (**self).decide(attributes)
-    }
-
-    fn reason(&self, attributes: &Attributes<'_>) -> String {
-        (**self).reason(attributes)
     }
 }
 

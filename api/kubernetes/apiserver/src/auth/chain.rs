@@ -36,7 +36,7 @@ static DECISIONS: Metric = Metric::counter(
 /// An authorizer that decides from memory. It allows a request, or leaves it to the next one.
 struct LocalAuthorizer {
     mode: AuthorizationMode,
-    authorizer: Box<dyn Authorizer>,
+    authorizer: Arc<dyn Authorizer>,
     allowed: AtomicU64,
 }
 
@@ -94,15 +94,15 @@ impl AuthorizerChain {
         });
         let mut local = Vec::new();
         for mode in AuthorizationMode::ALL.into_iter().filter(|mode| configured.iter().any(|one| is_mode(one, *mode))) {
-            let authorizer: Box<dyn Authorizer> = match mode {
-                AuthorizationMode::AlwaysAllow => Box::new(AlwaysAllow),
-                AuthorizationMode::Node => Box::new(
+            let authorizer: Arc<dyn Authorizer> = match mode {
+                AuthorizationMode::AlwaysAllow => Arc::new(AlwaysAllow),
+                AuthorizationMode::Node => Arc::new(
                     NodeAuthorizer::new(&cluster.catalog.load(), &cluster.config.features)
                         .ok_or("nodes and pods are not served")?,
                 ),
-                AuthorizationMode::Abac => Box::new(abac.clone()),
-                AuthorizationMode::Rbac => Box::new(rbac.clone()),
-                AuthorizationMode::AlwaysDeny | AuthorizationMode::Webhook => Box::new(AlwaysDeny),
+                AuthorizationMode::Abac => abac.clone(),
+                AuthorizationMode::Rbac => rbac.clone(),
+                AuthorizationMode::AlwaysDeny | AuthorizationMode::Webhook => Arc::new(AlwaysDeny),
             };
             local.push(Arc::new(LocalAuthorizer { mode, authorizer, allowed: AtomicU64::new(0) }));
         }

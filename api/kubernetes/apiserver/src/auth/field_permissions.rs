@@ -7,9 +7,8 @@ use kelson_schema::{allocated_devices as allocated, device_key};
 use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
 
-use crate::auth::request::check as authorize;
+use crate::auth::ResourceAttributes;
 use crate::auth::user::MASTERS;
-use crate::auth::{Attributes, ResourceAttributes};
 use crate::object::metadata_text;
 use crate::registry::{Subresource, strategy};
 use crate::request::ApiRequest;
@@ -76,12 +75,8 @@ pub fn may_use_signer(request: &ApiRequest<'_>, verb: &str, signer: &str) -> boo
     [signer, &format!("{domain}/*")].into_iter().any(|name| {
         let signers =
             ResourceAttributes { group: CERTIFICATES, version: "*", resource: "signers", name, ..Default::default() };
-        ask(request, verb, signers).is_ok()
+        request.require(verb, signers).is_ok()
     })
-}
-
-fn ask(request: &ApiRequest<'_>, verb: &str, resource: ResourceAttributes<'_>) -> ApiResult<()> {
-    authorize(&request.access.authorizer, &Attributes { user: request.user, verb, path: "", resource: Some(resource) })
 }
 
 /// An object outside of namespaces, as the store has it now.
@@ -107,7 +102,7 @@ fn param_kind(request: &ApiRequest<'_>, kind: &Value, errors: &mut Errors) {
     let (group, version, resource) = parameters(request, kind);
     let all =
         ResourceAttributes { group, version, resource: &resource, namespace: "*", name: "*", ..Default::default() };
-    if ask(request, "get", all).is_err() {
+    if request.require("get", all).is_err() {
         let detail = format!(
             "user {} must have \"get\" permission on all objects of the referenced paramKind (kind={}, apiVersion={})",
             request.user.name,
@@ -130,7 +125,7 @@ async fn param_ref(request: &ApiRequest<'_>, spec: &Value, errors: &mut Errors) 
     let name = text(reference, "name");
     let verb = if name.is_empty() { "list" } else { "get" };
     let named = ResourceAttributes { group, version, resource: &resource, namespace, name, ..Default::default() };
-    if ask(request, verb, named).is_ok() {
+    if request.require(verb, named).is_ok() {
         return Ok(());
     }
     let lacks = format!("user {} does not have {verb:?} permission", request.user.name);
@@ -164,7 +159,7 @@ fn claim_status(request: &ApiRequest<'_>, old: &Value, new: &Value, errors: &mut
         || ResourceAttributes { group: DEVICES, version: "v1", resource: "resourceclaims", ..Default::default() };
     let (status, before) = (&new["status"], &old["status"]);
     if ["allocation", "reservedFor"].iter().any(|name| status[name] != before[name])
-        && let Err(refusal) = ask(request, verb, ResourceAttributes { subresource: "binding", ..claims() })
+        && let Err(refusal) = request.require(verb, ResourceAttributes { subresource: "binding", ..claims() })
     {
         let detail = format!(
             "changing status.allocation or status.reservedFor requires resource=\"resourceclaims/binding\", \
@@ -181,7 +176,8 @@ fn claim_status(request: &ApiRequest<'_>, old: &Value, new: &Value, errors: &mut
     for name in changed_drivers(status, before) {
         let namespace = metadata_text(new, "namespace");
         let driver = || ResourceAttributes { subresource: "driver", namespace, name, ..claims() };
-        let refusals: Option<Vec<StatusError>> = verbs.iter().map(|verb| ask(request, verb, driver()).err()).collect();
+        let refusals: Option<Vec<StatusError>> =
+            verbs.iter().map(|verb| request.require(verb, driver()).err()).collect();
         if let Some([first, ..]) = refusals.as_deref() {
             let detail = format!(
                 "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{}]\" permission: {}",

@@ -10,7 +10,6 @@ use super::write_options::check_options;
 use super::{decode, encode, metadata_repair};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
-use crate::auth::{self, ResourceAttributes};
 use crate::cluster::system_fields::{self, MAX_NAMES, generate_name};
 use crate::cluster::{WriteResult, serialize_apart};
 use crate::fast_path::{flat_writes, managed_fields, repeated_pod};
@@ -39,10 +38,11 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     let namespace = request.target.namespace.as_str();
     let dry_run = request.query.dry_run()?;
     let inputs = repeated_pod::inputs(request);
-    if request.parts.method != Method::POST {
-        authorize_create(request)?;
-    }
     let is_post = request.parts.method == Method::POST;
+    if !is_post {
+        // An update or an apply has found the object absent.
+        request.require("create", request.target.attributes())?;
+    }
     let version = metadata_text(&value, "resourceVersion").to_owned();
     let has_version = is_post && version.parse::<u64>().is_ok_and(|version| version != 0);
     // Only a POST cannot create an object that is being deleted.
@@ -173,25 +173,6 @@ async fn name_taken(request: &ApiRequest<'_>, name: &str, base: &str) -> StatusE
         if base.is_empty() { "" } else { ", the server was not able to generate a unique name for the object" };
     let message = format!("{prefix}{}{suffix}", error.message());
     error.with_message(message)
-}
-
-/// Asks whether the user may create the object that an update or an apply found absent.
-///
-/// # Errors
-/// 403 if not.
-fn authorize_create(request: &ApiRequest<'_>) -> ApiResult<()> {
-    let target = &request.target;
-    let Resource { group, version, plural, .. } = &*target.served.resource;
-    let resource = ResourceAttributes {
-        group,
-        version,
-        resource: plural,
-        namespace: &target.namespace,
-        name: &target.name,
-        ..ResourceAttributes::default()
-    };
-    let attributes = auth::Attributes { user: request.user, verb: "create", path: "", resource: Some(resource) };
-    auth::request::check(&request.access.authorizer, &attributes)
 }
 
 /// Brings a named object into its stored form and checks it.

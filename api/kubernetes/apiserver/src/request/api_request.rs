@@ -14,7 +14,7 @@ use super::query::Query;
 use super::route::Target;
 use crate::admission::AdmissionState;
 use crate::aggregator::Aggregator;
-use crate::auth::{AccessControl, User};
+use crate::auth::{self, AccessControl, Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::cache::Cache;
 use crate::cluster::ClusterState;
 use crate::fast_path::FastPaths;
@@ -56,5 +56,16 @@ impl ApiRequest<'_> {
 
     pub fn cache(&self) -> &Arc<Cache> {
         &self.target.served.storage.cache
+    }
+
+    /// Asks whether the user has a further right.
+    pub fn authorize(&self, verb: &str, resource: ResourceAttributes<'_>) -> Decision {
+        self.access.authorizer.authorize(&Attributes { user: self.user, verb, path: "", resource: Some(resource) })
+    }
+
+    /// [`ApiRequest::authorize`] with 403 for a denial.
+    pub fn require(&self, verb: &str, resource: ResourceAttributes<'_>) -> ApiResult<()> {
+        let asked = Attributes { user: self.user, verb, path: "", resource: Some(resource) };
+        auth::request::check(&*self.access.authorizer, &asked)
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::path::{DecodedPath, ResourcePath, clean};
+use crate::auth::ResourceAttributes;
 use crate::registry::{Catalog, Resource, Served, Subresource};
 
 /// What a path names.
@@ -58,6 +59,19 @@ impl Target {
     /// The object's store key.
     pub fn key(&self) -> bytes::Bytes {
         self.resource().key(&self.namespace, &self.name).into()
+    }
+
+    /// The target in the terms of access rules, in the version of the request.
+    pub fn attributes(&self) -> ResourceAttributes<'_> {
+        ResourceAttributes {
+            group: &self.served.resource.group,
+            version: &self.served.resource.version,
+            resource: &self.served.resource.plural,
+            subresource: self.subresource.map_or("", Subresource::name),
+            namespace: &self.namespace,
+            name: &self.name,
+            ..ResourceAttributes::default()
+        }
     }
 }
 

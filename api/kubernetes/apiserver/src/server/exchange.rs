@@ -274,7 +274,7 @@ impl Exchange<'_> {
     /// The user on whose behalf the request is sent, if there is one.
     async fn impersonate(&mut self, info: &RequestInfo<'_>) -> ApiResult<Option<Impersonated>> {
         let Some(wanted) = impersonation::take_user(&mut self.parts.headers)? else { return Ok(None) };
-        let authorizer = &self.gateway.access.authorizer;
+        let authorizer = &*self.gateway.access.authorizer;
         let asked = attributes(self.sender, info);
         let impersonated = Box::pin(impersonation::impersonate(authorizer, &asked, &wanted)).await?;
         self.trail.iter_mut().for_each(|trail| trail.set_impersonated(&impersonated));

@@ -9,7 +9,7 @@ use super::cover::{join, missing_bounded};
 use super::rule::{ALL, PolicyRule, quoted};
 use super::tables::GROUP;
 use crate::auth::user::MASTERS;
-use crate::auth::{Attributes, Authorizer, Decision, ResourceAttributes, field_permissions};
+use crate::auth::{Decision, ResourceAttributes, field_permissions};
 use crate::object::{list_at, metadata_text};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -67,16 +67,8 @@ pub fn changes_only_owners(old: &Value, new: &Value) -> bool {
 
 /// The rules of a role, unless the user may write any.
 fn written(request: &ApiRequest<'_>, role: &Value) -> ApiResult<Option<Vec<PolicyRule>>> {
-    let target = &request.target;
-    let asked = ResourceAttributes {
-        group: GROUP,
-        version: ALL,
-        resource: &target.served.resource.plural,
-        namespace: &target.namespace,
-        name: &target.name,
-        ..ResourceAttributes::default()
-    };
-    if is_allowed(request, "escalate", asked) {
+    let asked = ResourceAttributes { version: ALL, subresource: "", ..request.target.attributes() };
+    if request.authorize("escalate", asked) == Decision::Allow {
         return Ok(None);
     }
     let role = serde_json::from_value::<StoredRole>(role.clone());
@@ -96,7 +88,7 @@ async fn granted(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<Option<
         name: &role.name,
         ..ResourceAttributes::default()
     };
-    if is_allowed(request, "bind", asked) {
+    if request.authorize("bind", asked) == Decision::Allow {
         return Ok(None);
     }
     let catalog = request.cluster.catalog.load_full();
@@ -107,11 +99,6 @@ async fn granted(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<Option<
     let text = text.ok_or_else(|| StatusError::not_found(request.resource(), &role.name))?;
     let role: StoredRole = serde_json::from_slice(&text).map_err(StatusError::internal)?;
     Ok(Some(role.rules))
-}
-
-fn is_allowed(request: &ApiRequest<'_>, verb: &str, resource: ResourceAttributes<'_>) -> bool {
-    let attributes = Attributes { user: request.user, verb, path: "", resource: Some(resource) };
-    request.access.authorizer.authorize(&attributes) == Decision::Allow
 }
 
 /// Confirms that the user has all of these rights.

@@ -17,8 +17,6 @@ use serde_json::Value;
 use super::kubelet::kubelet_of;
 use super::log::container;
 use crate::admission;
-use crate::auth::request::check;
-use crate::auth::{Attributes, ResourceAttributes};
 use crate::object::text_at;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
@@ -51,7 +49,10 @@ impl StreamOptions {
 
 /// `GET` or `POST` of a subresource that opens streams to a container.
 pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) -> ApiResult<Response<Body>> {
-    may_create(request, subresource)?;
+    // A WebSocket starts with `GET`, for which the permission to read would suffice otherwise.
+    if request.parts.method != Method::POST {
+        request.require("create", request.target.attributes())?;
+    }
     let admitted = admission::connect(request).await?;
     let list = |name: &str| admitted[name].as_array().map(Vec::as_slice).unwrap_or_default();
     let ports = list("ports").iter().map(Value::to_string).collect::<Vec<_>>().join(",");
@@ -98,25 +99,4 @@ pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) 
         };
     }
     channels::serve(request, kubelet, path, &offer, options)
-}
-
-/// Checks that the user may `create` the subresource. A WebSocket starts with `GET`, for which the permission to read
-/// would suffice otherwise.
-fn may_create(request: &ApiRequest<'_>, subresource: Subresource) -> ApiResult<()> {
-    if request.parts.method == Method::POST {
-        return Ok(());
-    }
-    let target = &request.target;
-    let resource = ResourceAttributes {
-        group: "",
-        version: "v1",
-        resource: "pods",
-        subresource: subresource.name(),
-        namespace: &target.namespace,
-        name: &target.name,
-        ..ResourceAttributes::default()
-    };
-    let path = request.parts.uri.path();
-    let attributes = Attributes { user: request.user, verb: "create", path, resource: Some(resource) };
-    check(&request.access.authorizer, &attributes)
 }

@@ -3,6 +3,7 @@
 pub(crate) use kelson_schema::table::selector_text;
 use serde_json::{Map, Value, json};
 
+use crate::nesting::{MAX_STORED, depth};
 use crate::status::{ApiResult, StatusError};
 
 /// The string at a JSON pointer, empty if there is none.
@@ -61,4 +62,17 @@ pub(crate) fn set_collector_finalizer(metadata: &mut Map<String, Value>, wanted:
     if !finalizers.is_null() {
         metadata.insert("finalizers".into(), finalizers);
     }
+}
+
+/// Checks an object that is to be stored.
+///
+/// # Errors
+/// 400 if it is deeper than [`MAX_STORED`].
+pub(crate) fn check_depth(object: &Value) -> ApiResult<()> {
+    if depth(object) <= MAX_STORED {
+        return Ok(());
+    }
+    Err(StatusError::bad_request(format!(
+        "the object is nested more than {MAX_STORED} levels deep: remove the nested value, or store it as a string"
+    )))
 }

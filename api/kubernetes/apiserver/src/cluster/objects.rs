@@ -7,7 +7,7 @@ use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
 use super::ClusterState;
-use crate::object::metadata_text;
+use crate::object::{check_depth, metadata_text};
 use crate::registry::{ConversionError, Resource, Served, Storage, strategy};
 use crate::status::{ApiResult, StatusError};
 use crate::{json_scan, nesting, protobuf, text_edit};
@@ -104,7 +104,7 @@ impl CurrentObject {
     /// # Errors
     /// 400 if it is too deep.
     pub fn check_depth(&self, new: &Value) -> ApiResult<()> {
-        nesting::check(new).or_else(|too_deep| {
+        check_depth(new).or_else(|too_deep| {
             let is_leaving = !metadata_text(&self.value, "deletionTimestamp").is_empty();
             let is_whole = is_leaving || nesting::shortened(&self.object.value).is_none();
             if is_whole && nesting::depth(new) <= nesting::depth(&self.value) { Ok(()) } else { Err(too_deep) }

@@ -17,7 +17,6 @@ pub(crate) mod binding;
 pub(crate) mod deletion;
 pub(crate) mod flat_writes;
 pub(crate) mod managed_fields;
-mod pod_models;
 pub(crate) mod repeated_pod;
 mod state;
 pub(crate) mod status;

@@ -3,6 +3,7 @@
 //! the last such pods is kept, and a further one is written into a copy of it.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode, header};
@@ -12,7 +13,7 @@ use memchr::memmem;
 use serde_json::Value;
 
 use super::FastPath;
-use super::pod_models::PodModel;
+use super::state::PodModel;
 use crate::admission::{self, Attributes, Operation, Steps};
 use crate::cluster::system_fields::{MAX_NAMES, generate_name};
 use crate::object::{metadata_text, new_uid};
@@ -25,6 +26,8 @@ use crate::{handlers, json_scan};
 /// What the random name of the volume with a token begins with.
 const TOKEN_VOLUME: &str = "kube-api-access-";
 
+/// Bodies that are kept: one for each workload that grows at the moment.
+const CAPACITY: usize = 32;
 /// Largest body that is kept, in bytes.
 const MAX_BODY: usize = 64 << 10;
 
@@ -50,8 +53,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
     let Some(inputs) = inputs(request) else { return Ok(None) };
     let resource = request.resource();
     let namespace = &request.target.namespace;
-    let found = request.fast_paths.pod_models.find(|model| model.inputs == inputs && is_for(model, request));
-    let Some(model) = found else { return Ok(None) };
+    let Some(model) = find(request, inputs) else { return Ok(None) };
     request.notes.warn_all(model.warnings.iter().cloned());
     for (key, value) in &model.annotations {
         request.notes.annotate(key, value);
@@ -117,9 +119,16 @@ pub(crate) fn model(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &B
     Some(Box::new(model))
 }
 
-/// Keeps the model of a pod that the store has accepted.
+/// Keeps the model of a pod that the store has accepted. Beyond [`CAPACITY`] the oldest one is dropped.
 pub(crate) fn remember(request: &ApiRequest<'_>, model: PodModel) {
-    request.fast_paths.pod_models.insert(model, |known| is_for(known, request));
+    let mut models = request.fast_paths.pod_models.lock();
+    models.retain(|known| !is_for(known, request));
+    models.truncate(CAPACITY - 1);
+    models.push_front(Arc::new(model));
+}
+
+fn find(request: &ApiRequest<'_>, inputs: u64) -> Option<Arc<PodModel>> {
+    request.fast_paths.pod_models.lock().iter().find(|model| model.inputs == inputs && is_for(model, request)).cloned()
 }
 
 /// Where the text of a pod has the name that admission chose for the token's volume.

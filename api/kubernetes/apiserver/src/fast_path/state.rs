@@ -1,10 +1,16 @@
-//! The switch and the counter of each fast path.
+//! The switch and the counter of each fast path, and what they keep between requests.
 
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
+use http::HeaderValue;
 use kelson_common::prometheus::{Kind, TextWriter};
+use parking_lot::Mutex;
 
-use super::pod_models::PodModels;
+use crate::auth::User;
 
 /// The environment variable that turns fast paths off: `all`, or their names with commas between them.
 const SWITCH: &str = "KELSON_FAST_PATHS_OFF";
@@ -38,7 +44,8 @@ impl FastPath {
 pub(crate) struct FastPaths {
     is_off: [bool; FastPath::ALL.len()],
     taken: [AtomicU64; FastPath::ALL.len()],
-    pub(super) pod_models: PodModels,
+    /// The pods that controllers created last, the newest first.
+    pub(super) pod_models: Mutex<VecDeque<Arc<PodModel>>>,
 }
 
 impl FastPaths {
@@ -83,4 +90,27 @@ impl FastPaths {
             out.sample(metric, &[("path", &name)], self.taken[path as usize].load(Ordering::Relaxed));
         }
     }
+}
+
+/// A pod that others are copied from.
+pub struct PodModel {
+    pub user: User,
+    /// It names the manager in `managedFields`.
+    pub user_agent: Option<HeaderValue>,
+    pub namespace: String,
+    pub body: Bytes,
+    /// See [`crate::admission::Steps::inputs`].
+    pub inputs: u64,
+    /// `generateName`.
+    pub prefix: String,
+    pub text: Bytes,
+    /// Where in the text time, name and uid are, with their quotes.
+    pub slots: [Range<usize>; 3],
+    /// Where the time of the creator's entry in `managedFields` is, with its quotes.
+    pub entry_time: Range<usize>,
+    /// Where the name of the token's volume is, with its quotes, if admission has chosen it.
+    pub volumes: Vec<Range<usize>>,
+    pub warnings: Vec<String>,
+    /// For the audit event.
+    pub annotations: Vec<(String, String)>,
 }

@@ -16,6 +16,7 @@ use super::status_body::StatusBody;
 use crate::admission::{Attributes, Operation, Steps};
 use crate::cache::Entry;
 use crate::field_manager::FieldManager;
+use crate::object::check_depth;
 use crate::patch::{self, PatchKind};
 use crate::registry::{ObjectType, Subresource};
 use crate::request::ApiRequest;
@@ -23,7 +24,7 @@ use crate::request::negotiation::{self, Encoding};
 use crate::schema::Type;
 use crate::status::ApiResult;
 use crate::text_edit::{self, Edit};
-use crate::{defaults, handlers, json_scan, nesting, validate};
+use crate::{defaults, handlers, json_scan, validate};
 
 const PATHS: [&[&str]; 10] = [
     &["metadata"],
@@ -210,7 +211,7 @@ fn checked(
     defaults::remove_empty(&mut new, old, kind);
     let is_fine = validate::status(&new, old, kind).is_empty()
         && validate::subresource_warnings(&new, old, kind, Subresource::Status).is_empty()
-        && nesting::check(&new).is_ok();
+        && check_depth(&new).is_ok();
     let mut text = is_fine.then(|| Vec::with_capacity(request.body.len() + 512))?;
     serde_json::to_writer(&mut text, &new["status"]).ok()?;
     String::from_utf8(text).ok()

@@ -76,7 +76,7 @@ pub(crate) fn configuration(request: &ApiRequest<'_>) -> ApiResult<Value> {
     let (config, duplicates) = validate::parse_strict_yaml(request.body).map_err(|error| {
         StatusError::bad_request(format!("error decoding YAML: error converting YAML to JSON: {error}"))
     })?;
-    match FieldValidation::of(request)? {
+    match FieldValidation::of(request) {
         FieldValidation::Strict if !duplicates.is_empty() => {
             let why = format!("error converting YAML to JSON: {}", validate::join_findings(&duplicates));
             return Err(StatusError::bad_request(format!("error strict decoding YAML: {why}")));

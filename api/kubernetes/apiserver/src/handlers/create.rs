@@ -5,8 +5,6 @@ use http::{Method, Response, StatusCode};
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
-use super::prepare_update::check_entries;
-use super::write_options::check_options;
 use super::{decode, encode, metadata_repair};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
@@ -14,18 +12,18 @@ use crate::cluster::system_fields::{self, MAX_NAMES, generate_name};
 use crate::cluster::{WriteResult, serialize_apart};
 use crate::fast_path::{flat_writes, managed_fields, repeated_pod};
 use crate::field_manager::{self, FieldManager};
-use crate::object::{metadata_mut, metadata_text, new_uid};
+use crate::object::{check_depth, metadata_mut, metadata_text, new_uid};
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::{defaults, json_scan, kinds, nesting};
+use crate::{defaults, json_scan, kinds};
 
 /// `POST` to a collection.
 pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     if let Some(created) = repeated_pod::create(request).await? {
         return Ok(created);
     }
-    check_options(request)?;
+    decode::check_options(request)?;
     if let Some(created) = flat_writes::create_event(request).await? {
         return Ok(created);
     }
@@ -178,13 +176,13 @@ async fn name_taken(request: &ApiRequest<'_>, name: &str, base: &str) -> StatusE
 /// Brings a named object into its stored form and checks it.
 async fn check(request: &ApiRequest<'_>, name: &str, value: &mut Value) -> ApiResult<()> {
     let resource = request.resource();
-    nesting::check(value)?;
+    check_depth(value)?;
     kinds::check_event(request, value, None)?;
     request.notes.warn_all(strategy::input_warnings(resource, value));
     strategy::create(resource, value)?;
     (kinds::hooks(resource).after_create)(request, value);
     check_name(resource, name)?;
-    check_entries(resource, value)?;
+    strategy::reject_invalid(resource, value, &field_manager::check_entries(value).0)?;
     escalation::check(request, None, value).await?;
     request.notes.warn_all(strategy::warnings(resource, value, None));
     Ok(())

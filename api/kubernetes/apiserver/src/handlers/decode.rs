@@ -1,13 +1,15 @@
-//! From the body of a write to an object in the requested version, and from there to the stored one.
+//! From the options and the body of a write to an object in the requested version, and from there to the stored one.
 
 use std::sync::atomic::Ordering;
 
+use http::Method;
 use serde_json::{Value, json};
 
 use crate::object::metadata_text;
 use crate::registry::{ObjectType, Resource, Served, strategy};
 use crate::request::{ApiRequest, negotiation};
 use crate::status::{ApiResult, Cause, StatusError};
+use crate::validate::{Errors, Path};
 use crate::{field_manager, validate};
 
 /// Reads an object of the resource's kind from the body and normalizes it. What is odd about it becomes a warning.
@@ -31,7 +33,7 @@ pub(super) fn decode_over(request: &ApiRequest<'_>, old: &Value) -> ApiResult<Va
 
 /// The normalized object in the body, whatever its name is, and the warnings about its fields.
 pub(super) fn read(request: &ApiRequest<'_>, old: &Value) -> ApiResult<(Value, Vec<String>)> {
-    let validation = FieldValidation::of(request)?;
+    let validation = FieldValidation::of(request);
     let (mut value, mut warnings) = if validation == FieldValidation::Ignore {
         (negotiation::decode(&request.parts.headers, request.body)?, Vec::new())
     } else {
@@ -41,10 +43,15 @@ pub(super) fn read(request: &ApiRequest<'_>, old: &Value) -> ApiResult<(Value, V
     check_kind(&served.resource, &mut value)?;
     field_manager::mark_reset(&served.resource, &mut value);
     warnings.extend(normalize_written(request, &mut value, old)?);
-    if validation != FieldValidation::Ignore {
-        strategy::sort_findings(&served.resource, &request.parts.headers, request.body, &mut warnings);
+    if validation == FieldValidation::Ignore {
+        return Ok((value, Vec::new()));
     }
-    validation.enforce(&served.resource, &mut warnings)?;
+
+    strategy::sort_findings(&served.resource, &request.parts.headers, request.body, &mut warnings);
+    if validation == FieldValidation::Strict && !warnings.is_empty() {
+        let why = format!("strict decoding error: {}", validate::join_findings(&warnings));
+        return Err(StatusError::bad_request(strategy::cannot_be_handled(&served.resource, &why)));
+    }
     Ok((value, warnings))
 }
 
@@ -100,6 +107,42 @@ pub(crate) fn to_storage(served: &Served, value: &mut Value) -> ApiResult<()> {
     Ok(())
 }
 
+/// The values of `fieldValidation`.
+const VALIDATIONS: [&str; 4] = ["", "Ignore", "Strict", "Warn"];
+
+/// Checks `fieldManager`, `force`, `dryRun` and `fieldValidation`.
+///
+/// # Errors
+/// 422 with all problems.
+pub(crate) fn check_options(request: &ApiRequest<'_>) -> ApiResult<()> {
+    let query = &request.query;
+    let method = &request.parts.method;
+    let mut errors = Errors::default();
+    let manager = query.get("fieldManager");
+    let manager_path = Path::ROOT.field("fieldManager");
+    if field_manager::is_apply(request) {
+        if manager.is_empty() {
+            errors.required(&manager_path, "is required for apply patch");
+        }
+    } else if method == Method::PATCH && query.has("force") {
+        errors.forbidden(&Path::ROOT.field("force"), "may not be specified for non-apply patch");
+    }
+    field_manager::check_manager_name(manager, &manager_path, &mut errors);
+    if query.all("dryRun").any(|value| value != "All") {
+        errors.not_supported(&Path::ROOT.field("dryRun"), query.all("dryRun").collect::<Vec<_>>(), &["All"]);
+    }
+    let validation = query.get("fieldValidation");
+    if !VALIDATIONS.contains(&validation) {
+        errors.not_supported(&Path::ROOT.field("fieldValidation"), validation, &VALIDATIONS);
+    }
+    let kind = match *method {
+        Method::PATCH => "PatchOptions",
+        Method::PUT => "UpdateOptions",
+        _ => "CreateOptions",
+    };
+    StatusError::of_options(kind, &errors)
+}
+
 /// What becomes of unknown and duplicate fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldValidation {
@@ -109,41 +152,13 @@ pub(crate) enum FieldValidation {
 }
 
 impl FieldValidation {
-    /// Reads `fieldValidation`.
-    ///
-    /// # Errors
-    /// 422 for an unknown value.
-    pub fn of(request: &ApiRequest<'_>) -> ApiResult<FieldValidation> {
+    /// Reads `fieldValidation`, which [`check_options`] has accepted.
+    pub fn of(request: &ApiRequest<'_>) -> FieldValidation {
         match request.query.get("fieldValidation") {
-            "" | "Warn" => Ok(FieldValidation::Warn),
-            "Ignore" => Ok(FieldValidation::Ignore),
-            "Strict" => Ok(FieldValidation::Strict),
-            other => {
-                let message =
-                    format!("Unsupported value: {other:?}: supported values: \"\", \"Ignore\", \"Strict\", \"Warn\"");
-                Err(crate::request::query::options_error(
-                    "CreateOptions",
-                    "FieldValueNotSupported",
-                    message,
-                    "fieldValidation",
-                ))
-            }
+            "Ignore" => FieldValidation::Ignore,
+            "Strict" => FieldValidation::Strict,
+            _ => FieldValidation::Warn,
         }
-    }
-
-    /// Refuses the request, keeps the findings as warnings, or drops them.
-    ///
-    /// # Errors
-    /// 400 under strict validation.
-    pub fn enforce(self, resource: &Resource, findings: &mut Vec<String>) -> ApiResult<()> {
-        match self {
-            FieldValidation::Ignore => findings.clear(),
-            FieldValidation::Strict if !findings.is_empty() => {
-                return Err(strategy::strict_failure(resource, findings));
-            }
-            FieldValidation::Warn | FieldValidation::Strict => {}
-        }
-        Ok(())
     }
 }
 

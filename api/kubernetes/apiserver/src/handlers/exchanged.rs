@@ -5,7 +5,6 @@ use http::HeaderMap;
 use serde_json::Value;
 
 use super::decode::{self, FieldValidation};
-use super::write_options::check_options;
 use crate::cluster::system_fields;
 use crate::object::metadata_text;
 use crate::registry::strategy;
@@ -67,7 +66,7 @@ impl ExchangedKind {
             decoded.map_err(|error| StatusError::bad_request(validate::cannot_be_handled(self.ty, &error)))?;
         findings.extend(decoded.unknown);
         strategy::sort_findings(request.resource(), headers, request.body, &mut findings);
-        match FieldValidation::of(request)? {
+        match FieldValidation::of(request) {
             FieldValidation::Ignore => findings.clear(),
             FieldValidation::Strict if !findings.is_empty() => {
                 return Err(StatusError::bad_request(validate::strict_message(self.ty, &findings)));
@@ -100,7 +99,7 @@ fn parse(headers: &HeaderMap, body: &Bytes) -> ApiResult<(Value, Vec<String>)> {
 /// 422 for wrong options. 400 as for [`decode::decode`], which also means for another namespace.
 pub(crate) fn decode_exchanged(request: &ApiRequest<'_>) -> ApiResult<Value> {
     let kind = ExchangedKind::of(request).ok_or_else(|| StatusError::internal("the subresource has no kind"))?;
-    check_options(request)?;
+    decode::check_options(request)?;
     let (mut object, warnings) = kind.read(request)?;
     request.notes.warn_all(warnings);
 
@@ -113,7 +112,7 @@ pub(crate) fn decode_exchanged(request: &ApiRequest<'_>) -> ApiResult<Value> {
 /// The object of a create or an update as its handler reads it, with its defaults. `None` if the handler refuses the
 /// request before that.
 pub(crate) fn sent_object(request: &ApiRequest<'_>) -> Option<Value> {
-    check_options(request).ok()?;
+    decode::check_options(request).ok()?;
     if let Some(kind) = ExchangedKind::of(request) {
         return kind.read(request).ok().map(|(object, _)| object);
     }

@@ -20,10 +20,9 @@ mod prepare_update;
 mod update;
 mod watch;
 mod watch_encoder;
-mod write_options;
 
 pub(crate) use apply::configuration;
-pub(crate) use decode::decode;
+pub(crate) use decode::{check_options, decode};
 pub(crate) use delete::{Deleted, check_preconditions, delete_object};
 pub(crate) use deletion_marks::DeletionMarks;
 pub(crate) use encode::{entry, finish, success_created, written};
@@ -31,4 +30,3 @@ pub(crate) use exchanged::{decode_exchanged, sent_delete_options, sent_object};
 pub(crate) use guaranteed_update::guaranteed_update;
 pub(crate) use patch::{ParsedPatch, patch_kind};
 pub(crate) use prepare_update::check_name;
-pub(crate) use write_options::check_options;

@@ -4,11 +4,10 @@ use http::Response;
 use kelson_wire::kube::Body;
 use serde_json::{Map, Value, json};
 
-use super::decode::{FieldValidation, normalize_written};
+use super::decode::{FieldValidation, check_options, normalize_written};
 use super::guaranteed_update::recorded_update;
 use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::{record, served_view};
-use super::write_options::check_options;
 use super::{apply, encode};
 use crate::fast_path::managed_fields::with_entries;
 use crate::fast_path::status;
@@ -41,7 +40,6 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Response<Body>> {
-    let validation = FieldValidation::of(request)?;
     // An absent object is reported before a malformed patch.
     let mut parsed = ParsedPatch::parse(request, kind);
     let resource = &request.target.served.resource;
@@ -67,7 +65,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
         }
         field_manager::mark_reset(resource, &mut value);
         let decoded = normalize_written(request, &mut value, &live);
-        if let Err(why) = report_fields(request, validation, findings, decoded) {
+        if let Err(why) = report_fields(request, findings, decoded) {
             return Err(invalid_patch(kind, &document()?, &shown()?, &why));
         }
         check_name(request, &value)?;
@@ -83,15 +81,10 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
 ///
 /// # Errors
 /// Why the result cannot be decoded, which under strict validation is also each such field.
-fn report_fields(
-    request: &ApiRequest<'_>,
-    validation: FieldValidation,
-    findings: &[String],
-    decoded: ApiResult<Vec<String>>,
-) -> Result<(), String> {
+fn report_fields(request: &ApiRequest<'_>, findings: &[String], decoded: ApiResult<Vec<String>>) -> Result<(), String> {
     let unknown = decoded.map_err(|error| decoder_message(&error).to_owned())?;
     let findings = [findings, &unknown].concat();
-    match validation {
+    match FieldValidation::of(request) {
         FieldValidation::Strict if !findings.is_empty() => {
             return Err(format!("strict decoding error: {}", findings.join(", ")));
         }
@@ -132,7 +125,7 @@ impl ParsedPatch {
         let patched = strategy::patched(("autoscaling", "v1", "Scale"), kind, live.clone(), self.document.clone())?;
         let mut scale = patched.clone();
         let decoded = strategy::normalize_kind("autoscaling", "v1", "Scale", &mut scale);
-        report_fields(request, FieldValidation::of(request)?, &self.findings, decoded)
+        report_fields(request, &self.findings, decoded)
             .map_err(|why| invalid_patch(kind, &self.document, &patched, &why))?;
         Ok(scale)
     }
@@ -152,7 +145,7 @@ impl ParsedPatch {
     /// # Errors
     /// 400 if the body is no patch of this kind.
     pub fn parse(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<ParsedPatch> {
-        let is_strict = FieldValidation::of(request)? != FieldValidation::Ignore;
+        let is_strict = FieldValidation::of(request) != FieldValidation::Ignore;
         let prefix = if is_strict && kind != PatchKind::Strategic { "error decoding patch: " } else { "" };
         let malformed = |why: &dyn std::fmt::Display| StatusError::bad_request(format!("{prefix}{why}"));
         let (document, mut findings) = validate::parse_strict(request.body).map_err(|error| malformed(&error))?;

@@ -77,11 +77,6 @@ pub(super) fn check_preconditions(
     }
 }
 
-/// Checks the limits of `managedFields`.
-pub(super) fn check_entries(resource: &Resource, object: &Value) -> ApiResult<()> {
-    strategy::reject_invalid(resource, object, &field_manager::check_entries(object).0)
-}
-
 /// Members of `metadata` that only the server writes.
 const SERVER_FIELDS: [&str; 4] = ["name", "namespace", "creationTimestamp", "generation"];
 /// Members that an update may leave out, and not change.
@@ -141,7 +136,10 @@ pub(super) fn prepare_update(
     metadata_mut(new)?.remove("resourceVersion");
     field_manager::put_entries(new, entries);
     // Earlier releases accepted any name of a manager.
-    check_entries(resource, new).or_else(|refusal| check_entries(resource, old).map_or(Ok(()), |()| Err(refusal)))?;
+    let errors = field_manager::check_entries(new).0;
+    if !errors.is_empty() && field_manager::check_entries(old).0.is_empty() {
+        strategy::reject_invalid(resource, new, &errors)?;
+    }
     // Bindings and annotations that controllers write with the status are no change of what the user asked for.
     let counts = !matches!(subresource, Some(Subresource::Binding | Subresource::Status));
     if counts && resource.generation.counts(new, old) {

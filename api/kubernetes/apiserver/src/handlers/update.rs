@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::guaranteed_update::recorded_update;
 use super::metadata_repair::deduplicate_owners;
 use super::prepare_update::{check_name, uid_mismatch};
-use super::write_options::check_options;
 use super::{create, decode, encode};
 use crate::cluster::CurrentObject;
 use crate::fast_path::{flat_writes, status};
@@ -21,7 +20,7 @@ use crate::status::ApiResult;
 
 /// `PUT` of an object or of its status or finalizers.
 pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
-    check_options(request)?;
+    decode::check_options(request)?;
     if let Some(renewed) = flat_writes::renew_lease(request).await? {
         return Ok(renewed);
     }

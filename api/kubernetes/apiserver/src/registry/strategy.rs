@@ -78,12 +78,6 @@ pub fn sort_findings(resource: &Resource, headers: &HeaderMap, body: &Bytes, fin
     }
 }
 
-/// The refusal of strict validation.
-pub fn strict_failure(resource: &Resource, findings: &[String]) -> StatusError {
-    let why = format!("strict decoding error: {}", validate::join_findings(findings));
-    StatusError::bad_request(cannot_be_handled(resource, &why))
-}
-
 /// Brings a new object, which has its defaults, into its stored form and checks it.
 ///
 /// # Errors

@@ -125,15 +125,10 @@ pub fn check_dry_run(value: &str) -> ApiResult<bool> {
         "All" => Ok(true),
         other => {
             let message = format!("Unsupported value: {other:?}: supported values: \"All\"");
-            Err(options_error("CreateOptions", "FieldValueNotSupported", message, "dryRun"))
+            let cause = Cause::new("FieldValueNotSupported", "dryRun", message);
+            Err(StatusError::invalid_kind("meta.k8s.io", "CreateOptions", "", vec![cause]))
         }
     }
-}
-
-/// 422 for a wrong option.
-pub fn options_error(kind: &str, reason: &str, message: impl Into<String>, field: &str) -> StatusError {
-    let cause = Cause { reason: reason.to_string(), message: message.into(), field: field.to_string() };
-    StatusError::invalid_kind("meta.k8s.io", kind, "", vec![cause])
 }
 
 /// How a read's `resourceVersion` is to be understood.

@@ -45,7 +45,7 @@ pub use chain::{Action, Step};
 pub use chain::{Steps, Table};
 pub use dynamic::type_check;
 pub use nodes::topology_labels;
-pub use phases::{connect, create, delete, has_hooks, is_configured_by, mutate, validate};
+pub use phases::{connect, delete, has_hooks, is_configured_by, mutate, validate};
 pub use plugins::{Plugin, PluginSet};
 pub use pod_security::has_repeatable_annotations;
 pub use pod_security::metrics::initialize as initialize_metrics;

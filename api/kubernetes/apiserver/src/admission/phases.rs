@@ -112,16 +112,6 @@ pub async fn connect(request: &ApiRequest<'_>) -> ApiResult<Value> {
     Ok(options)
 }
 
-/// Runs both phases for the creation of a review.
-///
-/// # Errors
-/// What the first plugin refuses.
-pub async fn create(request: &ApiRequest<'_>, object: &mut Value, dry_run: bool) -> ApiResult<()> {
-    let mut attributes = Attributes::unstored(request, object, dry_run);
-    mutate(&mut attributes, object).await?;
-    validate(&attributes, object).await
-}
-
 /// Runs both phases for the deletion of an object.
 ///
 /// # Errors

@@ -76,7 +76,7 @@ fn check_service(cluster: &ClusterState, namespace: &str, name: &str, port: u16)
         return Err(refuse("ServicePortError", format!("{place} is not listening on port {port}")));
     };
     let port_name = found["name"].as_str().unwrap_or("");
-    match cluster.outbound.resolve(namespace, name, port) {
+    match cluster.outbound.services.resolve(namespace, name, port) {
         Ok(_) => Ok(()),
         Err(_) => {
             let message = format!("endpointslices for {place} have no addresses with port name {port_name:?}");
@@ -127,13 +127,4 @@ async fn resources_of(
         return resources::of_aggregated(&document, &api.group, &api.version);
     }
     resources::of_list(listed.as_object()?.get("resources").unwrap_or(&Value::Null), &api.group, &api.version)
-}
-
-/// Checks several APIs at once.
-pub(super) async fn check_all(
-    cluster: &ClusterState,
-    aggregator: &Aggregator,
-    apis: &[Arc<AggregatedApi>],
-) -> Vec<Check> {
-    futures_util::future::join_all(apis.iter().map(|api| check(cluster, aggregator, api))).await
 }

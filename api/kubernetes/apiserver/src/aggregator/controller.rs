@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use http::Method;
 use kelson_wire::kube::{Transport, timestamp};
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use tokio::sync::watch::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::api::is_available;
-use super::availability::{Check, check_all};
+use super::availability::{Check, check};
 use super::registration::{self, PATH, Removal, send};
 use super::{AggregatedApi, resource_metrics, trust};
 use crate::cache::Entry;
@@ -120,7 +121,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
     let known = state.aggregator.apis();
     let before = |api: &Arc<AggregatedApi>| known.iter().find(|known| known.name == api.name).unwrap_or(api).clone();
     publish(&state, apis.iter().map(before).collect());
-    let checks = check_all(&state.cluster, &state.aggregator, &apis).await;
+    let checks = join_all(apis.iter().map(|api| check(&state.cluster, &state.aggregator, api))).await;
     let is_all_available = checks.iter().all(|check| check.is_available && check.resources.is_some());
     let mut current = Vec::with_capacity(apis.len() + 1);
     for ((api, object), check) in remote.iter().zip(checks) {

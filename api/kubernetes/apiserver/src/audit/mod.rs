@@ -1,6 +1,5 @@
 //! The audit log: what users did, as events of `audit.k8s.io/v1`. A policy decides how much of a request is recorded.
 
-mod body;
 mod config;
 mod event;
 mod level;

@@ -12,7 +12,6 @@ use kelson_wire::kube::{Body, full};
 use serde_json::{Value, json};
 
 use super::AuditRecorder;
-use super::body::AuditedBody;
 use super::event::{AUDIT_ID, AuditRecord};
 use super::level::{AuditLevel, AuditStage};
 use super::recorder::Receipt;
@@ -156,7 +155,12 @@ impl AuditTrail {
         self.record.set_status(parts.status.as_u16(), status);
         if is_long && failure.is_none() {
             self.audit.confirm(self.audit.write(&self.record, AuditStage::ResponseStarted)).await;
-            return Response::from_parts(parts, AuditedBody::new(body, self).boxed_unsync());
+            // The body owns the trail, which writes the last event when the client has the response, or is gone.
+            let keep = move |error| {
+                let _trail = &self;
+                error
+            };
+            return Response::from_parts(parts, body.map_err(keep).boxed_unsync());
         }
         let has_object = self.record.level >= AuditLevel::RequestResponse;
         let may_be_status = failure.is_none() && self.record.may_succeed_with_status();

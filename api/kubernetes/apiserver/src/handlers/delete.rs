@@ -211,7 +211,7 @@ impl Deletion<'_> {
         match written {
             Written::Done { revision } => {
                 if planned.gone && kinds::is_service(resource) {
-                    Box::pin(kinds::release(cluster, resource, tree)).await;
+                    Box::pin(kinds::release(cluster, tree)).await;
                 }
                 Ok(Attempt::Done(Deleted { revision, ..planned }))
             }

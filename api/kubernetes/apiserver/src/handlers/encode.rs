@@ -211,7 +211,7 @@ impl Rows {
             let written = table::write_row("autoscaling", "scales", text, SystemTime::now(), Include::None, to);
             written.map_err(StatusError::internal)?;
         } else {
-            strategy::append_row(&self.resource, text, Include::None, to)?;
+            strategy::append_row(&self.resource, text, to)?;
         }
         // The row is opened again: its object has the table's version.
         to.pop();

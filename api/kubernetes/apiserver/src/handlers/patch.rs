@@ -56,7 +56,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
             if kind == PatchKind::Json {
                 field_manager::add_nulls(resource, &mut value);
             }
-            strategy::patch(resource, kind, value, document)
+            strategy::patched((&resource.group, &resource.version, &resource.kind), kind, value, document)
         };
         let shown = || patched(document()?).map(|value| with_entries(&value, current.entries.as_deref()));
         let mut value = patched(first.take().map_or_else(document, Ok)?)?;

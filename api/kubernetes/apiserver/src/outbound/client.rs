@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::connector::Connector;
 use super::services::ServiceResolver;
-use super::{Address, CallError, Server, error};
+use super::{CallError, Server, error};
 
 /// Maximum number of servers with a connection pool. The least recently used pool is closed first.
 const MAX_POOLS: usize = 256;
@@ -43,7 +43,7 @@ struct ConnectionPool {
 /// HTTP client of the API server. Servers with the same address, trust and identity share their connections.
 pub(crate) struct Outbound {
     pub egress: EgressSelector,
-    services: ServiceResolver,
+    pub services: ServiceResolver,
     pools: Mutex<FxHashMap<Server, Arc<ConnectionPool>>>,
     uses: AtomicU64,
     streams: Arc<Semaphore>,
@@ -70,27 +70,6 @@ impl Outbound {
     /// A place among the open streams; `None` if there are too many.
     pub fn stream_permit(&self) -> Option<OwnedSemaphorePermit> {
         self.streams.clone().try_acquire_owned().ok()
-    }
-
-    /// The address of a ready endpoint of a Service.
-    ///
-    /// # Errors
-    /// The Service or its port does not exist, or it has no ready endpoint.
-    pub fn resolve(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
-        self.services.resolve(namespace, name, port)
-    }
-
-    /// [`Outbound::resolve`] among the endpoints that are pods of the Service's namespace.
-    ///
-    /// # Errors
-    /// The Service or its port does not exist, or it has no such endpoint.
-    pub fn resolve_pod(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
-        self.services.resolve_pod(namespace, name, port)
-    }
-
-    /// The address of a port of a pod, if pods are reached through kubelets.
-    pub fn through_kubelet(&self, node: &str, namespace: &str, name: &str, port: u16) -> Option<Address> {
-        self.services.through_kubelet(node, namespace, name, port)
     }
 
     fn pool(&self, server: &Server) -> Result<Arc<ConnectionPool>, String> {
@@ -168,9 +147,6 @@ impl Outbound {
             })?;
             Ok(Response::from_parts(parts, body.to_bytes()))
         };
-        match tokio::time::timeout(timeout, whole).await {
-            Ok(response) => response,
-            Err(_) => Err(CallError::timeout(&method, &url)),
-        }
+        tokio::time::timeout(timeout, whole).await.unwrap_or_else(|_| Err(CallError::timeout(&method, &url)))
     }
 }

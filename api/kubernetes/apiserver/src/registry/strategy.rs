@@ -214,14 +214,6 @@ pub fn warnings(resource: &Resource, value: &Value, old: Option<&Value>) -> Vec<
     }
 }
 
-/// Applies a patch to an object of a resource.
-///
-/// # Errors
-/// Those of [`patched`].
-pub fn patch(resource: &Resource, how: PatchKind, object: Value, patch: Value) -> ApiResult<Value> {
-    patched((&resource.group, &resource.version, &resource.kind), how, object, patch)
-}
-
 /// Applies a patch to an object of a kind, which stays of that kind and version.
 ///
 /// # Errors
@@ -287,16 +279,16 @@ pub fn columns(resource: &Resource) -> &Value {
     }
 }
 
-/// Appends one table row.
+/// Appends one table row, without the object.
 ///
 /// # Errors
 /// 500 if the text is no object.
-pub fn append_row(resource: &Resource, text: &[u8], include: Include, to: &mut Vec<u8>) -> ApiResult<()> {
+pub fn append_row(resource: &Resource, text: &[u8], to: &mut Vec<u8>) -> ApiResult<()> {
     let now = SystemTime::now();
     let written = match &resource.object {
-        ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, include, to),
+        ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, Include::None, to),
         ObjectType::Custom(object) => serde_json::from_slice::<Value>(text)
-            .and_then(|value| table::write_cells(&object.columns.cells(&value, now), text, include, to)),
+            .and_then(|value| table::write_cells(&object.columns.cells(&value, now), text, Include::None, to)),
     };
     written.map_err(StatusError::internal)
 }

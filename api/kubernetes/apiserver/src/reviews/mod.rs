@@ -17,8 +17,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     handlers::check_options(request)?;
     let mut review = handlers::decode(request)?;
     system_fields::set_namespace(request.resource(), &request.target.namespace, &mut review)?;
-    let dry_run = request.query.dry_run()?;
-    admission::create(request, &mut review, dry_run).await?;
+    let mut attributes = admission::Attributes::unstored(request, &review, request.query.dry_run()?);
+    admission::mutate(&mut attributes, &mut review).await?;
+    admission::validate(&attributes, &review).await?;
     let resource = request.resource();
     match resource.plural.as_str() {
         "tokenreviews" => identity::token(request, &mut review).await?,

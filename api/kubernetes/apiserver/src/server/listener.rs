@@ -58,32 +58,24 @@ impl Gateway {
         extension: Option<Arc<dyn Extension>>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), Error>> {
-        Box::pin(self.accept_and_leave(listener, tls, extension, shutdown))
-    }
-
-    async fn accept_and_leave(
-        self,
-        listener: TcpListener,
-        tls: ServerTls,
-        extension: Option<Arc<dyn Extension>>,
-        shutdown: CancellationToken,
-    ) -> Result<(), Error> {
-        let closing = CancellationToken::new();
-        let end = async {
-            shutdown.cancelled().await;
-            let delay = async {
-                tokio::time::sleep(self.0.cluster.config.shutdown_delay).await;
-                closing.cancel();
+        Box::pin(async move {
+            let closing = CancellationToken::new();
+            let end = async {
+                shutdown.cancelled().await;
+                let delay = async {
+                    tokio::time::sleep(self.0.cluster.config.shutdown_delay).await;
+                    closing.cancel();
+                };
+                tokio::join!(self.leave(), delay);
             };
-            tokio::join!(self.leave(), delay);
-        };
-        tokio::join!(self.accept(listener, tls, extension, &closing), end);
-        if let Some(audit) = &self.0.audit
-            && tokio::time::timeout(self.0.cluster.config.shutdown_grace, audit.close()).await.is_err()
-        {
-            tracing::warn!("the audit webhook is slow: the last events are lost");
-        }
-        Ok(())
+            tokio::join!(self.accept(listener, tls, extension, &closing), end);
+            if let Some(audit) = &self.0.audit
+                && tokio::time::timeout(self.0.cluster.config.shutdown_grace, audit.close()).await.is_err()
+            {
+                tracing::warn!("the audit webhook is slow: the last events are lost");
+            }
+            Ok(())
+        })
     }
 
     /// Removes the endpoint of this server and makes `/readyz` fail, so that clients turn to the other API servers.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::super::{Attributes, Operation};
 use super::constraints::{MatchConstraints, Rule};
-use super::policy::{Binding, Policy};
+use super::policy::Binding;
 use crate::registry::{Served, Subresource};
 use crate::validate::selector_matches;
 
@@ -111,13 +111,6 @@ impl MatchConstraints {
                 .flatten()
                 .any(|object| selects(&self.objects, &object["metadata"]["labels"])),
         }
-    }
-}
-
-impl Policy {
-    /// The resource in the version for the policy, if a request is for it.
-    pub fn find(&self, attributes: &Attributes<'_>, object: Option<&Value>) -> Option<Arc<Served>> {
-        self.matcher.find(attributes, object)
     }
 }
 

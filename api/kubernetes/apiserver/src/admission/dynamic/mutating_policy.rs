@@ -29,7 +29,7 @@ pub fn run(
     rounds.policies.begin(rounds.is_second, object);
     let mut errors = Vec::new();
     for policy in policies {
-        let Some(served) = policy.find(attributes, Some(object)) else { continue };
+        let Some(served) = policy.matcher.find(attributes, Some(object)) else { continue };
         if let Err(error) = policy.param_resource(attributes) {
             let message = format!("policy '{}' denied request: failed to configure policy: {error}", policy.name);
             errors.extend((!policy.ignores_failure).then_some(("Forbidden", message)));

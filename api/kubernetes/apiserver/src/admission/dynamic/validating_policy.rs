@@ -57,7 +57,7 @@ pub fn run(policies: &[Policy], attributes: &Attributes<'_>, versions: &mut Vers
     let namespace = if attributes.resource().namespaced { attributes.namespace_object() } else { Value::Null };
     for policy in policies {
         let object = versions.object;
-        let Some(served) = policy.find(attributes, object) else { continue };
+        let Some(served) = policy.matcher.find(attributes, object) else { continue };
         if let Err(error) = policy.param_resource(attributes) {
             if !policy.ignores_failure {
                 deny(policy, None, &Failure::error(0, format!("failed to configure policy: {error}")));

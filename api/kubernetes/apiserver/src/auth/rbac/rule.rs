@@ -73,16 +73,9 @@ fn resource_matches(pattern: &str, resource: &str, subresource: &str) -> bool {
 }
 
 /// A list as Go prints it with `%q`.
-struct Quoted<'a>(&'a [String]);
-
-impl fmt::Display for Quoted<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[")?;
-        for (at, text) in self.0.iter().enumerate() {
-            write!(f, "{}{text:?}", if at == 0 { "" } else { " " })?;
-        }
-        f.write_str("]")
-    }
+pub fn quoted(list: &[String]) -> String {
+    let entries: Vec<String> = list.iter().map(|text| format!("{text:?}")).collect();
+    format!("[{}]", entries.join(" "))
 }
 
 /// The form of messages: `{APIGroups:[""], Resources:["pods"], Verbs:["get"]}`.
@@ -97,15 +90,10 @@ impl fmt::Display for PolicyRule {
         ];
         f.write_str("{")?;
         for (at, (name, list)) in lists.into_iter().filter(|(_, list)| !list.is_empty()).enumerate() {
-            write!(f, "{}{name}:{}", if at == 0 { "" } else { ", " }, Quoted(list))?;
+            write!(f, "{}{name}:{}", if at == 0 { "" } else { ", " }, quoted(list))?;
         }
         f.write_str("}")
     }
-}
-
-/// Names as Go prints them with `%q`.
-pub fn quoted(list: &[String]) -> impl fmt::Display + '_ {
-    Quoted(list)
 }
 
 #[cfg(test)]

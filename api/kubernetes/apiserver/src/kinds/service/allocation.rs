@@ -77,11 +77,9 @@ pub(crate) async fn claim(
     }
 }
 
-/// Releases what a deleted object held.
-pub(crate) async fn release(cluster: &ClusterState, resource: &Resource, old: &Value) {
-    if is_service(resource) {
-        Allocations(Some(Box::new((Owner::of(old), Held::default())))).keep(cluster, old, None).await;
-    }
+/// Releases what a deleted Service held.
+pub(crate) async fn release(cluster: &ClusterState, old: &Value) {
+    Allocations(Some(Box::new((Owner::of(old), Held::default())))).keep(cluster, old, None).await;
 }
 
 async fn give_back(cluster: &ClusterState, owner: &Owner, held: &Held) {

@@ -76,7 +76,7 @@ async fn pod(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server>
         port => parse_port(port)?,
     };
     let node = text_at(&pod, "/spec/nodeName");
-    if let Some(address) = cluster.outbound.through_kubelet(node, &target.namespace, wanted.name, port) {
+    if let Some(address) = cluster.outbound.services.through_kubelet(node, &target.namespace, wanted.name, port) {
         return Ok(wanted.server(address));
     }
     let ip = text_at(&pod, "/status/podIP");
@@ -101,7 +101,7 @@ async fn service(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Ser
             None => format!("no endpoints available for service {:?}", wanted.name),
         }));
     };
-    let address = cluster.outbound.resolve_pod(&target.namespace, wanted.name, port).map_err(unavailable)?;
+    let address = cluster.outbound.services.resolve_pod(&target.namespace, wanted.name, port).map_err(unavailable)?;
     if let Address::Host(host, _) = &address {
         check_address(host)?;
     }

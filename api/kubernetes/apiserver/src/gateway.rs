@@ -1,7 +1,7 @@
 //! The public face of the gateway: its start, and calls in the same process.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -126,27 +126,25 @@ impl Gateway {
 
     /// Starts the tasks that hold the gateway weakly and end with it.
     fn spawn_controllers(&self, mut definitions: Definitions, is_complete: bool) {
-        let state = Arc::downgrade(&self.0);
         // After a panic the definitions are compiled anew.
-        recovery::spawn(move || custom_resources::run(state.clone(), std::mem::take(&mut definitions)));
+        self.spawn(move |state| custom_resources::run(state, std::mem::take(&mut definitions)));
+        self.spawn(aggregator::run);
+        self.spawn(move |state| bootstrap::keep_objects(state, is_complete));
+        self.spawn(bootstrap::keep_endpoint);
+        self.spawn(bootstrap::keep_allocations);
+        self.spawn(flow_control::run);
+        self.spawn(flow_control::keep_objects);
+        self.spawn(elections::run);
+        self.spawn(leases::keep_identity);
+        self.spawn(revocation::end_shared_tokens);
+    }
+
+    fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        mut run: impl FnMut(Weak<ServerState>) -> F + Send + 'static,
+    ) {
         let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || aggregator::run(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || bootstrap::keep_objects(state.clone(), is_complete));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || bootstrap::keep_endpoint(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || bootstrap::keep_allocations(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || flow_control::run(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || flow_control::keep_objects(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || elections::run(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || leases::keep_identity(state.clone()));
-        let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || revocation::end_shared_tokens(state.clone()));
+        recovery::spawn(move || run(state.clone()));
     }
 
     /// Waits until the APIServices of this server's own versions are written. A webhook can delay that, so the wait

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::StatusCode;
 use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
@@ -28,7 +29,9 @@ pub fn spawn<F>(start: impl FnMut() -> F + Send + 'static) -> JoinHandle<()>
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    tokio::spawn(panics::supervise(COMPONENT, start))
+    // Boxed, so that tokio's code for a task is compiled once.
+    let task: BoxFuture<'static, ()> = Box::pin(panics::supervise(COMPONENT, start));
+    tokio::spawn(task)
 }
 
 /// Makes a panic in a streamed body an error of that body. In process it would reach the task of the client.

@@ -1,6 +1,6 @@
 //! CertificateSigningRequests: the user that asks for a certificate is recorded in the request.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::User;
 
@@ -10,21 +10,15 @@ pub fn set_requester(user: &User, value: &mut Value) {
     for field in ["username", "uid", "groups", "extra"] {
         spec.remove(field);
     }
-    spec.insert("username".into(), json!(user.name));
-    if !user.uid.is_empty() {
-        spec.insert("uid".into(), json!(user.uid));
-    }
-    if !user.groups.is_empty() {
-        spec.insert("groups".into(), json!(user.groups));
-    }
-    if !user.extra.is_empty() {
-        spec.insert("extra".into(), json!(user.extra));
+    if let Value::Object(info) = user.info() {
+        spec.extend(info);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_requester_cannot_claim_another_name() {

@@ -57,11 +57,7 @@ pub(crate) fn stamp(resource: &Resource, value: &mut Value) -> ApiResult<()> {
 
 /// A name with a random suffix.
 pub(crate) fn generate_name(base: &str) -> String {
-    let mut cut = base.len().min(MAX_GENERATED);
-    while !base.is_char_boundary(cut) {
-        cut -= 1;
-    }
-    let mut name = base[..cut].to_string();
+    let mut name = base[..base.floor_char_boundary(MAX_GENERATED)].to_string();
     let mut random = rand::rng();
     name.extend((0..SUFFIX_LENGTH).map(|_| char::from(SUFFIX[random.random_range(0..SUFFIX.len())])));
     name

@@ -99,13 +99,9 @@ pub(super) fn restore_fixed(
     let before = |field: &str| old_metadata.and_then(|metadata| metadata.get(field));
     for field in SERVER_FIELDS {
         match before(field) {
-            Some(value) => {
-                target.insert(field.into(), value.clone());
-            }
-            None => {
-                target.remove(field);
-            }
-        }
+            Some(value) => target.insert(field.into(), value.clone()),
+            None => target.remove(field),
+        };
     }
     for field in IMMUTABLE_FIELDS {
         if let Some(value) = before(field).filter(|_| field == IMMUTABLE_FIELDS[0] || !target.contains_key(field)) {

@@ -25,8 +25,7 @@ impl CallError {
     }
 
     pub(super) fn timeout(method: &Method, url: &str) -> CallError {
-        let request = format!("{} \"{url}\"", title(method));
-        CallError::Transport { request, cause: "context deadline exceeded".into() }
+        CallError::transport(method, url, "context deadline exceeded".into())
     }
 
     /// The reason without the request.

@@ -80,17 +80,7 @@ impl WebhookTarget {
 /// Removes empty and dot segments and the last slash, like Go's `path.Join`. Go's client sends paths in this form, and
 /// Go's router redirects any other.
 fn clean(path: &str) -> String {
-    let mut kept: Vec<&str> = Vec::new();
-    for segment in path.split('/') {
-        match segment {
-            "" | "." => {}
-            ".." => {
-                kept.pop();
-            }
-            segment => kept.push(segment),
-        }
-    }
-    format!("/{}", kept.join("/"))
+    format!("/{}", crate::request::path::clean(path).trim_matches('/'))
 }
 
 impl Outbound {

@@ -14,4 +14,4 @@ pub mod selector;
 pub mod waits;
 
 pub(crate) use api_request::ApiRequest;
-pub(crate) use delete_options::DeleteOptions;
+pub(crate) use delete_options::{DeleteOptions, Preconditions};

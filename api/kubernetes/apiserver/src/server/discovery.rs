@@ -115,12 +115,7 @@ fn resource_entries(resource: &Resource) -> Vec<Value> {
         "kind": resource.kind,
         "verbs": resource.verbs,
     });
-    if !resource.short_names.is_empty() {
-        entry["shortNames"] = json!(resource.short_names);
-    }
-    if !resource.categories.is_empty() {
-        entry["categories"] = json!(resource.categories);
-    }
+    add_names(resource, &mut entry);
     let mut entries = vec![entry];
     for sub in &resource.subresources {
         let mut entry = json!({
@@ -137,6 +132,14 @@ fn resource_entries(resource: &Resource) -> Vec<Value> {
         entries.push(entry);
     }
     entries
+}
+
+fn add_names(resource: &Resource, entry: &mut Value) {
+    for (field, names) in [("shortNames", &resource.short_names), ("categories", &resource.categories)] {
+        if !names.is_empty() {
+            entry[field] = json!(names);
+        }
+    }
 }
 
 /// The version of aggregated discovery that the client prefers, if it knows any.
@@ -229,12 +232,7 @@ fn discovered(resource: &Resource) -> Value {
         "singularResource": resource.singular,
         "verbs": resource.verbs,
     });
-    if !resource.short_names.is_empty() {
-        entry["shortNames"] = json!(resource.short_names);
-    }
-    if !resource.categories.is_empty() {
-        entry["categories"] = json!(resource.categories);
-    }
+    add_names(resource, &mut entry);
     if !resource.subresources.is_empty() {
         let subresources = resource.subresources.iter().map(|sub| {
             let response = sub

@@ -240,11 +240,7 @@ fn add(annotations: &mut Vec<(String, Vec<String>)>, key: &Value, value: &str) {
         return;
     }
     let key = key.as_str().unwrap_or_default();
-    let mut end = value.len().min(MAX_ANNOTATION);
-    while !value.is_char_boundary(end) {
-        end -= 1;
-    }
-    let value = value[..end].to_string();
+    let value = value[..value.floor_char_boundary(MAX_ANNOTATION)].to_string();
     match annotations.iter_mut().find(|(known, _)| known == key) {
         Some((_, values)) if values.contains(&value) => {}
         Some((_, values)) => values.push(value),

@@ -74,8 +74,7 @@ impl<'a> Pod<'a> {
     }
 
     /// The names of the containers for which `is_bad` holds.
-    fn bad(&self, is_bad: impl FnMut(&Value) -> bool) -> Vec<String> {
-        let mut is_bad = is_bad;
+    fn bad(&self, mut is_bad: impl FnMut(&Value) -> bool) -> Vec<String> {
         let found = self.containers().filter(|container| is_bad(container));
         found.map(|container| text(&container["name"]).to_string()).collect()
     }
@@ -119,18 +118,8 @@ fn violation(reason: impl Into<String>, detail: impl Into<String>) -> Option<Vio
 }
 
 fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
-    let mut values = BTreeSet::new();
-    let mut is_bad = |owner: &Value| {
-        let profile = &owner["securityContext"]["appArmorProfile"];
-        let kind = text(&profile["type"]);
-        let is_bad = profile.is_object() && !matches!(kind, "RuntimeDefault" | "Localhost");
-        if is_bad {
-            values.insert(kind.to_string());
-        }
-        is_bad
-    };
-    let on_pod = is_bad(pod.spec);
-    let mut setters: Vec<String> = setters(on_pod, &pod.bad(is_bad)).into_iter().collect();
+    let (setters, values) = unconfined(pod, "appArmorProfile");
+    let mut setters = Vec::from_iter(setters);
     let annotations = pod.metadata["annotations"].as_object().into_iter().flatten();
     let mut forbidden: Vec<String> = annotations
         .filter(|(key, _)| key.starts_with("container.apparmor.security.beta.kubernetes.io/"))
@@ -324,11 +313,11 @@ fn selinux(pod: &Pod<'_>) -> Option<Violation> {
     violation("seLinuxOptions", detail)
 }
 
-/// Where a seccomp profile other than the allowed ones is set, and its types.
-fn bad_seccomp(pod: &Pod<'_>) -> Option<Violation> {
+/// Where a profile of AppArmor or seccomp other than the allowed ones is set, and its types.
+fn unconfined(pod: &Pod<'_>, field: &str) -> (Option<String>, BTreeSet<String>) {
     let mut found = BTreeSet::new();
     let mut is_bad = |owner: &Value| {
-        let profile = &owner["securityContext"]["seccompProfile"];
+        let profile = &owner["securityContext"][field];
         let kind = text(&profile["type"]);
         let is_bad = profile.is_object() && !matches!(kind, "RuntimeDefault" | "Localhost");
         if is_bad {
@@ -337,8 +326,13 @@ fn bad_seccomp(pod: &Pod<'_>) -> Option<Violation> {
         is_bad
     };
     let on_pod = is_bad(pod.spec);
-    let setters = setters(on_pod, &pod.bad(is_bad))?;
-    let detail = format!("{setters} must not set securityContext.seccompProfile.type to {}", quoted(&found));
+    let setters = setters(on_pod, &pod.bad(is_bad));
+    (setters, found)
+}
+
+fn bad_seccomp(pod: &Pod<'_>) -> Option<Violation> {
+    let (setters, found) = unconfined(pod, "seccompProfile");
+    let detail = format!("{} must not set securityContext.seccompProfile.type to {}", setters?, quoted(&found));
     violation("seccompProfile", detail)
 }
 

@@ -53,27 +53,23 @@ impl StaticTokens {
 
 /// The columns of a CSV line. A quoted column may contain commas, and two quotes for one.
 fn fields(line: &str) -> Vec<String> {
-    let mut fields = vec![String::new()];
+    let mut fields = Vec::new();
+    let mut field = String::new();
     let mut quoted = false;
     let mut letters = line.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {
             '"' if quoted && letters.peek() == Some(&'"') => {
                 letters.next();
-                push(&mut fields, '"');
+                field.push('"');
             }
             '"' => quoted = !quoted,
-            ',' if !quoted => fields.push(String::new()),
-            other => push(&mut fields, other),
+            ',' if !quoted => fields.push(std::mem::take(&mut field)),
+            other => field.push(other),
         }
     }
+    fields.push(field);
     fields
-}
-
-fn push(fields: &mut [String], letter: char) {
-    if let Some(last) = fields.last_mut() {
-        last.push(letter);
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::admission::{self, Attributes};
 use crate::cluster::{CurrentObject, system_fields};
 use crate::handlers::{self, delete_object};
 use crate::object::metadata_text;
-use crate::request::{ApiRequest, DeleteOptions};
+use crate::request::{ApiRequest, DeleteOptions, Preconditions};
 use crate::status::{ApiResult, Cause, StatusError};
 use budget::Clearance;
 
@@ -148,20 +148,14 @@ impl Eviction<'_> {
     }
 
     fn check_preconditions(&self, pod: &CurrentObject) -> ApiResult<()> {
-        let version = pod.object.mod_revision.to_string();
-        for (field, called, found, fate) in [
-            ("uid", "UID", metadata_text(&pod.value, "uid"), "deleted and then recreated"),
-            ("resourceVersion", "ResourceVersion", version.as_str(), "modified"),
-        ] {
-            if let Some(wanted) = self.precondition(field).filter(|wanted| *wanted != found) {
-                let why = format!(
-                    "the {called} in the precondition ({wanted}) does not match the {called} in record ({found}). The \
-                     object might have been {fate}"
-                );
-                return Err(StatusError::conflict_kind("", "Pod", &self.request.target.name, &why));
-            }
-        }
-        Ok(())
+        let [uid, resource_version] =
+            ["uid", "resourceVersion"].map(|field| self.precondition(field).map(String::from));
+        let mut options = DeleteOptions::default();
+        options.preconditions = Some(Preconditions { uid, resource_version });
+
+        let target = &self.request.target;
+        let uid = metadata_text(&pod.value, "uid");
+        handlers::check_preconditions(target.resource(), &target.name, &options, uid, pod.object.mod_revision)
     }
 }
 

@@ -132,8 +132,9 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
     let served = &request.target.served;
     list_options::check(query, false)?;
     let selector = Selector::of(served, query)?;
-    let mut limit = usize::try_from(query.number("limit")?.unwrap_or(0).max(0)).unwrap_or(0);
+    let limit = usize::try_from(query.number("limit")?.unwrap_or(0).max(0)).unwrap_or(0);
     let prefix = resource.prefix(&request.target.namespace);
+    let mut listing = Listing { request, prefix: &prefix, selector: &selector, limit };
     let token = query.get("continue");
     if !token.is_empty() {
         let token = Continue::decode(token)?;
@@ -142,11 +143,10 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
         }
         let start = format!("{prefix}{}", token.start);
         if token.rv < 0 {
-            let snapshot = current(request, &prefix, start.as_bytes(), limit, &selector).await?;
-            return cut(request, snapshot, &selector, &prefix, limit).await;
+            let snapshot = current(listing, start.as_bytes()).await?;
+            return cut(listing, snapshot).await;
         }
-        let from = (start.as_bytes(), token.left);
-        let snapshot = exact(request, token.rv, &prefix, from, limit, &selector).await.map_err(|failure| {
+        let snapshot = exact(listing, token.rv, start.as_bytes(), token.left).await.map_err(|failure| {
             if failure.code() != StatusCode::GONE {
                 return failure;
             }
@@ -154,88 +154,84 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
             let token = Continue { rv: -1, ..token };
             StatusError::expired(TOO_OLD).with_continue(token.encode())
         })?;
-        return cut(request, snapshot, &selector, &prefix, limit).await;
+        return cut(listing, snapshot).await;
     }
     let store = &*request.cluster.store;
-    let fetch = if selector.is_empty() { limit } else { 0 };
     let snapshot = match Freshness::of_list(query, limit > 0)? {
         Freshness::Any if request.cluster.config.lists_any_version => {
             // As upstream: one response has everything, so that no further page needs the store.
-            limit = 0;
-            cached(request, &prefix, b"", 0, &selector)
+            listing.limit = 0;
+            cached(listing, b"")
         }
-        Freshness::Current | Freshness::Any => current(request, &prefix, b"", limit, &selector).await?,
+        Freshness::Current | Freshness::Any => current(listing, b"").await?,
         Freshness::AtLeast(version) => {
             request.cache().wait_for(store, version).await?;
-            cached(request, &prefix, b"", fetch, &selector)
+            cached(listing, b"")
         }
-        Freshness::Exact(version) => exact(request, version, &prefix, (b"", None), limit, &selector).await?,
+        Freshness::Exact(version) => exact(listing, version, b"", None).await?,
     };
-    cut(request, snapshot, &selector, &prefix, limit).await
+    cut(listing, snapshot).await
+}
+
+/// What one list asks for.
+#[derive(Clone, Copy)]
+struct Listing<'a> {
+    request: &'a ApiRequest<'a>,
+    prefix: &'a str,
+    selector: &'a Selector,
+    limit: usize,
+}
+
+impl Listing<'_> {
+    /// Objects to read; 0 for all, which a selector needs.
+    fn fetched(&self) -> usize {
+        if self.selector.is_empty() { self.limit } else { 0 }
+    }
 }
 
 /// What the cache has from a key on. Objects that the selector rules out may be missing.
-fn cached(request: &ApiRequest<'_>, prefix: &str, start: &[u8], limit: usize, selector: &Selector) -> Snapshot {
+fn cached(listing: Listing<'_>, start: &[u8]) -> Snapshot {
+    let Listing { request, prefix, selector, .. } = listing;
     match selector.scope(request.resource(), &request.target.namespace) {
         scope @ (Scope::Object(_) | Scope::Field(_)) if start.is_empty() => {
             request.cache().snapshot_of(&scope, prefix.as_bytes())
         }
-        _ => request.cache().snapshot(prefix.as_bytes(), start, limit),
+        _ => request.cache().snapshot(prefix.as_bytes(), start, listing.fetched()),
     }
 }
 
 /// The newest state: from the cache once it has caught up, from the store if it does not.
-async fn current(
-    request: &ApiRequest<'_>,
-    prefix: &str,
-    start: &[u8],
-    limit: usize,
-    selector: &Selector,
-) -> ApiResult<Snapshot> {
-    let fetch = if selector.is_empty() { limit } else { 0 };
+async fn current(listing: Listing<'_>, start: &[u8]) -> ApiResult<Snapshot> {
+    let Listing { request, selector, .. } = listing;
     if let (b"", Scope::Object(key)) = (start, selector.scope(request.resource(), &request.target.namespace))
         && !request.cluster.stores.is_encrypted(&key)
     {
         return request.cache().read_through(&*request.cluster.store, &key).await;
     }
     match request.cache().wait_current(&*request.cluster.store).await {
-        Ok(()) => Ok(cached(request, prefix, start, fetch, selector)),
-        Err(failure) if failure.code() == StatusCode::GATEWAY_TIMEOUT => {
-            from_store(request, 0, prefix, start, fetch).await
-        }
+        Ok(()) => Ok(cached(listing, start)),
+        Err(failure) if failure.code() == StatusCode::GATEWAY_TIMEOUT => from_store(listing, 0, start).await,
         Err(failure) => Err(failure),
     }
 }
 
 /// The state at one revision, from a key on. `left`: number of objects from there on, where it is known.
-async fn exact(
-    request: &ApiRequest<'_>,
-    revision: i64,
-    prefix: &str,
-    (start, left): (&[u8], Option<usize>),
-    limit: usize,
-    selector: &Selector,
-) -> ApiResult<Snapshot> {
-    let fetch = if selector.is_empty() { limit } else { 0 };
+async fn exact(listing: Listing<'_>, revision: i64, start: &[u8], left: Option<usize>) -> ApiResult<Snapshot> {
+    let Listing { request, prefix, .. } = listing;
     // The cache may know a state for longer than other servers of the cluster do. Clients page through any of them.
     if revision < request.cluster.stores.of(request.resource()).compacted.load(Ordering::Relaxed) {
-        return from_store(request, revision, prefix, start, fetch).await;
+        return from_store(listing, revision, start).await;
     }
-    match request.cache().snapshot_at(revision, prefix.as_bytes(), start, fetch, left) {
+    match request.cache().snapshot_at(revision, prefix.as_bytes(), start, listing.fetched(), left) {
         Some(snapshot) => Ok(snapshot),
-        None => from_store(request, revision, prefix, start, fetch).await,
+        None => from_store(listing, revision, start).await,
     }
 }
 
-async fn from_store(
-    request: &ApiRequest<'_>,
-    revision: i64,
-    prefix: &str,
-    start: &[u8],
-    limit: usize,
-) -> ApiResult<Snapshot> {
+async fn from_store(listing: Listing<'_>, revision: i64, start: &[u8]) -> ApiResult<Snapshot> {
+    let Listing { request, prefix, .. } = listing;
     let start_key = (!start.is_empty()).then(|| Bytes::copy_from_slice(start));
-    let options = ListOptions { limit, revision, start_key };
+    let options = ListOptions { limit: listing.fetched(), revision, start_key };
     let listed = match request.cluster.store.list(prefix.to_string().into(), options).await {
         Ok(listed) => listed,
         Err(StoreError::Future) => return Err(StatusError::too_large(revision, request.cache().revision())),
@@ -255,13 +251,8 @@ async fn from_store(
 }
 
 /// Applies selector and limit.
-async fn cut(
-    request: &ApiRequest<'_>,
-    snapshot: Snapshot,
-    selector: &Selector,
-    prefix: &str,
-    limit: usize,
-) -> ApiResult<Page> {
+async fn cut(listing: Listing<'_>, snapshot: Snapshot) -> ApiResult<Page> {
+    let Listing { request, prefix, selector, limit } = listing;
     let served = &request.target.served;
     let Snapshot { revision, entries, remaining, undecodable } = snapshot;
     // Only the name of an undecodable object is known, so no other requirement can rule it out.

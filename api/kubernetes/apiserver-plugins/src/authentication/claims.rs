@@ -89,11 +89,8 @@ impl ClaimMapper {
                 (claim, "") if !is_new => errors.duplicate(&path.field("claim"), claim),
                 ("", expression) if !is_new => errors.duplicate(&path.field("expression"), expression),
                 (_, "") if !rule.message.is_empty() => {
-                    errors.invalid(
-                        &path.field("message"),
-                        rule.message.as_str(),
-                        "may not be specified when claim is set",
-                    );
+                    let why = "may not be specified when claim is set";
+                    errors.invalid(&path.field("message"), rule.message.as_str(), why);
                 }
                 ("", _) if !rule.required_value.is_empty() => {
                     errors.invalid(&path.field("requiredValue"), rule.required_value.as_str(), ONLY_WITH_CLAIM);

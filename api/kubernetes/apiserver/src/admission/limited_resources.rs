@@ -36,12 +36,8 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         return Err(attributes.forbidden(object, format!("insufficient quota to consume: {}", uncovered.join(","))));
     }
     let matches = |requirement: &Value| {
-        quota::is_in_scope(
-            group,
-            plural,
-            object,
-            &json!({"spec": {"scopeSelector": {"matchExpressions": [requirement]}}}),
-        )
+        let scoped = json!({"spec": {"scopeSelector": {"matchExpressions": [requirement]}}});
+        quota::is_in_scope(group, plural, object, &scoped)
     };
     let scopes: Vec<Value> = quotas.iter().flat_map(requirements).filter(matches).collect();
     let needed = all.iter().flat_map(|limited| &limited.match_scopes).filter(|needed| matches(&json!(needed)));

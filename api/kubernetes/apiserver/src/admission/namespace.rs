@@ -86,13 +86,12 @@ async fn create(request: &ApiRequest<'_>) -> ApiResult<()> {
     let served = request.cluster.core.namespaces.clone();
     let target =
         Target { served, namespace: String::new(), name: String::new(), subresource: None, proxy_path: String::new() };
-    let query = Query::default();
     let notes = Notes::default();
     let creation = ApiRequest {
         user: &user,
         verb: "create",
         target,
-        query,
+        query: Query::default(),
         parts: &parts,
         body: &body,
         notes: &notes,

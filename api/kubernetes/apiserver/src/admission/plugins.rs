@@ -112,8 +112,7 @@ const OPTIONAL: [Plugin; 14] = [
 impl Plugin {
     /// The plugin with this name.
     pub fn parse(name: &str) -> Option<Plugin> {
-        let all = DEFAULT.into_iter().chain(OPTIONAL);
-        all.into_iter().find(|plugin| format!("{plugin:?}") == name)
+        DEFAULT.into_iter().chain(OPTIONAL).find(|plugin| format!("{plugin:?}") == name)
     }
 }
 

@@ -1,6 +1,8 @@
 //! Objects of the API server's own that every cluster has: flow schemas with their priority levels, and the range of
 //! Service addresses.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kelson_wire::kube::timestamp;
@@ -51,11 +53,7 @@ pub async fn run(cluster: &ClusterState) -> Result<(), Error> {
 }
 
 /// Stores a default object, unless its name is taken.
-pub(super) async fn create(
-    cluster: &ClusterState,
-    served: std::sync::Arc<Served>,
-    mut object: Value,
-) -> Result<(), Error> {
+pub(super) async fn create(cluster: &ClusterState, served: Arc<Served>, mut object: Value) -> Result<(), Error> {
     let resource = &served.storage.resource;
     let key = Bytes::from(resource.key("", metadata_text(&object, "name")));
     system_fields::fill(resource, "", &mut object).map_err(failed)?;

@@ -65,25 +65,19 @@ struct Body<'a> {
     target: Target<'a>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct Meta<'a> {
-    #[serde(default)]
     name: &'a str,
-    #[serde(default)]
     namespace: &'a str,
-    #[serde(default)]
     uid: &'a str,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 struct Target<'a> {
-    #[serde(default)]
     api_version: &'a str,
-    #[serde(default)]
     kind: &'a str,
-    #[serde(default)]
     name: &'a str,
 }
 

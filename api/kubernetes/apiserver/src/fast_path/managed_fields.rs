@@ -186,11 +186,8 @@ fn rewrite(own: &Manager, stored: Option<&str>, changes: Changes, now: &str) -> 
     for entry in &mut list {
         let given = Some(&written).filter(|written| entry.identity() == identity && !written.is_empty());
         let mut fields = String::with_capacity(entry.fields.len() + 256);
-        Delta { taken: [Some(&written), Some(&of_server), Some(&removed)], given }.apply(
-            &entry.fields,
-            true,
-            &mut fields,
-        )?;
+        let delta = Delta { taken: [Some(&written), Some(&of_server), Some(&removed)], given };
+        delta.apply(&entry.fields, true, &mut fields)?;
         entry.fields = fields.into();
         entry.time = given.map_or(entry.time, |_| Some(now));
     }

@@ -131,8 +131,7 @@ pub fn success_created(request: &ApiRequest<'_>) -> Response<Body> {
 
 /// A `Status` that says that the deletion of the request's object has succeeded.
 pub fn success(request: &ApiRequest<'_>, code: StatusCode, uid: &str) -> Response<Body> {
-    let resource = &request.target.served.resource;
-    let Resource { group, plural, .. } = &**resource;
+    let Resource { group, plural, .. } = &*request.target.served.resource;
     let mut text = Vec::with_capacity(256);
     text.extend_from_slice(br#"{"apiVersion":"v1","details":{"#);
     let details =

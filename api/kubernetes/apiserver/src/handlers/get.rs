@@ -18,8 +18,7 @@ pub async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let missing = || StatusError::not_found(target.resource(), &target.name);
     let key = target.key();
     if let Some(version) = resource_version(request.query.get("resourceVersion"))? {
-        let store = &*request.cluster.store;
-        request.cache().wait_for(store, version).await?;
+        request.cache().wait_for(&*request.cluster.store, version).await?;
         request.cache().check_decodable(&key)?;
         let entry = request.cache().get(&key).ok_or_else(missing)?;
         return encode::entry(request, StatusCode::OK, &entry);

@@ -156,7 +156,6 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
         })?;
         return cut(listing, snapshot).await;
     }
-    let store = &*request.cluster.store;
     let snapshot = match Freshness::of_list(query, limit > 0)? {
         Freshness::Any if request.cluster.config.lists_any_version => {
             // As upstream: one response has everything, so that no further page needs the store.
@@ -165,7 +164,7 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
         }
         Freshness::Current | Freshness::Any => current(listing, b"").await?,
         Freshness::AtLeast(version) => {
-            request.cache().wait_for(store, version).await?;
+            request.cache().wait_for(&*request.cluster.store, version).await?;
             cached(listing, b"")
         }
         Freshness::Exact(version) => exact(listing, version, b"", None).await?,

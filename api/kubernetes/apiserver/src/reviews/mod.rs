@@ -20,8 +20,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     let mut attributes = admission::Attributes::unstored(request, &review, request.query.dry_run()?);
     admission::mutate(&mut attributes, &mut review).await?;
     admission::validate(&attributes, &review).await?;
-    let resource = request.resource();
-    match resource.plural.as_str() {
+    match request.resource().plural.as_str() {
         "tokenreviews" => identity::token(request, &mut review).await?,
         "selfsubjectreviews" => identity::own(request.user, &mut review),
         "subjectaccessreviews" => access::subject(request, &mut review).await?,

@@ -59,9 +59,6 @@ pub async fn answer(
     let deadline = started + gateway.cluster.config.request_timeout;
     let budgets = (!internal).then_some(&gateway.responses);
     let delivery = Delivery::new(budgets, gateway.cluster.config.request_timeout, info.span());
-    let notes = Notes::default();
-    let is_authorized = false;
-    let class = None;
     let mut exchange = Exchange {
         gateway,
         catalog: &catalog,
@@ -69,10 +66,10 @@ pub async fn answer(
         parts,
         internal,
         deadline,
-        notes,
+        notes: Notes::default(),
         trail,
-        is_authorized,
-        class,
+        is_authorized: false,
+        class: None,
         impersonated_name: None,
         permit: None,
         delivery,
@@ -195,7 +192,6 @@ impl Exchange<'_> {
         };
         let has_protobuf = matches!(target.served.resource.object, ObjectType::BuiltIn(_));
         let parts = &self.parts;
-        let notes = &self.notes;
         let internal = self.internal;
         let is_reply =
             matches!(target.subresource, Some(Subresource::Binding | Subresource::Eviction | Subresource::Token));
@@ -220,7 +216,6 @@ impl Exchange<'_> {
             ));
         }
         let verb = info.verb;
-        let query = info.query;
         let request = ApiRequest {
             cluster: &gateway.cluster,
             access: &gateway.access,
@@ -231,12 +226,12 @@ impl Exchange<'_> {
             user,
             verb,
             target,
-            query,
+            query: info.query,
             accept,
             parts,
             body: &body,
             internal,
-            notes,
+            notes: &self.notes,
             deadline: self.deadline,
         };
         let is_long = offload::is_long(&request);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_schema::features::{self, Feature};
 use kelson_wire::kube::{Body, full};
@@ -204,7 +205,7 @@ impl OpenApiCache {
         catalog: &Arc<Catalog>,
         apis: &Arc<Vec<Arc<AggregatedApi>>>,
         info: &RequestInfo<'_>,
-        parts: &http::request::Parts,
+        parts: &Parts,
     ) -> ApiResult<Response<Body>> {
         let route = &info.route;
         let documents = self.get(catalog, apis);
@@ -229,7 +230,7 @@ impl OpenApiCache {
 const JSON: &str = "application/json";
 
 /// The document of one group version. By its hash, `wanted`, clients may keep it for good.
-fn group(parts: &http::request::Parts, documents: &Documents, path: &str, wanted: &str) -> ApiResult<Response<Body>> {
+fn group(parts: &Parts, documents: &Documents, path: &str, wanted: &str) -> ApiResult<Response<Body>> {
     let part = documents.groups().get(path).ok_or_else(StatusError::no_such_path)?;
     if !wanted.is_empty() && wanted != part.hash {
         return moved(&format!("/openapi/v3/{path}?hash={}", part.hash));
@@ -243,12 +244,7 @@ fn group(parts: &http::request::Parts, documents: &Documents, path: &str, wanted
 }
 
 /// A document, or 304 if the client has it.
-fn respond(
-    parts: &http::request::Parts,
-    hash: &str,
-    media_type: &'static str,
-    body: impl FnOnce() -> Bytes,
-) -> Response<Body> {
+fn respond(parts: &Parts, hash: &str, media_type: &'static str, body: impl FnOnce() -> Bytes) -> Response<Body> {
     let tag = format!("\"{hash}\"");
     let known = parts.headers.get(header::IF_NONE_MATCH).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_known = known.split(',').any(|known| known.trim().trim_start_matches("W/") == tag);

@@ -37,11 +37,7 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
     let version = text("/metadata/resourceVersion");
     let mut target = request.target.clone();
     target.name = pod.to_string();
-    let request = ApiRequest {
-        target,
-        query: crate::request::query::Query::parse(request.parts.uri.query().unwrap_or("")),
-        ..*request
-    };
+    let request = ApiRequest { target, query: request.query.clone(), ..*request };
     let annotations = body.pointer("/metadata/annotations").and_then(Value::as_object);
     let labels = body.pointer("/metadata/labels").and_then(Value::as_object);
     handlers::guaranteed_update(&request, Some(Subresource::Binding), |current| {

@@ -83,15 +83,8 @@ pub fn has_repeatable_annotations(request: &ApiRequest<'_>) -> bool {
 }
 
 fn is_exempt_namespace(attributes: &Attributes<'_>) -> bool {
-    attributes
-        .request
-        .admission
-        .settings
-        .pod_security
-        .exemptions
-        .namespaces
-        .iter()
-        .any(|name| *name == attributes.namespace)
+    let exempt = &attributes.request.admission.settings.pod_security.exemptions.namespaces;
+    exempt.iter().any(|name| *name == attributes.namespace)
 }
 
 fn has_exempt_runtime_class(attributes: &Attributes<'_>, pod: &Value) -> bool {

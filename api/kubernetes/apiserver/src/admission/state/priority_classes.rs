@@ -14,13 +14,11 @@ pub struct PriorityClasses {
 }
 
 /// The fields of a PriorityClass that admission reads.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct PriorityClass {
-    #[serde(default)]
     pub value: i64,
     pub preemption_policy: Option<String>,
-    #[serde(default)]
     pub global_default: bool,
 }
 

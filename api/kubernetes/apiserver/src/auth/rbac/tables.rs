@@ -53,12 +53,10 @@ impl Tables {
                 Binding { name: entry.name().into(), namespace: entry.namespace().into(), role_ref, subjects }
             });
         }
-        let cluster_roles = &self.cluster_roles;
-        let roles = &self.roles;
         let role = |binding: &Binding| {
             let (source, namespace) = match (binding.role_ref.kind.as_str(), binding.namespace.as_str()) {
-                ("ClusterRole", _) => (cluster_roles, ""),
-                ("Role", namespace) if !namespace.is_empty() => (roles, namespace),
+                ("ClusterRole", _) => (&self.cluster_roles, ""),
+                ("Role", namespace) if !namespace.is_empty() => (&self.roles, namespace),
                 _ => return None,
             };
             let key = source.0.resource().key(namespace, &binding.role_ref.name);

@@ -28,25 +28,44 @@ pub(crate) async fn answer(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
             }
             scale::of(&resource.scale, &current.value, current.object.mod_revision)
         }
-        Method::PATCH => match handlers::patch_kind(request)? {
-            PatchKind::Apply => {
-                let config = handlers::configuration(request)?;
-                let force = request.query.flag("force");
-                write(request, |live| normalized(field_manager(request).apply(Some(live), &config, force)?.object))
-                    .await?
-            }
-            kind => {
-                let patch = ParsedPatch::parse(request, kind)?;
-                write(request, |live| Ok(recorded(request, &live, patch.apply_to_scale(request, kind, &live)?))).await?
-            }
-        },
-        _ => {
-            let body = handlers::decode_exchanged(request)?;
-            handlers::check_name(request, &body)?;
-            write(request, |live| Ok(recorded(request, &live, body.clone()))).await?
-        }
+        _ => write(request, &Change::of(request)?).await?,
     };
     handlers::finish(request, StatusCode::OK, scale.to_string().into())
+}
+
+/// What a request does to a scale.
+enum Change {
+    Apply(Value),
+    Patch(PatchKind, ParsedPatch),
+    Replace(Value),
+}
+
+impl Change {
+    fn of(request: &ApiRequest<'_>) -> ApiResult<Change> {
+        if request.parts.method != Method::PATCH {
+            let body = handlers::decode_exchanged(request)?;
+            handlers::check_name(request, &body)?;
+            return Ok(Change::Replace(body));
+        }
+        Ok(match handlers::patch_kind(request)? {
+            PatchKind::Apply => Change::Apply(handlers::configuration(request)?),
+            kind => Change::Patch(kind, ParsedPatch::parse(request, kind)?),
+        })
+    }
+
+    /// The new scale with its entries. Both scales are normalized.
+    fn apply(&self, request: &ApiRequest<'_>, live: Value) -> ApiResult<Value> {
+        let mut new = match self {
+            Change::Apply(config) => {
+                let force = request.query.flag("force");
+                return normalized(field_manager(request).apply(Some(live), config, force)?.object);
+            }
+            Change::Patch(kind, patch) => patch.apply_to_scale(request, *kind, &live)?,
+            Change::Replace(body) => body.clone(),
+        };
+        field_manager(request).update(Some(&live), &mut new);
+        Ok(new)
+    }
 }
 
 /// Whether a custom resource has no number of replicas. A built-in kind leaves out 0.
@@ -63,14 +82,8 @@ fn normalized(mut scale: Value) -> ApiResult<Value> {
     Ok(scale)
 }
 
-/// A replaced or patched scale with its entries.
-fn recorded(request: &ApiRequest<'_>, live: &Value, mut new: Value) -> Value {
-    field_manager(request).update(Some(live), &mut new);
-    new
-}
-
-/// Writes the number of replicas. `change` makes the new scale from the current one; both are normalized.
-async fn write(request: &ApiRequest<'_>, change: impl Fn(Value) -> ApiResult<Value> + Send + Sync) -> ApiResult<Value> {
+/// Writes the number of replicas.
+async fn write(request: &ApiRequest<'_>, change: &Change) -> ApiResult<Value> {
     let name = request.target.name.as_str();
     let paths = &request.resource().scale;
     let outcome = handlers::guaranteed_update(request, Some(Subresource::Scale), |current: &CurrentObject| {
@@ -81,7 +94,7 @@ async fn write(request: &ApiRequest<'_>, change: impl Fn(Value) -> ApiResult<Val
             live["spec"]["replicas"] = NO_REPLICAS.into();
         }
         entries.write_scale(&mut live);
-        let scale = change(live)?;
+        let scale = change.apply(request, live)?;
         let text = |field: &str| metadata_text(&scale, field);
         handlers::check_name(request, &scale)?;
         let replicas = scale.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(0);

@@ -77,11 +77,8 @@ impl TokenWebhook {
                 if !status.authenticated && !status.error.is_empty() {
                     return Err(status.error.clone());
                 }
-                (if status.authenticated { &self.accepted } else { &self.refused }).insert(
-                    key,
-                    status.clone(),
-                    self.ttl,
-                );
+                let cache = if status.authenticated { &self.accepted } else { &self.refused };
+                cache.insert(key, status.clone(), self.ttl);
                 status
             }
         };

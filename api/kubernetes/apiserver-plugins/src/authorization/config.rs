@@ -99,11 +99,8 @@ pub fn parse(
         } else if specs[..at].iter().any(|earlier| earlier.name == *name) {
             errors.duplicate(&path.field("name"), name.as_str());
         } else if !problems.is_empty() {
-            errors.invalid(
-                &path.field("name"),
-                name.as_str(),
-                format!("authorizer name is invalid: {}", problems.join(", ")),
-            );
+            let why = format!("authorizer name is invalid: {}", problems.join(", "));
+            errors.invalid(&path.field("name"), name.as_str(), why);
         } else if kind != "Webhook" && *name != expected && errors.0.is_empty() {
             return Err(format!("expected name {expected} for authorizer {kind} instead of {name}"));
         }

@@ -6,12 +6,9 @@ use serde_json::{Value, json};
 
 use super::Attributes;
 use crate::status::ApiResult;
+use crate::validate::read;
 
 const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
-
-fn entries<'a>(pod: &'a Value, list: &str) -> &'a [Value] {
-    pod["spec"][list].as_array().map(Vec::as_slice).unwrap_or_default()
-}
 
 fn entries_mut<'a>(pod: &'a mut Value, list: &str) -> &'a mut [Value] {
     let list = pod.get_mut("spec").and_then(|spec| spec.get_mut(list)).and_then(Value::as_array_mut);
@@ -21,7 +18,11 @@ fn entries_mut<'a>(pod: &'a mut Value, list: &str) -> &'a mut [Value] {
 /// Whether a pod is new or gets a new image. Other updates are left alone, as a pull policy cannot change.
 fn is_concerned(attributes: &Attributes<'_>, pod: &Value) -> bool {
     fn images(pod: &Value) -> HashSet<Option<&str>> {
-        CONTAINERS.into_iter().flat_map(|list| entries(pod, list)).map(|one| one["image"].as_str()).collect()
+        CONTAINERS
+            .into_iter()
+            .flat_map(|list| read::list(&pod["spec"], list))
+            .map(|one| one["image"].as_str())
+            .collect()
     }
     attributes.old.is_none_or(|old| !images(pod).is_subset(&images(old)))
 }
@@ -54,7 +55,7 @@ pub fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
         CONTAINERS.map(|list| (list, "/imagePullPolicy")).into_iter().chain([("volumes", "/image/pullPolicy")]);
     for (list, pointer) in places {
         let mut policies =
-            entries(pod, list).iter().enumerate().filter_map(|(at, one)| Some((at, one.pointer(pointer)?)));
+            read::list(&pod["spec"], list).iter().enumerate().filter_map(|(at, one)| Some((at, one.pointer(pointer)?)));
         if let Some((at, policy)) = policies.find(|(_, policy)| *policy != "Always") {
             let field = pointer.replace('/', ".");
             let why = format!("spec.{list}[{at}]{field}: Unsupported value: {policy}: supported values: \"Always\"");

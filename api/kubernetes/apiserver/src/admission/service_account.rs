@@ -213,11 +213,8 @@ fn check_secrets(attributes: &Attributes<'_>, pod: &Pod, account: &Account) -> A
             let sources = container.env_from().iter().filter_map(|source| source.secret_ref().present());
             let mut used = variables.chain(sources.map(|secret| ("envFrom".into(), secret.name())));
             if let Some((place, name)) = used.find(|(_, name)| !is_listed(name)) {
-                let owner = container.name();
-                return refuse(
-                    format!("{called} {owner} with {place} referencing secret.secretName={name:?}"),
-                    "secret",
-                );
+                let what = format!("{called} {} with {place} referencing secret.secretName={name:?}", container.name());
+                return refuse(what, "secret");
             }
         }
     }

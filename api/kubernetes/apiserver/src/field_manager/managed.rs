@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use super::compare::Changes;
 use super::set::{FieldSet, go_json};
 use crate::registry::{ObjectType, Resource};
+use crate::validate::read::text;
 use crate::validate::{Errors, Path};
 
 /// The member of `metadata`.
@@ -213,10 +214,6 @@ impl ManagedFields {
             self.0[at].fields.add_all(sets);
         }
     }
-}
-
-fn text<'a>(entry: &'a Value, name: &str) -> &'a str {
-    entry[name].as_str().unwrap_or_default()
 }
 
 /// `metadata.managedFields` of an object.

@@ -169,9 +169,7 @@ impl Page<'_> {
 
     /// An operation on the resource itself.
     fn operation(&self, method: &str, action: &str, suffix: &str, parameters: &[Parameter]) -> Value {
-        let group = self.resource.group;
-        let version = self.resource.version;
-        let kind = self.resource.kind;
+        let Resource { group, version, kind, .. } = *self.resource;
         let status = || schema::kind("", "v1", "Status").map(schema::Type::openapi_name);
         let answer = match action {
             "list" => self.names.list.clone(),
@@ -248,11 +246,7 @@ impl Page<'_> {
         match self.format {
             Format::V3 => {
                 let content = |types: &[&str], schema: &Value| -> Value {
-                    types
-                        .iter()
-                        .map(|media| ((*media).to_owned(), json!({ "schema": schema })))
-                        .collect::<Map<_, _>>()
-                        .into()
+                    types.iter().map(|media| (*media, json!({ "schema": schema }))).collect()
                 };
                 if let Some(body) = body {
                     let types: &[&str] = if method == "patch" { self.names.patches() } else { &["*/*"] };

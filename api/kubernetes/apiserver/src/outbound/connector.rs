@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use kelson_common::tls::{Verifier, client_config, common_name, load_certificate, system_authorities};
-use kelson_generic::egress::{EgressSelector, Network};
+use kelson_generic::egress::{EgressSelector, Network, Tunnel};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tower_service::Service;
@@ -17,7 +17,7 @@ use super::error::{ConnectError, go_text};
 use super::port_forward;
 use super::server::{Address, Server, Trust};
 use super::services::ServiceResolver;
-use super::stream::{ByteStream, Stream};
+use super::stream::Stream;
 
 /// Maximum duration until a TCP connection is established.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,7 +59,7 @@ impl Connector {
             }
             address => address,
         };
-        let bytes: Box<dyn ByteStream> = match address {
+        let bytes: Box<dyn Tunnel> = match address {
             Address::Host(host, port) => open(&self.egress, Some(Network::Cluster), &host, port).await?,
             Address::Url { host, port, network, .. } => open(&self.egress, network, &host, port).await?,
             Address::Pod { kubelet, namespace, name, port } => {
@@ -126,13 +126,13 @@ async fn open(
     network: Option<Network>,
     host: &str,
     port: u16,
-) -> Result<Box<dyn ByteStream>, ConnectError> {
+) -> Result<Box<dyn Tunnel>, ConnectError> {
     let Some(proxy) = network.and_then(|network| egress.proxy(network)) else {
         return Ok(Box::new(dial(host, port).await?));
     };
     let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     match tokio::time::timeout(DIAL_TIMEOUT, proxy.dial(&address)).await {
-        Ok(tunnel) => Ok(Box::new(tunnel.map_err(ConnectError)?)),
+        Ok(tunnel) => tunnel.map_err(ConnectError),
         Err(_) => Err(ConnectError(format!("dial tcp {address} through the proxy: i/o timeout"))),
     }
 }

@@ -5,16 +5,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use hyper_util::client::legacy::connect::{Connected, Connection};
+use kelson_generic::egress::Tunnel;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-/// Bytes in both directions.
-pub(super) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 /// A connection for hyper.
 pub(super) struct Stream {
-    pub bytes: Box<dyn ByteStream>,
+    pub bytes: Box<dyn Tunnel>,
     /// Whether HTTP/2 was negotiated.
     pub has_http2: bool,
 }

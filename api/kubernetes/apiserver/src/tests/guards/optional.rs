@@ -41,6 +41,23 @@ async fn a_namespace_keeps_its_pods_on_the_selected_nodes() {
 }
 
 #[tokio::test]
+async fn anti_affinity_beyond_a_node_is_refused_in_updates_too() {
+    let terms = json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]});
+    let spec = json!({"affinity": {"podAntiAffinity": terms}});
+    let earlier = Cluster::new().await;
+    earlier.post(PODS, pod_with("a", spec.clone())).await.ok();
+
+    let config = enabling(&["LimitPodHardAntiAffinityTopology"]);
+    let gateway = Gateway::start(Arc::new(earlier.store.clone()), config).await.unwrap();
+    let cluster = Cluster { store: earlier.store.clone(), gateway };
+
+    let why = "has TopologyKey zone but only key kubernetes.io/hostname is allowed";
+    cluster.post(PODS, pod_with("b", spec)).await.fails_with(403, why);
+    cluster.merge(&format!("{PODS}/a"), json!({"metadata": {"labels": {"app": "db"}}})).await.fails_with(403, why);
+    cluster.merge(&format!("{PODS}/a/status"), json!({"status": {"message": "waiting"}})).await.ok();
+}
+
+#[tokio::test]
 async fn a_namespace_gives_and_limits_tolerations() {
     let cluster = Cluster::with(enabling(&["PodTolerationRestriction"])).await;
     cluster.post(PODS, pod_with("earlier", json!({"tolerations": [{"operator": "Exists"}]}))).await.ok();

@@ -113,7 +113,7 @@ fn validating(cluster: &ClusterState) -> Vec<Step> {
             .idle_if(|attributes| !namespace::is_missing(attributes)),
         Step::when(!config.allows_privileged, Check(privileged::check)).on(WRITE, PODS).under(CONTAINERS).reads(&[]),
         Step::when(!config.allows_privileged, Check(privileged::check)).on(WRITE, pod_security::WORKLOADS).reads(&[]),
-        Step::of(Plugin::LimitPodHardAntiAffinityTopology, Check(pods::check_affinity)).on(CREATE, PODS).reads(&[]),
+        Step::of(Plugin::LimitPodHardAntiAffinityTopology, Check(pods::check_affinity)).on(WRITE, PODS).reads(&[]),
         Step::of(Plugin::LimitRanger, Check(limits::check)).on(WRITE, PODS).under(SIZE).reads(&[LimitRanges]),
         Step::of(Plugin::ServiceAccount, check_account)
             .on(WRITE, PODS)

@@ -25,7 +25,7 @@ pub async fn apply(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let name = &request.target.name;
     let config = configuration(request)?;
     for _ in 0..MAX_ATTEMPTS {
-        let updated = guaranteed_update(request, request.target.subresource, |current| {
+        let updated = guaranteed_update(request, request.target.subresource, &mut |current| {
             let old = served_view(request, current)?;
             let mut live = old.as_ref().clone();
             set_version(&mut live, current)?;

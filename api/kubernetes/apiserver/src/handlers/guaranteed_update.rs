@@ -30,6 +30,9 @@ const IMMEDIATE_ATTEMPTS: u64 = 4;
 /// their work in each round.
 const MAX_PAUSE_MILLIS: u64 = 50;
 
+/// A trait object, so that an update is compiled once.
+type Change<'a> = &'a mut (dyn FnMut(&CurrentObject) -> ApiResult<Value> + Send);
+
 /// Updates an object, and retries after conflicts.
 ///
 /// `change` makes the new object from the current one. It runs again after each conflict. A resource version in the
@@ -40,7 +43,7 @@ const MAX_PAUSE_MILLIS: u64 = 50;
 pub(crate) async fn guaranteed_update(
     request: &ApiRequest<'_>,
     subresource: Option<Subresource>,
-    change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
+    change: Change<'_>,
 ) -> ApiResult<WriteResult> {
     update(request, subresource, None, &|_| false, change).await
 }
@@ -56,7 +59,7 @@ pub(super) async fn recorded_update(
     request: &ApiRequest<'_>,
     version: Option<&str>,
     keeps_entries: EntriesTest<'_>,
-    change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
+    change: Change<'_>,
 ) -> ApiResult<WriteResult> {
     let is_stored = request.target.served.is_stored();
     let stays_text =
@@ -71,7 +74,7 @@ async fn update(
     subresource: Option<Subresource>,
     version: Option<&str>,
     stays_text: EntriesTest<'_>,
-    mut change: impl FnMut(&CurrentObject) -> ApiResult<Value> + Send,
+    change: Change<'_>,
 ) -> ApiResult<WriteResult> {
     let target = &request.target;
     let cluster = request.cluster;
@@ -88,7 +91,7 @@ async fn update(
         }
     };
     for number in 1..=MAX_ATTEMPTS {
-        let outcome = attempt(request, subresource, &mut current, &mut change).await;
+        let outcome = attempt(request, subresource, &mut current, &mut *change).await;
         let settled = match outcome {
             Ok(Outcome::Written(result)) => return Ok(result),
             Ok(Outcome::Conflict(now)) => Err(now),
@@ -135,11 +138,10 @@ async fn attempt(
     request: &ApiRequest<'_>,
     subresource: Option<Subresource>,
     current: &mut CurrentObject,
-    change: &mut (impl FnMut(&CurrentObject) -> ApiResult<Value> + Send),
+    change: Change<'_>,
 ) -> ApiResult<Outcome> {
-    let target = &request.target;
     let cluster = request.cluster;
-    let resource = &**target.resource();
+    let resource = &**request.target.resource();
     let dry_run = request.query.dry_run()?;
     let revision = current.object.mod_revision;
     let mut new = change(current)?;

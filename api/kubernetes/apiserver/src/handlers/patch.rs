@@ -47,7 +47,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
     // The first attempt consumes the document. Further attempts and refusals are rare, and parse it again.
     let mut first = parsed.as_mut().ok().map(|parsed| parsed.document.take());
     let document = || ParsedPatch::parse(request, kind).map(|parsed| parsed.document);
-    let outcome = recorded_update(request, None, &|_| keeps_entries, |current| {
+    let outcome = recorded_update(request, None, &|_| keeps_entries, &mut |current| {
         let ParsedPatch { findings, .. } = parsed.as_ref().map_err(Clone::clone)?;
         let live = served_view(request, current)?;
         let patched = |document: Value| {

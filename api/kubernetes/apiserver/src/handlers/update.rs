@@ -42,12 +42,12 @@ async fn replace_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let sent = sent.map(|list| serde_json::to_string(list).unwrap_or_default());
     let keeps_entries = |stored: &str| sent.as_ref().is_none_or(|sent| sent == stored);
     let mut body = Some(value);
-    let change = |current: &CurrentObject| {
+    let mut change = |current: &CurrentObject| {
         let mut new = if is_conditional { body.take() } else { body.clone() }.unwrap_or_default();
         record(request, current, &*served_view(request, current)?, &mut new)?;
         Ok(new)
     };
-    let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, change).await;
+    let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, &mut change).await;
     let may_create = target.resource().strategy.create_on_update && target.subresource.is_none();
     match (outcome, body) {
         (Ok(outcome), _) => {

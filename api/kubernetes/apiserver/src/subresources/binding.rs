@@ -40,7 +40,7 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
     let request = ApiRequest { target, query: request.query.clone(), ..*request };
     let annotations = body.pointer("/metadata/annotations").and_then(Value::as_object);
     let labels = body.pointer("/metadata/labels").and_then(Value::as_object);
-    handlers::guaranteed_update(&request, Some(Subresource::Binding), |current| {
+    handlers::guaranteed_update(&request, Some(Subresource::Binding), &mut |current| {
         let found = current.object.mod_revision.to_string();
         if !version.is_empty() && version != found {
             let why = format!(

@@ -86,7 +86,7 @@ fn normalized(mut scale: Value) -> ApiResult<Value> {
 async fn write(request: &ApiRequest<'_>, change: &Change) -> ApiResult<Value> {
     let name = request.target.name.as_str();
     let paths = &request.resource().scale;
-    let outcome = handlers::guaranteed_update(request, Some(Subresource::Scale), |current: &CurrentObject| {
+    let outcome = handlers::guaranteed_update(request, Some(Subresource::Scale), &mut |current: &CurrentObject| {
         let mut value = current.value.clone();
         let entries = ScaleEntries::take(request, &mut value);
         let mut live = normalized(scale::of(paths, &value, current.object.mod_revision))?;

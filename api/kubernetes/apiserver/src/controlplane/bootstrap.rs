@@ -1,11 +1,11 @@
 //! What every cluster has from its first moment: four namespaces, two PriorityClasses, the default roles, the address
 //! range of Services and the `kubernetes` Service.
 
-use std::future::Future;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_wire::kube::Transport;
@@ -45,9 +45,9 @@ pub async fn start(gateway: &Arc<ServerState>) -> Result<bool, Error> {
         gateway.cluster.catalog.load().storages().all(|storage| storage.cache.len() + storage.cache.undecodable() == 0);
     let mut failures = Vec::new();
     let repair = async { Ok::<_, Error>(Repair::default().run(&gateway.cluster).await?) };
-    failures.extend(step(None, gateway.progress.attempt(Step::Allocations, repair)).await);
+    failures.extend(step(None, Box::pin(gateway.progress.attempt(Step::Allocations, repair))).await);
     failures.extend(restore(gateway, (!is_new).then_some(ADMISSION_PATIENCE)).await);
-    failures.extend(step(None, master_lease::renew(gateway)).await);
+    failures.extend(step(None, Box::pin(master_lease::renew(gateway))).await);
     // Stored roles count, also if the default ones could not be written.
     gateway.access.rbac.refresh();
     let is_complete = failures.is_empty();
@@ -64,25 +64,25 @@ pub async fn start(gateway: &Arc<ServerState>) -> Result<bool, Error> {
 async fn restore(gateway: &Arc<ServerState>, patience: Option<Duration>) -> Vec<Error> {
     let transport = local::loopback(gateway);
     let mut failures = Vec::new();
-    failures.extend(step(patience, namespaces(gateway, &transport)).await);
+    failures.extend(step(patience, Box::pin(namespaces(gateway, &transport))).await);
 
     let classes = priority_classes(gateway, &transport);
-    failures.extend(step(patience, gateway.progress.attempt(Step::PriorityClasses, classes)).await);
+    failures.extend(step(patience, Box::pin(gateway.progress.attempt(Step::PriorityClasses, classes))).await);
 
     let roles = rbac::bootstrap::run(&gateway.cluster, &gateway.access.rbac);
-    failures.extend(step(None, gateway.progress.attempt(Step::Roles, roles)).await);
+    failures.extend(step(None, Box::pin(gateway.progress.attempt(Step::Roles, roles))).await);
 
     let defaults = default_objects::run(&gateway.cluster);
-    failures.extend(step(None, gateway.progress.attempt(Step::FlowDefaults, defaults)).await);
+    failures.extend(step(None, Box::pin(gateway.progress.attempt(Step::FlowDefaults, defaults))).await);
 
-    failures.extend(step(patience, kubernetes_service(gateway, &transport)).await);
+    failures.extend(step(patience, Box::pin(kubernetes_service(gateway, &transport))).await);
     failures
 }
 
 /// Runs one step, and returns its failure, which may be a panic or the end of `patience`.
-async fn step(patience: Option<Duration>, work: impl Future<Output = Result<(), Error>>) -> Option<Error> {
+async fn step(patience: Option<Duration>, work: BoxFuture<'_, Result<(), Error>>) -> Option<Error> {
     let failed = |message: &str| Some(Error::Bootstrap { what: "the system objects".into(), message: message.into() });
-    let work = panics::catch_future(recovery::COMPONENT, Box::pin(work));
+    let work = panics::catch_future(recovery::COMPONENT, work);
     match tokio::time::timeout(patience.unwrap_or(Duration::MAX), work).await {
         Ok(Ok(outcome)) => outcome.err(),
         Ok(Err(_)) => failed("a fault in Kelson; please report it"),
@@ -96,9 +96,8 @@ fn report(error: &Error) {
 
 /// Creates the absent namespaces. The refusal of one does not hold up the others.
 async fn namespaces(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Result<(), Error> {
-    let core = &gateway.cluster.core;
     let mut outcome = Ok(());
-    for name in NAMESPACES.into_iter().filter(|name| is_absent(&core.namespaces, "", name)) {
+    for name in NAMESPACES.into_iter().filter(|name| is_absent(&gateway.cluster.core.namespaces, "", name)) {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
         let sent = create(transport, "/api/v1/namespaces", namespace, &format!("the namespace {name}")).await;
         outcome = outcome.and(sent);
@@ -108,10 +107,9 @@ async fn namespaces(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Re
 
 /// The same for the PriorityClasses.
 async fn priority_classes(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Result<(), Error> {
-    let core = &gateway.cluster.core;
     let mut outcome = Ok(());
     for (name, value, description) in PRIORITY_CLASSES {
-        if is_absent(&core.priority_classes, "", name) {
+        if is_absent(&gateway.cluster.core.priority_classes, "", name) {
             let class = json!({"metadata": {"name": name}, "value": value, "description": description});
             let path = "/apis/scheduling.k8s.io/v1/priorityclasses";
             let sent = create(transport, path, class, &format!("the PriorityClass {name}")).await;

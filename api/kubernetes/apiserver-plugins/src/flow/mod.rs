@@ -51,7 +51,7 @@ pub struct FlowControl {
     hasher: RandomState,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Configuration {
     /// In the order in which they are tried.
     classes: Vec<Arc<FlowClass>>,
@@ -122,11 +122,7 @@ impl FlowControl {
 
     /// Moves seats between the levels, by their demand since the last call.
     pub fn adjust(&self) {
-        let old = self.configuration.load();
-        let classes = old.classes.clone();
-        let filters = old.filters.clone();
-        let levels = old.levels.clone();
-        self.install(Configuration { classes, filters, levels }, Instant::now());
+        self.install(Configuration::clone(&self.configuration.load_full()), Instant::now());
     }
 
     fn install(&self, mut configuration: Configuration, now: Instant) {

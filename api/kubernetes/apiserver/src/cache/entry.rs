@@ -161,18 +161,15 @@ impl Entry {
         Entry {
             key: self.key.clone(),
             revision,
-            lease: self.lease,
             kind: EventKind::Deleted,
             labels: moved(self.labels),
             managed_fields: moved(self.managed_fields),
             fields: self.fields.iter().map(|span| moved(*span)).collect(),
             digits: (digits, digits + decimal_length(revision) as u32),
-            namespace_at: self.namespace_at,
-            name_at: self.name_at,
-            index: self.index,
             line: Line::Plain(line),
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
+            ..*self
         }
     }
 
@@ -195,19 +192,11 @@ impl Entry {
         };
         Some(Entry {
             key: self.key.clone(),
-            revision: self.revision,
-            lease: self.lease,
-            kind: self.kind,
             line: Line::Packed { text, indexed: self.indexed().map(Into::into) },
-            digits: self.digits,
-            labels: self.labels,
-            managed_fields: self.managed_fields,
             fields: self.fields.clone(),
-            namespace_at: self.namespace_at,
-            name_at: self.name_at,
-            index: self.index,
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
+            ..*self
         })
     }
 
@@ -241,10 +230,7 @@ impl Entry {
 
     /// The object in protobuf, without `apiVersion` and `kind`. Most packed entries encode it for each call.
     pub fn protobuf(&self, ty: &'static Type) -> Cow<'_, [u8]> {
-        let encode = || {
-            let object = serde_json::from_slice(&self.object_bytes()).unwrap_or_default();
-            protobuf::encode::message(&object, ty)
-        };
+        let encode = || protobuf::encode::message(&self.parse().unwrap_or_default(), ty);
         match self.line {
             Line::Packed { .. } if !self.keeps_protobuf.load(Ordering::Relaxed) => Cow::Owned(encode()),
             _ => Cow::Borrowed(self.protobuf.get_or_init(|| encode().into())),
@@ -257,10 +243,7 @@ impl Entry {
         if kind == self.kind {
             return own;
         }
-        let mut line = Vec::with_capacity(own.len() + 4);
-        line.extend_from_slice(kind.head());
-        line.extend_from_slice(&own[self.kind.head().len()..]);
-        line.into()
+        [kind.head(), &own[self.kind.head().len()..]].concat().into()
     }
 
     /// Appends [`Entry::line`], without `managedFields` where the text allows it.
@@ -277,12 +260,8 @@ impl Entry {
         let mut digits = itoa::Buffer::new();
         let start = self.digits.0 as usize;
         let end = self.digits.1 as usize;
-        let mut line = Vec::with_capacity(own.len() + 8);
-        line.extend_from_slice(kind.head());
-        line.extend_from_slice(&own[self.kind.head().len()..start]);
-        line.extend_from_slice(digits.format(revision).as_bytes());
-        line.extend_from_slice(&own[end..]);
-        line.into()
+        let before = &own[self.kind.head().len()..start];
+        [kind.head(), before, digits.format(revision).as_bytes(), &own[end..]].concat().into()
     }
 
     /// Length of the event line in bytes.

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kelson_wire::panics;
-use kelson_wire::store::{Change, Object, Store, StoreError};
+use kelson_wire::store::{Change, Object, Store};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use tokio::sync::watch;
@@ -95,6 +95,7 @@ impl Scope {
     }
 }
 
+#[derive(Default)]
 struct State {
     objects: Objects,
     /// The keys of the objects by the value of the indexed field.
@@ -134,6 +135,7 @@ pub struct Cache {
 }
 
 /// Objects at one revision.
+#[derive(Default)]
 pub struct Snapshot {
     pub revision: i64,
     pub entries: Vec<Arc<Entry>>,
@@ -156,16 +158,7 @@ impl Cache {
         Cache {
             prefix: resource.prefix("").into(),
             resource,
-            state: RwLock::new(State {
-                objects: Objects::default(),
-                by_field: FxHashMap::default(),
-                undecodable: BTreeSet::new(),
-                revision: 0,
-                oldest: 0,
-                life: 0,
-                ring: Ring::new(),
-                channels: Default::default(),
-            }),
+            state: RwLock::default(),
             dictionaries: Mutex::default(),
             revision: watch::Sender::new(0),
             last_change: watch::Sender::new(0),
@@ -319,12 +312,9 @@ impl Cache {
         if !unchanged(self) {
             return None;
         }
-        let mut snapshot = self.page(prefix, start, limit, left);
+        let snapshot = self.page(prefix, start, limit, left);
         // A change may have come between the two locks.
-        unchanged(self).then(|| {
-            snapshot.revision = revision;
-            snapshot
-        })
+        unchanged(self).then_some(Snapshot { revision, ..snapshot })
     }
 
     /// Waits until the cache knows everything up to `revision`.
@@ -366,8 +356,7 @@ impl Cache {
     /// Those of the store.
     pub async fn read_through(&self, store: &dyn Store, key: &Bytes) -> ApiResult<Snapshot> {
         let got = store.get(key.clone()).await?;
-        let mut snapshot =
-            Snapshot { revision: got.revision, entries: Vec::new(), remaining: 0, undecodable: Vec::new() };
+        let mut snapshot = Snapshot { revision: got.revision, ..Snapshot::default() };
         if let Some(object) = got.object {
             let cached = self.get(key).filter(|entry| entry.revision == object.mod_revision);
             match cached.or_else(|| Entry::new(&self.resource, &object).map(Arc::new)) {
@@ -420,11 +409,8 @@ impl Cache {
             match change {
                 Change::Put { object, .. } => {
                     reached = object.mod_revision;
-                    let kind = if object.create_revision == object.mod_revision {
-                        EventKind::Added
-                    } else {
-                        EventKind::Modified
-                    };
+                    let is_new = object.create_revision == object.mod_revision;
+                    let kind = if is_new { EventKind::Added } else { EventKind::Modified };
                     match self.decode(&object, kind) {
                         Some(entry) => {
                             if entry.size() > self.largest() {
@@ -532,10 +518,8 @@ impl State {
             Scope::Object(key) => self.objects.get(key).cloned().into_iter().collect(),
             Scope::Field(value) => {
                 let keys = self.by_field.get(&value[..]).into_iter().flat_map(|keys| keys.range::<[u8], _>(from));
-                keys.take_while(|key| key.starts_with(prefix))
-                    .filter_map(|key| self.objects.get(key))
-                    .cloned()
-                    .collect()
+                let keys = keys.take_while(|key| key.starts_with(prefix));
+                keys.filter_map(|key| self.objects.get(key)).cloned().collect()
             }
             Scope::All | Scope::Namespace(_) => {
                 self.objects.range(prefix, prefix).filter(|entry| scope.contains(entry)).cloned().collect()
@@ -576,11 +560,6 @@ impl State {
             send(2, before);
         }
     }
-}
-
-/// Errors that a feed cannot go on from without listing again.
-fn needs_list(error: &StoreError) -> bool {
-    matches!(error, StoreError::Compacted { .. } | StoreError::Future)
 }
 
 #[cfg(test)]

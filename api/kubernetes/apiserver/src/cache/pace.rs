@@ -45,9 +45,8 @@ pub struct Pace {
 
 impl Pace {
     pub fn new(now: Instant) -> Pace {
-        let pacer = Pacer::new(QUIET_RATE, now);
         Pace {
-            pacer,
+            pacer: Pacer::new(QUIET_RATE, now),
             batch: USUAL_BATCH,
             batches: 0,
             was_usual: true,

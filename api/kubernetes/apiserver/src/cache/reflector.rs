@@ -10,7 +10,7 @@ use kelson_wire::panics;
 use kelson_wire::store::{ListOptions, Object, Store, StoreError};
 
 use super::ring::MAX_EVENTS;
-use super::{Cache, EventKind, needs_list};
+use super::{Cache, EventKind};
 use crate::server::recovery;
 
 /// Objects per page of a list, and the intended size of a page in bytes. A store keeps objects in the order of their
@@ -44,7 +44,8 @@ async fn reflect(cache: &Cache, store: &dyn Store) {
         };
         if let Err(error) = outcome {
             tracing::warn!(resource = cache.resource.plural, %error, "watch cache lost the store, retrying");
-            listed &= !needs_list(&error);
+            // A watch cannot go on after these errors.
+            listed &= !matches!(error, StoreError::Compacted { .. } | StoreError::Future);
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }

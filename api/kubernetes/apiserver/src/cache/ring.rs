@@ -29,6 +29,7 @@ pub struct Event {
 }
 
 /// A bounded queue of events, read by any number of cursors.
+#[derive(Default)]
 pub struct Ring {
     events: VecDeque<Arc<Event>>,
     /// Number of the first event still here; numbers never repeat.
@@ -48,21 +49,6 @@ pub struct Ring {
 }
 
 impl Ring {
-    pub fn new() -> Ring {
-        Ring {
-            events: VecDeque::new(),
-            first: 0,
-            bytes: 0,
-            packed: AtomicU64::new(0),
-            watchers: 0,
-            turns: Arc::default(),
-            views: HashMap::new(),
-            wake: watch::Sender::new(()),
-            turnover: watch::Sender::new(()),
-            appended: (0, 0),
-        }
-    }
-
     /// Appends an event, and moves those that had to go to `dropped`.
     pub fn push(&mut self, event: Arc<Event>, dropped: &mut Vec<Arc<Event>>) {
         self.bytes += event.entry.size();

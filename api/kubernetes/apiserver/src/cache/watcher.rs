@@ -62,9 +62,14 @@ impl Source {
         let ring = &mut state.ring;
         ring.watchers += 1;
         let wake = ring.subscribe();
-        let turnover = ring.turnover();
-        let turns = ring.turns.clone();
-        Source::Ring { life: state.life, cursor, wake, turnover, turns, view: None }
+        Source::Ring {
+            life: state.life,
+            cursor,
+            wake,
+            turnover: ring.turnover(),
+            turns: ring.turns.clone(),
+            view: None,
+        }
     }
 }
 
@@ -101,8 +106,7 @@ impl Cache {
         if let Some(key) = undecodable {
             return Err(StatusError::undecodable(key));
         }
-        let mut snapshot =
-            Snapshot { revision: state.revision, entries: Vec::new(), remaining: 0, undecodable: Vec::new() };
+        let mut snapshot = Snapshot { revision: state.revision, ..Snapshot::default() };
         let mut backlog = VecDeque::new();
         let mut cursor = state.ring.end();
         match start {

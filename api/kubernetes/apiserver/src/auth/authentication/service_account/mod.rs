@@ -39,6 +39,7 @@ const KEY_CACHE_TIME: Duration = Duration::from_secs(3600);
 const WRONG_SIGNATURE: &str = "go-jose/go-jose: error in cryptographic primitive";
 
 /// Verifies and signs tokens.
+#[derive(Default)]
 pub struct ServiceAccountTokens {
     issuers: Vec<String>,
     keys: Vec<VerifyingKey>,
@@ -143,14 +144,8 @@ impl ServiceAccountTokens {
     }
 
     fn without_keys(config: &AuthenticationConfig) -> ServiceAccountTokens {
-        ServiceAccountTokens {
-            issuers: config.service_account_issuers.clone(),
-            keys: Vec::new(),
-            signer: None,
-            verified: Mutex::default(),
-            external: None,
-            max_life: config.max_token_expiration,
-        }
+        let issuers = config.service_account_issuers.clone();
+        ServiceAccountTokens { issuers, max_life: config.max_token_expiration, ..Default::default() }
     }
 
     /// The documents of OpenID discovery; `None` if the issuer is no HTTPS address.

@@ -50,7 +50,7 @@ fn is_set(schema: &Value, name: &str) -> bool {
 }
 
 /// Calls `change` for a schema and then for those of its values.
-fn visit(schema: &mut Value, change: &impl Fn(&mut Value)) {
+fn visit(schema: &mut Value, change: &dyn Fn(&mut Value)) {
     change(schema);
     let Value::Object(map) = schema else { return };
     for name in ["items", "additionalProperties"] {
@@ -152,7 +152,7 @@ impl CustomResource<'_> {
     }
 
     pub(super) fn list(&self, object: &str, format: Format) -> Value {
-        json!({
+        let schema = json!({
             "type": "object",
             "description": format!("{} is a list of {}.", self.list_kind, self.resource.kind),
             "required": ["items"],
@@ -162,7 +162,15 @@ impl CustomResource<'_> {
                 "metadata": meta("ListMeta", format),
                 "items": {"type": "array", "items": format.reference(object)},
             },
-        })
+        });
+        self.extended(schema, self.list_kind)
+    }
+
+    fn extended(&self, mut schema: Value, kind: &str) -> Value {
+        if let Value::Object(schema) = &mut schema {
+            schema.extend(self.extensions(kind));
+        }
+        schema
     }
 
     /// What the schema of a kind says about it.
@@ -181,16 +189,8 @@ impl CustomResource<'_> {
         let list = self.name(self.list_kind);
         let names = paths::Names { object: Some(object.clone()), list: Some(list.clone()), is_custom: true };
         paths::add(&mut to.paths, &self.resource, &names, format);
-        let schemas = [
-            (self.resource.kind, self.object(format), object.clone()),
-            (self.list_kind, self.list(&object, format), list),
-        ];
-        for (kind, mut schema, name) in schemas {
-            if let Value::Object(schema) = &mut schema {
-                schema.extend(self.extensions(kind));
-            }
-            to.schemas.insert(name, schema);
-        }
+        to.schemas.insert(object.clone(), self.extended(self.object(format), self.resource.kind));
+        to.schemas.insert(list, self.list(&object, format));
     }
 }
 

@@ -37,10 +37,7 @@ pub(crate) fn content(resources: &[CustomResource<'_>]) -> PartText {
         template(&custom.resource).write(&custom.resource, &object, &list, &mut paths);
         definitions.push_str(&format!("{object:?}:"));
         write_object(custom, &mut definitions);
-        let mut of_list = custom.list(&object, Format::V2);
-        if let Value::Object(of_list) = &mut of_list {
-            of_list.extend(custom.extensions(custom.list_kind));
-        }
+        let of_list = custom.list(&object, Format::V2);
         definitions.push_str(&format!(",{list:?}:{of_list}"));
     }
     paths.push('}');
@@ -65,10 +62,7 @@ pub(crate) fn protobuf(resources: &[CustomResource<'_>]) -> Vec<u8> {
             schema.named(field::EXTENSION, &name, gnostic::extension(&name, &value));
         }
         definitions.named(field::DEFINITION, &object, schema);
-        let mut of_list = custom.list(&object, Format::V2);
-        if let Value::Object(of_list) = &mut of_list {
-            of_list.extend(custom.extensions(custom.list_kind));
-        }
+        let of_list = custom.list(&object, Format::V2);
         definitions.named(field::DEFINITION, &list, gnostic::schema(&of_list));
     }
     let mut document = Message(gnostic::encode_part(&serde_json::json!({ "paths": of_paths })));
@@ -289,10 +283,9 @@ impl<'a> Schema<'a> {
         if let Some(properties) = reduced.properties {
             let to = members.name("properties");
             to.push('{');
-            let mut inner = Members { to, is_first: true };
+            let mut inner = Members { to, is_first: !reduced.has_metadata };
             if reduced.has_metadata {
                 inner.to.push_str(&OBJECT_PROPERTIES);
-                inner.is_first = false;
             }
             for (name, property) in properties {
                 property.write(false, inner.name(name));
@@ -337,14 +330,10 @@ impl<'a> Schema<'a> {
             message.message(field::ADDITIONAL, item);
         }
         if let Some(kind) = reduced.kind {
-            let mut item = Message::default();
-            item.bytes(1, kind.as_bytes());
-            message.message(field::TYPE, item);
+            message.message(field::TYPE, Message::of(1, kind.as_bytes()));
         }
         if let Some(items) = reduced.items {
-            let mut item = Message::default();
-            item.message(1, items.encode(false));
-            message.message(field::ITEMS, item);
+            message.message(field::ITEMS, items.encode(false).inside(1));
         }
         if let Some(properties) = reduced.properties {
             let mut item = Message::default();
@@ -409,10 +398,8 @@ fn template(resource: &Resource<'_>) -> Arc<Template> {
 impl Template {
     fn new(namespaced: bool, subresources: Vec<Subresource>) -> Template {
         let group = "qqgroup.qqrest";
-        let version = "qqversion";
-        let kind = "Qqkind";
-        let plural = "qqplural";
-        let resource = Resource { group, version, kind, plural, namespaced, subresources };
+        let resource =
+            Resource { group, version: "qqversion", kind: "Qqkind", plural: "qqplural", namespaced, subresources };
         let names = paths::Names { object: Some("qqobject".into()), list: Some("qqlist".into()), is_custom: true };
         let mut paths = Map::new();
         paths::add(&mut paths, &resource, &names, Format::V2);
@@ -431,12 +418,8 @@ impl Template {
 
     fn write(&self, resource: &Resource<'_>, object: &str, list: &str, to: &mut String) {
         let tag = resource.group.split('.').next().unwrap_or_default();
-        let word = |text: &str| {
-            let mut letters = text.chars();
-            letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()
-        };
-        let tag_word = word(tag);
-        let version_word = word(resource.version);
+        let tag_word = paths::capitalized(tag);
+        let version_word = paths::capitalized(resource.version);
         for (text, variable) in &self.parts {
             to.push_str(text);
             to.push_str(match variable {

@@ -90,13 +90,9 @@ impl Part {
     /// `inputs`: everything that the content depends on, beside this program.
     pub fn new(inputs: &[u8], source: impl Source + 'static) -> Arc<Part> {
         let hash = Sha256::new().chain_update(*GENERATOR_HASH).chain_update(inputs).finalize();
-        Arc::new(Part {
-            hash: hex::encode_upper(hash),
-            source: Box::new(source),
-            v3: OnceLock::new(),
-            v2: OnceLock::new(),
-            v2_protobuf: OnceLock::new(),
-        })
+        let hash = hex::encode_upper(hash);
+        let source = Box::new(source);
+        Arc::new(Part { hash, source, v3: OnceLock::new(), v2: OnceLock::new(), v2_protobuf: OnceLock::new() })
     }
 
     fn v3(&self, version: &str) -> Bytes {

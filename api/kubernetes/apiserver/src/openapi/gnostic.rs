@@ -3,6 +3,7 @@
 //!
 //! Parts that no client reads (responses, tags, security) are left out; the JSON form has them.
 
+use kelson_schema::validate::read::list;
 use serde_json::{Map, Value};
 
 /// Field numbers of a document, of its definitions, and of a schema.
@@ -26,6 +27,18 @@ pub(super) mod field {
 pub(super) struct Message(pub Vec<u8>);
 
 impl Message {
+    /// A message with one field.
+    pub fn of(field: u64, bytes: &[u8]) -> Message {
+        let mut message = Message::default();
+        message.bytes(field, bytes);
+        message
+    }
+
+    /// A message whose only field is this one.
+    pub fn inside(self, field: u64) -> Message {
+        Message::of(field, &self.0)
+    }
+
     fn varint(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.0.push((number as u8) | 0x80);
@@ -60,8 +73,7 @@ impl Message {
 
     /// A pair of name (field 1) and value (field 2), as gnostic writes maps.
     pub fn named(&mut self, field: u64, name: &str, value: Message) {
-        let mut pair = Message::default();
-        pair.bytes(1, name.as_bytes());
+        let mut pair = Message::of(1, name.as_bytes());
         pair.message(2, value);
         self.message(field, pair);
     }
@@ -78,10 +90,6 @@ fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flat_map(Map::iter)
 }
 
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
 fn any(value: &Value) -> Message {
     any_text(&value.to_string())
 }
@@ -94,9 +102,7 @@ pub(super) fn extension(name: &str, value: &Value) -> Message {
 
 /// A value as its text.
 pub(super) fn any_text(text: &str) -> Message {
-    let mut message = Message::default();
-    message.bytes(2, text.as_bytes());
-    message
+    Message::of(2, text.as_bytes())
 }
 
 /// A document, or a part of one: parts one after the other are a document.
@@ -141,7 +147,7 @@ fn operation(operation: &Value) -> Message {
     let mut message = Message::default();
     message.text(5, operation, "operationId");
     for (field, member) in [(6, "produces"), (7, "consumes")] {
-        for media_type in items(&operation[member]).filter_map(Value::as_str) {
+        for media_type in list(operation, member).iter().filter_map(Value::as_str) {
             message.bytes(field, media_type.as_bytes());
         }
     }
@@ -151,7 +157,7 @@ fn operation(operation: &Value) -> Message {
 }
 
 fn parameters(message: &mut Message, field: u64, of: &Value) {
-    for parameter in items(&of["parameters"]) {
+    for parameter in list(of, "parameters") {
         let mut inner = Message::default();
         inner.flag(1, parameter["required"].as_bool().unwrap_or(false));
         inner.text(2, parameter, "in");
@@ -165,13 +171,7 @@ fn parameters(message: &mut Message, field: u64, of: &Value) {
         };
         // After the name, a query parameter has one field more than a path parameter (whether it may be empty).
         inner.text(if place == 3 { 6 } else { 5 }, parameter, "type");
-        let mut non_body = Message::default();
-        non_body.message(place, inner);
-        let mut wrapped = Message::default();
-        wrapped.message(2, non_body);
-        let mut item = Message::default();
-        item.message(1, wrapped);
-        message.message(field, item);
+        message.message(field, inner.inside(place).inside(2).inside(1));
     }
 }
 
@@ -183,7 +183,7 @@ pub(super) fn schema(schema_value: &Value) -> Message {
     if !schema_value["default"].is_null() {
         message.message(field::DEFAULT, any(&schema_value["default"]));
     }
-    for name in items(&schema_value["required"]).filter_map(Value::as_str) {
+    for name in list(schema_value, "required").iter().filter_map(Value::as_str) {
         message.bytes(field::REQUIRED, name.as_bytes());
     }
     match &schema_value["additionalProperties"] {
@@ -193,21 +193,13 @@ pub(super) fn schema(schema_value: &Value) -> Message {
             item.flag(2, *allowed);
             message.message(field::ADDITIONAL, item);
         }
-        values => {
-            let mut item = Message::default();
-            item.message(1, schema(values));
-            message.message(field::ADDITIONAL, item);
-        }
+        values => message.message(field::ADDITIONAL, schema(values).inside(1)),
     }
     if let Some(kind) = schema_value["type"].as_str() {
-        let mut item = Message::default();
-        item.bytes(1, kind.as_bytes());
-        message.message(field::TYPE, item);
+        message.message(field::TYPE, Message::of(1, kind.as_bytes()));
     }
     if schema_value["items"].is_object() {
-        let mut item = Message::default();
-        item.message(1, schema(&schema_value["items"]));
-        message.message(field::ITEMS, item);
+        message.message(field::ITEMS, schema(&schema_value["items"]).inside(1));
     }
     if schema_value["properties"].is_object() {
         let mut properties = Message::default();

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::schemas::{PATCH, RESOURCE_LIST};
-use super::{Format, Resource};
+use super::{Format, Resource, Subresource};
 use crate::schema;
 
 /// The media types in which objects come.
@@ -108,7 +108,7 @@ pub(super) fn add(paths: &mut Map<String, Value>, resource: &Resource<'_>, names
                 "patch" => ("patch", patch),
                 _ => continue,
             };
-            path.insert(method.to_owned(), page.sub_operation(method, subresource.name, subresource.kind, parameters));
+            path.insert(method.to_owned(), page.sub_operation(method, subresource, parameters));
         }
         path.insert("parameters".to_owned(), page.path_parameters(resource.namespaced, true));
         paths.insert(format!("{collection}/{{name}}/{}", subresource.name), Value::Object(path));
@@ -186,13 +186,8 @@ impl Page<'_> {
         self.build((method, action), suffix, (group, version, kind), body, answer, parameters)
     }
 
-    fn sub_operation(
-        &self,
-        method: &str,
-        name: &str,
-        kind: Option<(&'static str, &'static str, &'static str)>,
-        parameters: &[Parameter],
-    ) -> Value {
+    fn sub_operation(&self, method: &str, subresource: &Subresource, parameters: &[Parameter]) -> Value {
+        let Subresource { name, kind, .. } = *subresource;
         let exchanged = match kind {
             Some((group, version, kind)) => schema::kind(group, version, kind).map(schema::Type::openapi_name),
             None => self.names.object.clone(),
@@ -205,9 +200,7 @@ impl Page<'_> {
         };
         // Logs are text, whatever else there is to say about the pod.
         let answer = if name == "log" { None } else { exchanged };
-        let mut suffix = name.to_owned();
-        suffix[..1].make_ascii_uppercase();
-        self.build((method, method), &suffix, kind, body, answer, parameters)
+        self.build((method, method), &capitalized(name), kind, body, answer, parameters)
     }
 
     fn build(
@@ -288,12 +281,11 @@ impl Page<'_> {
 fn camel(id: &str) -> String {
     let mut words = id.split('_');
     let mut text = words.next().unwrap_or_default().to_owned();
-    for word in words {
-        let mut letters = word.chars();
-        if let Some(first) = letters.next() {
-            text.push(first.to_ascii_uppercase());
-            text.push_str(letters.as_str());
-        }
-    }
+    text.extend(words.map(capitalized));
     text
+}
+
+pub(super) fn capitalized(word: &str) -> String {
+    let mut letters = word.chars();
+    letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
 }

@@ -52,8 +52,7 @@ fn resource<'a>(kind: &'a str, schema: &'a str) -> CustomResource<'a> {
     let (plural, list_kind) =
         if kind == "NodeMetrics" { ("nodes", "NodeMetricsList") } else { ("pods", "PodMetricsList") };
     let group = "metrics.k8s.io";
-    let version = "v1beta1";
     let namespaced = kind == "PodMetrics";
-    let resource = Resource { group, version, kind, plural, namespaced, subresources: Vec::new() };
+    let resource = Resource { group, version: "v1beta1", kind, plural, namespaced, subresources: Vec::new() };
     CustomResource { resource, list_kind, schema: schema.as_bytes(), selectable_fields: Vec::new() }
 }

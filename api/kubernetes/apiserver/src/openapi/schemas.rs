@@ -91,14 +91,10 @@ pub(super) fn reachable(resources: &[Resource<'_>], format: Format) -> Map<Strin
         if found.contains_key(&name) {
             continue;
         }
-        for field in &ty.fields {
-            waiting.extend(held(&field.shape));
-        }
+        waiting.extend(ty.fields.iter().filter_map(|field| held(&field.shape)));
         found.insert(name, structure(ty, &groups, format));
     }
-    for (name, body) in scalars(format) {
-        found.insert(name.to_owned(), body);
-    }
+    found.extend(scalars(format).into_iter().map(|(name, body)| (name.to_owned(), body)));
     found
 }
 
@@ -176,17 +172,13 @@ fn structure(ty: &Type, groups: &BTreeSet<(&str, &str)>, format: Format) -> Valu
     }
     if ty.is_kind {
         let own = (ty.group(), ty.version());
-        // Kinds of the meta package belong to every group that is served.
-        let everywhere = matches!(ty.name, "DeleteOptions" | "Status") && own == ("", "v1");
+        // DeleteOptions belong to every group that is served.
         let mut kinds: BTreeSet<(&str, &str)> = BTreeSet::from([own]);
-        if everywhere && ty.name == "DeleteOptions" {
+        if own == ("", "v1") && ty.name == "DeleteOptions" {
             kinds.extend(groups);
         }
-        let kinds: Vec<Value> = kinds
-            .into_iter()
-            .map(|(group, version)| json!({"group": group, "version": version, "kind": ty.name}))
-            .collect();
-        body.insert("x-kubernetes-group-version-kind".to_owned(), kinds.into());
+        let kinds = kinds.iter().map(|(group, version)| json!({"group": group, "version": version, "kind": ty.name}));
+        body.insert("x-kubernetes-group-version-kind".to_owned(), kinds.collect());
     }
     Value::Object(body)
 }
@@ -211,11 +203,9 @@ fn property(ty: &Type, field: &Field, format: Format) -> Value {
     } else if !field.optional && field.shape.structure().is_some() {
         body.insert("default".to_owned(), json!({}));
     }
-    let strategies: Vec<&str> =
-        [(field.patch.merge, "merge"), (field.patch.retain_keys, "retainKeys"), (field.patch.replace, "replace")]
-            .into_iter()
-            .filter_map(|(set, name)| set.then_some(name))
-            .collect();
+    let flags =
+        [(field.patch.merge, "merge"), (field.patch.retain_keys, "retainKeys"), (field.patch.replace, "replace")];
+    let strategies: Vec<&str> = flags.into_iter().filter_map(|(set, name)| set.then_some(name)).collect();
     if !strategies.is_empty() {
         body.insert("x-kubernetes-patch-strategy".to_owned(), strategies.join(",").into());
     }

@@ -10,9 +10,6 @@ use serde_json::json;
 use crate::config_file;
 use crate::egress::Network;
 
-const VERSIONS: [&str; 3] =
-    ["apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1"];
-
 /// One OpenID provider whose ID tokens are accepted (`--oidc-*`).
 #[derive(Clone, Debug, Default)]
 pub struct OidcConfig {
@@ -129,7 +126,7 @@ pub(super) struct UserRule {
 
 impl AuthenticationFile {
     pub fn parse(text: &str) -> Result<AuthenticationFile, String> {
-        config_file::decode(text, "AuthenticationConfiguration", &VERSIONS)
+        config_file::decode(text, "AuthenticationConfiguration", &config_file::ACCESS_VERSIONS)
     }
 
     pub fn of_flags(config: &OidcConfig) -> AuthenticationFile {

@@ -10,13 +10,11 @@ use kelson_schema::validate::{Errors, Path};
 use serde::Deserialize;
 
 use super::webhook::{AuthorizationWebhookConfig, WebhookAuthorizer, request_variable};
-use crate::config_file::{self, duration};
+use crate::config_file::{self, ACCESS_VERSIONS, duration};
 use crate::expression::ConfigExpression;
 use crate::metrics::Registry;
 use crate::webhook::{DEFAULT_TIMEOUT, Endpoint, HttpClient};
 
-const VERSIONS: [&str; 3] =
-    ["apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1"];
 const TYPES: [&str; 5] = ["AlwaysAllow", "AlwaysDeny", "Node", "RBAC", "Webhook"];
 const MAX_CONDITIONS: usize = 64;
 
@@ -81,7 +79,7 @@ pub fn parse(
     http: &Arc<dyn HttpClient>,
     registry: &Arc<Registry>,
 ) -> Result<Vec<ConfiguredAuthorizer>, String> {
-    let file = config_file::decode::<AuthorizationFile>(text, "AuthorizationConfiguration", &VERSIONS);
+    let file = config_file::decode::<AuthorizationFile>(text, "AuthorizationConfiguration", &ACCESS_VERSIONS);
     let specs = file.map_err(|why| format!("failed to load AuthorizationConfiguration from file: {why}"))?.authorizers;
     let mut errors = Errors::default();
     let root = Path::ROOT.field("authorizers");
@@ -113,8 +111,9 @@ pub fn parse(
             (true, Some(spec)) => {
                 let conditions = spec.conditions(&path, &mut errors);
                 if let Some(config) = spec.config(&path, &mut errors) {
-                    let webhook = WebhookAuthorizer::new(name, &config, http.clone(), registry.clone())?;
-                    authorizers.push(ConfiguredAuthorizer::Webhook(Box::new(webhook.with_conditions(conditions))));
+                    let mut webhook = WebhookAuthorizer::new(name, &config, http.clone(), registry.clone())?;
+                    webhook.conditions = conditions;
+                    authorizers.push(ConfiguredAuthorizer::Webhook(Box::new(webhook)));
                 }
             }
         }

@@ -90,7 +90,7 @@ pub struct WebhookAuthorizer {
     pub name: String,
     config: AuthorizationWebhookConfig,
     webhook: Webhook,
-    conditions: Vec<ConfigExpression>,
+    pub(super) conditions: Vec<ConfigExpression>,
     answers: TtlCache<Verdict>,
     registry: Arc<Registry>,
 }
@@ -125,18 +125,8 @@ impl WebhookAuthorizer {
         check_version("webhook authorizer", &config.version)?;
         let webhook = Webhook::new(http, config.endpoint.clone(), DEFAULT_BACKOFF)?;
         let answers = TtlCache::new(MAX_ANSWERS);
-        Ok(WebhookAuthorizer {
-            name: name.into(),
-            config: config.clone(),
-            webhook,
-            conditions: Vec::new(),
-            answers,
-            registry,
-        })
-    }
-
-    pub(super) fn with_conditions(self, conditions: Vec<ConfigExpression>) -> WebhookAuthorizer {
-        WebhookAuthorizer { conditions, ..self }
+        let config = config.clone();
+        Ok(WebhookAuthorizer { name: name.into(), config, webhook, conditions: Vec::new(), answers, registry })
     }
 
     /// `spec` is that of a SubjectAccessReview of `v1`, with its empty strings and lists.

@@ -20,8 +20,7 @@ const MAX_USER_AGENT: usize = 1024;
 /// What is known about a request so far.
 pub struct AuditRecord {
     pub level: AuditLevel,
-    omitted: Vec<AuditStage>,
-    omits_managed_fields: bool,
+    rule: Rule,
     received: SystemTime,
     /// The members that all events share.
     event: Map<String, Value>,
@@ -58,9 +57,7 @@ impl AuditRecord {
         if let Some(reference) = reference(attributes) {
             set("objectRef", reference);
         }
-        let omitted = rule.omitted.clone();
-        let omits_managed_fields = rule.omits_managed_fields;
-        AuditRecord { level: rule.level, omitted, omits_managed_fields, received, event }
+        AuditRecord { level: rule.level, rule: rule.clone(), received, event }
     }
 
     /// Adds to `objectRef` what the path leaves out and the metadata of the sent object have.
@@ -99,7 +96,7 @@ impl AuditRecord {
     }
 
     pub fn omits(&self, stage: AuditStage) -> bool {
-        self.omitted.contains(&stage)
+        self.rule.omitted.contains(&stage)
     }
 
     /// Names the user that the request is served as, and the verb that allowed it if that restricts the sender.
@@ -142,7 +139,7 @@ impl AuditRecord {
 
     /// Adds `requestObject` or `responseObject`.
     pub fn set_object(&mut self, name: &str, mut object: Value) {
-        if self.omits_managed_fields {
+        if self.rule.omits_managed_fields {
             remove_managed_fields(&mut object);
         }
         self.event.insert(name.into(), object);

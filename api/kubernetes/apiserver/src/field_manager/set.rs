@@ -215,10 +215,7 @@ impl FieldSet {
 
 /// The path element of a field.
 pub fn field_element(name: &str) -> String {
-    let mut element = String::with_capacity(2 + name.len());
-    element.push_str("f:");
-    element.push_str(name);
-    element
+    ["f:", name].concat()
 }
 
 /// JSON text as Go writes it: characters with a meaning in HTML or JavaScript are escaped.

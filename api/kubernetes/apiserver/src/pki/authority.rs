@@ -44,7 +44,7 @@ pub struct Authority {
 struct CertificateSpec<'a> {
     name: &'a str,
     groups: &'a [&'a str],
-    hosts: Vec<String>,
+    hosts: &'a [&'a str],
     usages: Vec<ExtendedKeyUsagePurpose>,
 }
 
@@ -57,11 +57,16 @@ impl Authority {
     pub fn open(directory: &Path) -> Result<Authority, Error> {
         file::create_directory(directory)?;
         let identity = file::load(directory, "ca")?.filter(|identity| validity(&identity.certificate).is_some());
-        let identity = match identity {
-            Some(identity) => refreshed(directory, "ca", CLUSTER_CA, identity)?,
+        Authority::in_directory(directory, "ca", CLUSTER_CA, identity)
+    }
+
+    /// The `stored` authority, or else a new one, which is written to `<file>.crt` and `<file>.key`.
+    fn in_directory(directory: &Path, file: &str, name: &str, stored: Option<Identity>) -> Result<Authority, Error> {
+        let identity = match stored {
+            Some(identity) => refreshed(directory, file, name, identity)?,
             None => {
-                let identity = new_authority(CLUSTER_CA)?;
-                file::store(directory, "ca", &identity)?;
+                let identity = new_authority(name)?;
+                file::store(directory, file, &identity)?;
                 identity
             }
         };
@@ -89,15 +94,7 @@ impl Authority {
         // A crash between the two files leaves a key without its certificate.
         let stored = file::load(directory, "front-proxy-ca")?
             .filter(|identity| has_its_key(identity) && !bundles_overlap(&identity.certificate, &self.certificate));
-        let identity = match stored {
-            Some(identity) => refreshed(directory, "front-proxy-ca", PROXY_CA, identity)?,
-            None => {
-                let identity = new_authority(PROXY_CA)?;
-                file::store(directory, "front-proxy-ca", &identity)?;
-                identity
-            }
-        };
-        Authority::from_identity(identity, Some(directory.clone()))
+        Authority::in_directory(directory, "front-proxy-ca", PROXY_CA, stored)
     }
 
     fn from_identity(identity: Identity, directory: Option<PathBuf>) -> Result<Authority, Error> {
@@ -119,20 +116,12 @@ impl Authority {
     /// # Errors
     /// If it cannot be signed or written.
     pub fn server(&self, hosts: &[&str], service_ip: IpAddr) -> Result<Identity, Error> {
-        let mut all: Vec<String> = [
-            "localhost",
-            "127.0.0.1",
-            "kubernetes",
-            "kubernetes.default",
-            "kubernetes.default.svc",
-            "kubernetes.default.svc.cluster.local",
-        ]
-        .map(String::from)
-        .to_vec();
-        all.push(service_ip.to_string());
-        all.extend(hosts.iter().filter(|host| !host.is_empty()).map(|host| (*host).to_string()));
+        let service_ip = service_ip.to_string();
+        let mut all = vec!["localhost", "127.0.0.1", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
+        all.extend(["kubernetes.default.svc.cluster.local", service_ip.as_str()]);
+        all.extend(hosts.iter().copied().filter(|host| !host.is_empty()));
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        self.identity("apiserver", CertificateSpec { name: "kube-apiserver", groups: &[], hosts: all, usages })
+        self.identity("apiserver", CertificateSpec { name: "kube-apiserver", groups: &[], hosts: &all, usages })
     }
 
     /// A client certificate for the user `name` in `groups` (at most two). `file` is its file name in the directory.
@@ -141,7 +130,7 @@ impl Authority {
     /// If it cannot be signed or written.
     pub fn client(&self, file: &str, name: &str, groups: &[&str]) -> Result<Identity, Error> {
         let usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.identity(file, CertificateSpec { name, groups, hosts: Vec::new(), usages })
+        self.identity(file, CertificateSpec { name, groups, hosts: &[], usages })
     }
 
     /// The administrator's client certificate.
@@ -157,7 +146,6 @@ impl Authority {
     /// # Errors
     /// If it cannot be signed or written.
     pub fn kubelet(&self, file: &str, node: &str, hosts: &[&str]) -> Result<Identity, Error> {
-        let hosts = hosts.iter().map(|host| (*host).to_string()).collect();
         let name = format!("system:node:{node}");
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         self.identity(file, CertificateSpec { name: &name, groups: &["system:nodes"], hosts, usages })
@@ -185,7 +173,6 @@ impl Authority {
     /// # Errors
     /// If it cannot be signed or written.
     pub fn peer(&self, file: &str, name: &str, hosts: &[&str]) -> Result<Identity, Error> {
-        let hosts = hosts.iter().map(|host| (*host).to_string()).collect();
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.identity(file, CertificateSpec { name, groups: &[], hosts, usages })
     }
@@ -205,7 +192,8 @@ impl Authority {
     }
 
     fn sign(&self, wanted: &CertificateSpec<'_>) -> Result<Identity, Error> {
-        let mut params = CertificateParams::new(wanted.hosts.clone()).map_err(bad("a host name"))?;
+        let hosts: Vec<String> = wanted.hosts.iter().map(ToString::to_string).collect();
+        let mut params = CertificateParams::new(hosts).map_err(bad("a host name"))?;
         params.distinguished_name = subject(wanted.name, wanted.groups)?;
         params.not_before = OffsetDateTime::now_utc() - SKEW;
         params.not_after = OffsetDateTime::now_utc() + LEAF_LIFE;
@@ -230,7 +218,7 @@ impl Authority {
             && is_fresh(&identity.certificate)
             && subject.common_name() == wanted.name
             && subject.organizations().eq(wanted.groups.iter().copied())
-            && wanted.hosts.iter().all(|host| hosts.contains(host))
+            && wanted.hosts.iter().all(|host| hosts.iter().any(|own| own == host))
     }
 }
 

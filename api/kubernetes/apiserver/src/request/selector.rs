@@ -83,10 +83,8 @@ impl Selector {
 
     /// The one name asked for, if `metadata.name=x` is among the requirements.
     pub fn name(&self) -> Option<&str> {
-        self.fields
-            .iter()
-            .find(|(target, _, equal)| *equal && *target == Target::Name)
-            .map(|(_, value, _)| value.as_str())
+        let found = self.fields.iter().find(|(target, _, equal)| *equal && *target == Target::Name);
+        found.map(|(_, value, _)| value.as_str())
     }
 
     /// The one namespace asked for, if `metadata.namespace=x` is among the requirements.
@@ -209,25 +207,19 @@ fn unknown_field(resource: &Resource, name: &str) -> StatusError {
 fn field_value<'a>(default: &'a str, raw: &'a [u8]) -> Cow<'a, str> {
     match raw {
         b"" | b"null" | b"\"\"" => Cow::Borrowed(default),
-        raw => json_scan::scalar(raw).map(Cow::Borrowed).unwrap_or_else(|| {
-            Cow::Owned(
-                serde_json::from_slice::<String>(raw).unwrap_or_else(|_| String::from_utf8_lossy(raw).into_owned()),
-            )
-        }),
+        raw => unquoted(raw).unwrap_or_else(|| String::from_utf8_lossy(raw)),
     }
+}
+
+/// The text of a JSON scalar, without quotes and escapes.
+fn unquoted(raw: &[u8]) -> Option<Cow<'_, str>> {
+    json_scan::scalar(raw).map(Cow::Borrowed).or_else(|| serde_json::from_slice::<String>(raw).ok().map(Cow::Owned))
 }
 
 impl Label {
     /// `labels` is the JSON text of the label object, empty where there is none.
     fn matches(&self, labels: &[u8]) -> bool {
-        let value = |key: &str| {
-            let range = json_scan::member(labels, 0, key)?;
-            let raw = &labels[range];
-            match json_scan::scalar(raw) {
-                Some(text) => Some(Cow::Borrowed(text)),
-                None => serde_json::from_slice::<String>(raw).ok().map(Cow::Owned),
-            }
-        };
+        let value = |key: &str| unquoted(&labels[json_scan::member(labels, 0, key)?]);
         let number = |key: &str| value(key).and_then(|text| text.parse::<i64>().ok());
         match self {
             Label::In(key, values) => value(key).is_some_and(|value| values.iter().any(|one| *one == value)),
@@ -257,8 +249,7 @@ impl<'a> Parser<'a> {
             match self.token() {
                 "" => return Ok(found),
                 "," => {
-                    let next = self.peek();
-                    if next.is_empty() || next == "," {
+                    if let next @ ("" | ",") = self.peek() {
                         return Err(format!("found '{next}', expected: identifier after ','"));
                     }
                 }
@@ -278,8 +269,7 @@ impl<'a> Parser<'a> {
             return Ok(Label::Absent(key.to_string()));
         }
         let key = key.to_string();
-        let peeked = self.peek();
-        if peeked.is_empty() || peeked == "," {
+        if matches!(self.peek(), "" | ",") {
             return Ok(Label::Exists(key));
         }
         match self.token() {
@@ -300,8 +290,7 @@ impl<'a> Parser<'a> {
 
     /// One value, which may be empty.
     fn value(&mut self) -> Result<String, String> {
-        let next = self.peek();
-        if next.is_empty() || next == "," {
+        if matches!(self.peek(), "" | ",") {
             return Ok(String::new());
         }
         let value = self.token();
@@ -319,11 +308,7 @@ impl<'a> Parser<'a> {
         loop {
             match self.peek() {
                 ")" | "," => values.push(String::new()),
-                _ => {
-                    let value = self.token();
-                    check_value(value)?;
-                    values.push(value.to_string());
-                }
+                _ => values.push(self.value()?),
             }
             match self.token() {
                 ")" => return Ok(values),
@@ -361,13 +346,8 @@ fn is_name(text: &str) -> bool {
 
 fn check_key(key: &str) -> Result<(), String> {
     let (prefix, name) = key.rsplit_once('/').map_or((None, key), |(prefix, name)| (Some(prefix), name));
-    let prefix_fine = prefix.is_none_or(|prefix| {
-        !prefix.is_empty()
-            && prefix.len() <= 253
-            && prefix
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.'))
-    });
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
+    let prefix_fine = prefix.is_none_or(|prefix| (1..=253).contains(&prefix.len()) && prefix.bytes().all(is_plain));
     if prefix_fine && is_name(name) {
         return Ok(());
     }

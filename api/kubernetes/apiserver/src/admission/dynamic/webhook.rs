@@ -103,9 +103,7 @@ impl Webhook {
             Some(why) => format!("{denied}: {why}"),
             None => format!("{denied} without explanation"),
         };
-        let mut status = if status.is_object() { status.clone() } else { json!({}) };
-        status["message"] = message.into();
-        StatusError::from_status(&status, StatusCode::BAD_REQUEST)
+        StatusError::from_status(status, StatusCode::BAD_REQUEST).with_message(message)
     }
 
     /// The error of a request for which the webhook failed. `None`: it is allowed all the same.
@@ -167,8 +165,7 @@ pub async fn mutate(
             Ok(changed)
         });
         annotate("mutation.webhook.admission.k8s.io/", format!("\"mutated\":{}", matches!(changed, Ok(true))));
-        let changed = changed?;
-        if changed {
+        if changed? {
             rounds.webhooks.repeat();
             rounds.changed = true;
         }

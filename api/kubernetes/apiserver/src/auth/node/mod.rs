@@ -15,6 +15,7 @@ use super::rbac::{PolicyRule, node_rules};
 use super::request::selected;
 use super::{Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::registry::Catalog;
+use crate::validate::format::dns_subdomain;
 use relations::{Kind, Relations};
 
 const NODE_LEASES: &str = "kube-node-lease";
@@ -26,15 +27,7 @@ pub fn node_of(user: &User) -> Option<&str> {
 
 /// The node that a user name stands for, if it is a valid one.
 pub fn node_name(user: &str) -> Option<&str> {
-    let name = user.strip_prefix("system:node:")?;
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let is_label = |label: &str| {
-        let bytes = label.as_bytes();
-        bytes.first().copied().is_some_and(plain)
-            && bytes.last().copied().is_some_and(plain)
-            && bytes.iter().all(|byte| plain(*byte) || *byte == b'-')
-    };
-    (name.len() <= 253 && name.split('.').all(is_label)).then_some(name)
+    user.strip_prefix("system:node:").filter(|name| dns_subdomain(name).is_empty())
 }
 
 /// Authorizes kubelets.
@@ -192,15 +185,9 @@ impl NodeAuthorizer {
     fn pod(&self, node: &str, verb: &str, resource: &ResourceAttributes<'_>) -> Answer {
         match (resource.subresource, verb) {
             ("", "get") => self.get(node, Kind::Pod, verb, resource),
-            ("", "list" | "watch") => {
-                if selected(resource.field_selector, "spec.nodeName") == Some(node) {
-                    return Ok(());
-                }
-                if !resource.name.is_empty() {
-                    return self.related(node, Kind::Pod, resource);
-                }
-                refuse("can only list/watch pods with spec.nodeName field selector")
-            }
+            ("", "list" | "watch") if selected(resource.field_selector, "spec.nodeName") == Some(node) => Ok(()),
+            ("", "list" | "watch") if !resource.name.is_empty() => self.related(node, Kind::Pod, resource),
+            ("", "list" | "watch") => refuse("can only list/watch pods with spec.nodeName field selector"),
             // Admission restricts these to pods of the node.
             ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(()),
             _ => refuse(""),

@@ -1,5 +1,6 @@
 //! Where pods and volumes name other objects.
 
+use kelson_schema::validate::read::list;
 use serde_json::Value;
 
 /// Kinds of objects that a pod names.
@@ -111,7 +112,6 @@ const API_SOURCES: [(&str, &str); 5] = [
 /// The first kind of object that a pod names, as messages call it.
 pub fn refers_to_anything(pod: &Value) -> Option<&'static str> {
     let any = |paths: &[&str]| paths.iter().any(|path| has(pod, path, &|_| true));
-    let list = |value: &Value, key: &str| value[key].as_array().cloned().unwrap_or_default();
     let first = |value: &Value, kinds: &[(&str, &'static str)]| {
         kinds.iter().find(|(kind, _)| value.get(*kind).is_some_and(|found| !found.is_null())).map(|(_, text)| *text)
     };

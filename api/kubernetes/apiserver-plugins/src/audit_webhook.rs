@@ -129,9 +129,8 @@ impl AuditWebhook {
         }
         let webhook = Webhook::new(http, config.endpoint.clone(), config.initial_backoff)?;
         registry.add(&ERRORS, &["webhook"], 0.0);
-        let tasks = TaskTracker::new();
         let closing = CancellationToken::new();
-        let sender = Arc::new(Sender { webhook, config: config.clone(), registry, tasks, closing });
+        let sender = Arc::new(Sender { webhook, config: config.clone(), registry, tasks: TaskTracker::new(), closing });
         let buffer = is_batched.then(|| {
             let (buffer, events) = mpsc::channel(config.buffer_size.min(MEMORY));
             (buffer, AbortOnDropHandle::new(sender.tasks.spawn(sender.clone().send_batches(events))))

@@ -217,11 +217,8 @@ impl Config {
     /// Group, version and plural name of each built-in resource that a gateway with these settings serves.
     pub fn builtin_resources(&self) -> Vec<[String; 3]> {
         let served = self.resources(Storage::none);
-        served
-            .iter()
-            .filter(|one| !one.is_disabled)
-            .map(|one| [&one.resource.group, &one.resource.version, &one.resource.plural].map(String::clone))
-            .collect()
+        let enabled = served.iter().filter(|one| !one.is_disabled).map(|one| &one.resource);
+        enabled.map(|one| [&one.group, &one.version, &one.plural].map(String::clone)).collect()
     }
 
     /// The built-in resources, also the disabled ones. `start` makes the storage of each.
@@ -241,8 +238,7 @@ impl Config {
         match ranges {
             [IpNet::V4(range)] => {
                 let service_network = range.addr();
-                let service_prefix = range.prefix_len();
-                Config { service_network, service_prefix, service_cidrs: Vec::new(), ..self }
+                Config { service_network, service_prefix: range.prefix_len(), service_cidrs: Vec::new(), ..self }
             }
             _ => Config { service_cidrs: ranges.to_vec(), ..self },
         }

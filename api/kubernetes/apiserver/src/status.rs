@@ -326,11 +326,8 @@ impl StatusError {
         let mut details = non_empty([("name", &parts.name), ("group", &parts.group), ("kind", &parts.kind)]);
         if !parts.causes.is_empty() {
             let causes = parts.causes.iter().map(|cause| {
-                Value::Object(non_empty([
-                    ("reason", &cause.reason),
-                    ("message", &cause.message),
-                    ("field", &cause.field),
-                ]))
+                let members = [("reason", &cause.reason), ("message", &cause.message), ("field", &cause.field)];
+                Value::Object(non_empty(members))
             });
             details.insert("causes".into(), causes.collect());
         }

@@ -87,9 +87,8 @@ impl JwtAuthenticator {
             return Err(format!("oidc: unsupported signing alg: {unknown:?}"));
         }
         let http = context.http.clone();
-        let registry = context.registry.clone();
         let anonymous = file.anonymous.clone();
-        let environment = Arc::new(Environment { http, registry, algorithms });
+        let environment = Arc::new(Environment { http, registry: context.registry.clone(), algorithms });
         let authenticator = JwtAuthenticator { issuers: ArcSwap::default(), anonymous, environment, context };
         authenticator.issuers.store(Arc::new(authenticator.compile(file)?));
         Ok(authenticator)

@@ -225,11 +225,10 @@ fn check_kms(kms: &KmsSpec, is_repeated: bool, path: &Path<'_>, errors: &mut Err
     match endpoint.split_once(':').map_or("", |(scheme, _)| scheme) {
         "unix" => {}
         _ if endpoint.is_empty() => refuse("endpoint", "", "endpoint is a mandatory field for a kms".into()),
-        scheme => refuse(
-            "endpoint",
-            endpoint,
-            format!("unsupported scheme {scheme:?} for KMS provider, only unix is supported"),
-        ),
+        scheme => {
+            let why = format!("unsupported scheme {scheme:?} for KMS provider, only unix is supported");
+            refuse("endpoint", endpoint, why);
+        }
     }
     if !kms.is_v1() && api_version != "v2" {
         let why = "unsupported apiVersion apiVersion for KMS provider, only v1 and v2 are supported";

@@ -64,8 +64,7 @@ impl EncryptedStore {
         providers.probe().await;
         let decryption = Arc::new(Decryption::new(providers, keys));
         let is_reloaded = file.is_followed;
-        let failed_check = Mutex::default();
-        Ok(EncryptedStore { store, decryption, allows_kms_v1, is_reloaded, registry, failed_check })
+        Ok(EncryptedStore { store, decryption, allows_kms_v1, is_reloaded, registry, failed_check: Mutex::default() })
     }
 
     /// Whether changes of the configuration file take effect.

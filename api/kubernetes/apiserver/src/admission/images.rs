@@ -18,11 +18,8 @@ fn entries_mut<'a>(pod: &'a mut Value, list: &str) -> &'a mut [Value] {
 /// Whether a pod is new or gets a new image. Other updates are left alone, as a pull policy cannot change.
 fn is_concerned(attributes: &Attributes<'_>, pod: &Value) -> bool {
     fn images(pod: &Value) -> HashSet<Option<&str>> {
-        CONTAINERS
-            .into_iter()
-            .flat_map(|list| read::list(&pod["spec"], list))
-            .map(|one| one["image"].as_str())
-            .collect()
+        let containers = CONTAINERS.into_iter().flat_map(|list| read::list(&pod["spec"], list));
+        containers.map(|one| one["image"].as_str()).collect()
     }
     attributes.old.is_none_or(|old| !images(pod).is_subset(&images(old)))
 }

@@ -74,9 +74,8 @@ impl AggregatedApi {
 
 /// Whether the condition `Available` is true.
 pub(super) fn is_available(service: &Value) -> bool {
-    list_at(service, "/status/conditions")
-        .iter()
-        .any(|condition| condition["type"] == "Available" && condition["status"] == "True")
+    let conditions = list_at(service, "/status/conditions");
+    conditions.iter().any(|condition| condition["type"] == "Available" && condition["status"] == "True")
 }
 
 /// What another server's document of version 2 says about one API.

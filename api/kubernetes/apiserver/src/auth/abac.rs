@@ -123,11 +123,8 @@ impl Abac {
 
 impl Authorizer for Abac {
     fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
-        if self.0.iter().any(|policy| policy.allows(attributes)) {
-            Decision::Allow
-        } else {
-            Decision::Deny("No policy matched.".into())
-        }
+        let is_allowed = self.0.iter().any(|policy| policy.allows(attributes));
+        if is_allowed { Decision::Allow } else { Decision::Deny("No policy matched.".into()) }
     }
 }
 

@@ -171,13 +171,8 @@ impl Mode {
         let ask = |resource| require(authorizer, attributes(resource));
         let refuse = |resource, why: &str| Err(StatusError::access_denied(&attributes(resource), why));
         // Users and groups are in the core group only for the verb that is not constrained.
-        let part = |group, resource, name| ResourceAttributes {
-            group,
-            version: "v1",
-            resource,
-            name,
-            ..ResourceAttributes::default()
-        };
+        let part =
+            |group, resource, name| ResourceAttributes { group, version: "v1", resource, name, ..Default::default() };
         let group = if is_constrained { GROUP } else { "" };
         let mut user = wanted.clone();
         match (service_account(&wanted.name), node_name(&wanted.name).filter(|_| is_constrained)) {

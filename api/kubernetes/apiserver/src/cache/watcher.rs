@@ -62,14 +62,8 @@ impl Source {
         let ring = &mut state.ring;
         ring.watchers += 1;
         let wake = ring.subscribe();
-        Source::Ring {
-            life: state.life,
-            cursor,
-            wake,
-            turnover: ring.turnover(),
-            turns: ring.turns.clone(),
-            view: None,
-        }
+        let turns = ring.turns.clone();
+        Source::Ring { life: state.life, cursor, wake, turnover: ring.turnover(), turns, view: None }
     }
 }
 

@@ -59,17 +59,14 @@ impl ClusterState {
         let core = CoreResources::of(&catalog);
         let core =
             core.ok_or_else(|| Error::Configuration("a resource that the gateway itself needs is missing".into()))?;
-        let outbound = Outbound::new(
-            egress.unwrap_or_default(),
-            ServiceResolver {
-                services: core.services.storage.clone(),
-                slices: core.endpoint_slices.storage.clone(),
-                nodes: core.nodes.storage.clone(),
-                pods: core.pods.storage.clone(),
-                kubelets: config.kubelet_client.clone().filter(|_| config.pods_through_kubelets),
-                kubelet_address_types: config.kubelet_address_types.as_slice().into(),
-            },
-        );
+        let services = ServiceResolver {
+            services: core.services.storage.clone(),
+            slices: core.endpoint_slices.storage.clone(),
+            nodes: core.nodes.storage.clone(),
+            pods: core.pods.storage.clone(),
+            kubelets: config.kubelet_client.clone().filter(|_| config.pods_through_kubelets),
+            kubelet_address_types: config.kubelet_address_types.as_slice().into(),
+        };
         Ok(ClusterState {
             store,
             stores,
@@ -78,7 +75,7 @@ impl ClusterState {
             builtin,
             core,
             definitions: watch::Sender::new(0),
-            outbound,
+            outbound: Outbound::new(egress.unwrap_or_default(), services),
             credentials: Credentials::new(&config),
             node_ports: tokio::sync::Mutex::default(),
             events: EventLeases::default(),

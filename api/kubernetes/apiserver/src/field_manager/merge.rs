@@ -13,10 +13,7 @@ pub fn merge(live: &Value, config: &Value, ty: TypeRef<'_>) -> Value {
         (Value::Object(live), Value::Object(members)) if ty.merge(config) == Merge::Fields => {
             let mut merged = live.clone();
             for (name, value) in members {
-                let value = match live.get(name) {
-                    Some(live) => merge(live, value, ty.member(name).0),
-                    None => value.clone(),
-                };
+                let value = live.get(name).map_or_else(|| value.clone(), |live| merge(live, value, ty.member(name).0));
                 merged.insert(name.clone(), value);
             }
             Value::Object(merged)

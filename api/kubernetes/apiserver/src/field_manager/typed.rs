@@ -145,11 +145,8 @@ impl<'a> TypeRef<'a> {
             TypeRef::Custom(schema) => {
                 /// Longest default that identifies elements, in bytes. The path of each element has a copy.
                 const MAX_KEY: usize = 256;
-                schema
-                    .default
-                    .as_deref()
-                    .filter(|value| value.as_str().is_none_or(|text| text.len() <= MAX_KEY))
-                    .cloned()
+                let is_short = |value: &&Value| value.as_str().is_none_or(|text| text.len() <= MAX_KEY);
+                schema.default.as_deref().filter(is_short).cloned()
             }
             _ => None,
         }

@@ -46,10 +46,8 @@ fn describe(builtin: &BuiltinResource) -> Builtin {
         deprecation_warning: deprecation_warning(builtin),
         ..Resource::default()
     };
-    Builtin {
-        resource: Arc::new(resource),
-        stored_as: builtin.stored_as.map(|ty| (ty.group().into(), ty.version().into())),
-    }
+    let stored_as = builtin.stored_as.map(|ty| (ty.group().into(), ty.version().into()));
+    Builtin { resource: Arc::new(resource), stored_as }
 }
 
 /// The warning that each request for a deprecated resource gets.

@@ -113,9 +113,8 @@ impl DeleteOptions {
     /// 400 for a value of another shape, 422 for options that contradict each other.
     pub fn from_value(value: Value) -> ApiResult<DeleteOptions> {
         let options: DeleteOptions = serde_json::from_value(value).map_err(|error| {
-            StatusError::bad_request(format!(
-                "DeleteOptions in version \"v1\" cannot be handled as a DeleteOptions: {error}"
-            ))
+            let why = format!("DeleteOptions in version \"v1\" cannot be handled as a DeleteOptions: {error}");
+            StatusError::bad_request(why)
         })?;
         options.checked()
     }

@@ -63,11 +63,8 @@ pub fn accept(headers: &HeaderMap, offer: Offer) -> ApiResult<Accept> {
     }
     let rank = |range: &str| {
         let quality = range.split(';').find_map(|part| part.trim().strip_prefix("q="));
-        (
-            quality.map_or(1.0, |quality| quality.parse::<f32>().unwrap_or(0.0)),
-            !range.starts_with('*'),
-            !range.contains("/*"),
-        )
+        let quality = quality.map_or(1.0, |quality| quality.parse::<f32>().unwrap_or(0.0));
+        (quality, !range.starts_with('*'), !range.contains("/*"))
     };
     let served = ranges.filter_map(|range| Some((acceptable(range, offer)?, rank(range))));
     served

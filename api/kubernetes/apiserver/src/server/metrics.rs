@@ -214,11 +214,9 @@ fn write_deprecated(requests: &[(RequestLabels, RequestStats)], catalog: &Catalo
         let Some(removed) = beta.as_deref().or(resource.strategy.deprecated) else { continue };
         if requests.iter().any(|(label, _)| label.resource == resource.labels) {
             let ResourceLabels { group, version, plural } = &*resource.labels;
-            out.sample(
-                name,
-                &[("group", group), ("version", version), ("resource", plural), ("removed_release", &removed)],
-                1,
-            );
+            let labels: [(&str, &dyn Display); 4] =
+                [("group", group), ("version", version), ("resource", plural), ("removed_release", &removed)];
+            out.sample(name, &labels, 1);
         }
     }
 }

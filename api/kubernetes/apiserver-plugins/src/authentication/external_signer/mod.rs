@@ -78,9 +78,8 @@ impl ExternalSigner {
             tokio::time::sleep(START_PAUSE).await;
         }
         let keys = ArcSwap::from_pointee(SignerKeys { keys: Vec::new(), refresh_at: began });
-        let socket = socket.to_owned();
         let last_fetch = Mutex::new(began);
-        let signer = ExternalSigner { socket, registry, keys, last_fetch, max_life: Duration::ZERO };
+        let signer = ExternalSigner { socket: socket.to_owned(), registry, keys, last_fetch, max_life: Duration::ZERO };
         signer.fetch().await?;
         let Metadata { max_life } = signer.call("Metadata", (), None).await?;
         if max_life < MIN_LIFE {

@@ -45,9 +45,7 @@ impl Policy {
         let own = bindings.iter().filter(|binding| binding["spec"]["policyName"] == name.as_str());
         let bindings = own.map(|binding| Binding {
             name: text(&binding["metadata"]["name"]),
-            matcher: binding["spec"]["matchResources"]
-                .is_object()
-                .then(|| MatchConstraints::parse(&binding["spec"]["matchResources"])),
+            matcher: binding["spec"].get("matchResources").filter(|one| one.is_object()).map(MatchConstraints::parse),
             param_ref: binding["spec"]["paramRef"].clone(),
             actions: strings(&binding["spec"]["validationActions"]),
         });
@@ -59,12 +57,11 @@ impl Policy {
         let variables = spec["variables"].as_array().into_iter().flatten();
         let variables = variables.map(|one| (text(&one["name"]), one["expression"].clone()));
         let variables = variables.filter(|(name, _)| used.as_ref().is_none_or(|used| used.contains(name))).collect();
+        let param_kind = Some(&spec["paramKind"]).filter(|kind| kind.is_object());
         Policy {
             matcher: MatchConstraints::parse(&spec["matchConstraints"]),
             ignores_failure: spec["failurePolicy"] == "Ignore",
-            param_kind: spec["paramKind"]
-                .is_object()
-                .then(|| (text(&spec["paramKind"]["apiVersion"]), text(&spec["paramKind"]["kind"]))),
+            param_kind: param_kind.map(|kind| (text(&kind["apiVersion"]), text(&kind["kind"]))),
             variables,
             conditions: MatchConditions::parse(&spec["matchConditions"]),
             spec: spec.clone(),

@@ -60,12 +60,8 @@ fn split(rule: &PolicyRule) -> Vec<PolicyRule> {
                 }));
             }
         }
-        let paths = rule.non_resource_urls.iter();
-        parts.extend(paths.map(|path| PolicyRule {
-            non_resource_urls: one(path),
-            verbs: one(verb),
-            ..PolicyRule::default()
-        }));
+        let of_path = |path| PolicyRule { non_resource_urls: one(path), verbs: one(verb), ..PolicyRule::default() };
+        parts.extend(rule.non_resource_urls.iter().map(of_path));
     }
     parts
 }

@@ -79,15 +79,10 @@ fn head(line: &str) -> Option<DefaultObject> {
     let kind = words.next()?;
     let name = words.next()?;
     let (namespace, name) = if kind.starts_with("Cluster") { ("", name) } else { name.split_once('/')? };
-    let role_ref = words.next().zip(words.next()).map(|(kind, name)| RoleRef {
-        api_group: GROUP.into(),
-        kind: kind.into(),
-        name: name.into(),
-    });
-    let kind = kind.into();
+    let reference = |kind: &str, name: &str| RoleRef { api_group: GROUP.into(), kind: kind.into(), name: name.into() };
+    let role_ref = words.next().zip(words.next()).map(|(kind, name)| reference(kind, name));
     let namespace = namespace.into();
-    let name = name.into();
-    Some(DefaultObject { kind, namespace, name, role_ref, ..DefaultObject::default() })
+    Some(DefaultObject { kind: kind.into(), namespace, name: name.into(), role_ref, ..DefaultObject::default() })
 }
 
 impl DefaultObject {

@@ -90,12 +90,8 @@ pub(super) async fn take(
     for _ in 0..MAX_ATTEMPTS {
         let mut bitmap = Bitmap::read(cluster).await?.ok_or_else(|| StatusError::undecodable(&BITMAP))?;
         // What an earlier attempt has allocated is this Service's to choose.
-        let mut taken: BTreeSet<_> = bitmap
-            .ports
-            .iter()
-            .copied()
-            .filter(|port| allocated.as_ref().is_none_or(|own| !own.contains(port)))
-            .collect();
+        let mut taken = bitmap.ports.clone();
+        taken.retain(|port| allocated.as_ref().is_none_or(|own| !own.contains(port)));
         let before = taken.clone();
         let mut assigned = spec.clone();
         PortChoice { range, taken: &mut taken, name: &owner.name }.assign(&mut assigned, old)?;

@@ -88,10 +88,8 @@ pub struct Delivery(Option<JoinHandle<bool>>);
 impl Delivery {
     /// Whether the webhook has taken the event.
     pub async fn is_done(self) -> bool {
-        match self.0 {
-            Some(task) => task.await.unwrap_or(false),
-            None => false,
-        }
+        let Some(task) = self.0 else { return false };
+        task.await.unwrap_or(false)
     }
 }
 

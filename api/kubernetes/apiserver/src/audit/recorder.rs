@@ -88,10 +88,8 @@ impl AuditRecorder {
     /// Waits for a webhook that blocks. Returns whether all strict backends have the event.
     pub(super) async fn confirm(&self, receipt: Receipt) -> bool {
         let is_strict = self.webhook.as_ref().is_some_and(|webhook| webhook.mode() == AuditMode::BlockingStrict);
-        match receipt.delivery {
-            Some(delivery) => (delivery.is_done().await || !is_strict) && !receipt.is_lost,
-            None => !receipt.is_lost,
-        }
+        let Some(delivery) = receipt.delivery else { return !receipt.is_lost };
+        (delivery.is_done().await || !is_strict) && !receipt.is_lost
     }
 
     pub(super) fn count_rejection(&self) {

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 pub type Converter = Box<dyn Fn(Value, &str) -> Result<Value, String> + Send + Sync>;
 
 /// The versions of one custom resource. A change of its definition's spec replaces it.
+#[derive(Default)]
 pub struct Codec {
     /// The `apiVersion` in which objects are written.
     pub storage_version: String,
@@ -49,10 +50,7 @@ pub fn api_version_of(text: &[u8]) -> &str {
 
 impl Codec {
     pub fn new(storage_version: String, types: Vec<(String, Arc<CustomType>)>, converter: Option<Converter>) -> Codec {
-        let has_changed_text = AtomicBool::new(false);
-        let has_other_versions = AtomicBool::new(false);
-        let replaced = CancellationToken::new();
-        Codec { storage_version, types, converter, has_changed_text, has_other_versions, replaced }
+        Codec { storage_version, types, converter, ..Codec::default() }
     }
 
     /// The type of the objects of an `apiVersion`.

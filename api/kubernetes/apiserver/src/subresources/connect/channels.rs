@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::stream::SplitStream;
-use futures_util::{SinkExt, StreamExt};
 use http::Response;
 use kelson_wire::kube::Body;
 use kelson_wire::spdy::{Closed, Session, Stream};
@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::StreamOptions;
 use super::relay::{Guard, session, upgrade_of};
-use super::websocket::{Offer, Socket, close, drain, socket};
+use super::websocket::{Offer, Socket, drain, send_all, socket};
 use crate::outbound::Server;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -102,14 +102,7 @@ pub(super) fn serve(
         let Some(client) = socket(upgrade).await else { return };
         let (mut sink, mut messages) = client.split();
         let (outgoing, mut queue) = mpsc::channel::<Message>(QUEUED_MESSAGES);
-        let send = async move {
-            while let Some(message) = queue.recv().await {
-                if sink.send(message).await.is_err() {
-                    return;
-                }
-            }
-            close(&mut sink).await;
-        };
+        let send = async move { send_all(&mut sink, &mut queue).await };
         let client = Client { protocol, outgoing };
         let received = &mut messages;
         let run = async move {

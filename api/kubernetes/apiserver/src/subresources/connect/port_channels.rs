@@ -4,7 +4,7 @@
 //! bytes with the low one first.
 
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::StreamExt;
 use http::Response;
 use kelson_wire::kube::Body;
 use kelson_wire::spdy::{Closed, Session, StreamReader, StreamWriter};
@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::relay::{Guard, session, upgrade_of};
-use super::websocket::{Offer, close, drain, socket};
+use super::websocket::{Offer, drain, send_all, socket};
 use crate::outbound::Server;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -56,14 +56,6 @@ pub(super) async fn serve(
         let (outgoing, mut queue) = mpsc::channel::<Message>(QUEUED_MESSAGES);
         let Ok(writers) = open(&session, &ports, &outgoing).await else { return };
         drop(outgoing);
-        let send = async {
-            while let Some(message) = queue.recv().await {
-                if sink.send(message).await.is_err() {
-                    return;
-                }
-            }
-            close(&mut sink).await;
-        };
         let receive = async {
             while let Some(Ok(message)) = messages.next().await {
                 if message.is_close() {
@@ -77,7 +69,7 @@ pub(super) async fn serve(
             }
         };
         tokio::select! {
-            () = send => {}
+            () = send_all(&mut sink, &mut queue) => {}
             () = receive => return,
         }
         drain(&mut messages).await;

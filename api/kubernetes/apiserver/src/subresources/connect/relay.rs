@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
 
 use super::websocket::{Offer, Socket, close, drain, socket};
-use crate::outbound::{CallError, Outbound, Server};
+use crate::outbound::{Outbound, Server};
 use crate::request::ApiRequest;
 use crate::server::recovery;
 use crate::status::{ApiResult, StatusError};
@@ -98,7 +98,8 @@ pub(crate) async fn relay(
     }
     *forwarded.headers_mut() = headers;
     let response = outbound.send(server, forwarded, UPGRADE_TIMEOUT).await;
-    let mut response = response.map_err(dial_failure)?;
+    let mut response =
+        response.map_err(|error| StatusError::internal(format!("error dialing backend: {}", error.cause())))?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let upstream = hyper::upgrade::on(&mut response);
         guard.spawn(async move {
@@ -113,9 +114,6 @@ pub(crate) async fn relay(
 }
 
 /// The failure to reach a server, without the URL: its query may hold credentials, and the message is logged.
-fn dial_failure(error: CallError) -> StatusError {
-    StatusError::internal(format!("error dialing backend: {}", error.cause()))
-}
 
 /// Asks a kubelet for SPDY. Returns the connection and the chosen inner protocol.
 async fn dial(outbound: &Outbound, kubelet: &Server, path: &str, protocols: &[&str]) -> ApiResult<(Upgraded, String)> {
@@ -133,13 +131,10 @@ async fn dial(outbound: &Outbound, kubelet: &Server, path: &str, protocols: &[&s
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(refusal(response).await);
     }
-    let chosen = text(response.headers(), &STREAM_PROTOCOL);
+    let chosen = response.headers().get(&STREAM_PROTOCOL).and_then(|value| value.to_str().ok());
+    let chosen = chosen.unwrap_or_default().to_string();
     let upgraded = hyper::upgrade::on(&mut response).await.map_err(StatusError::internal)?;
     Ok((upgraded, chosen))
-}
-
-fn text(headers: &HeaderMap, name: &HeaderName) -> String {
-    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_string()
 }
 
 async fn refusal(response: Response<Incoming>) -> StatusError {

@@ -15,6 +15,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use kelson_wire::kube::{Body, full};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
@@ -121,6 +122,16 @@ pub(super) async fn socket(upgrade: OnUpgrade) -> Option<Socket> {
 pub(super) async fn close(sink: &mut SplitSink<Socket, Message>) {
     let frame = CloseFrame { code: CloseCode::Normal, reason: "".into() };
     let _ = sink.send(Message::Close(Some(frame))).await;
+}
+
+/// Sends the messages of a queue until it ends, and then closes the connection.
+pub(super) async fn send_all(sink: &mut SplitSink<Socket, Message>, queue: &mut mpsc::Receiver<Message>) {
+    while let Some(message) = queue.recv().await {
+        if sink.send(message).await.is_err() {
+            return;
+        }
+    }
+    close(sink).await;
 }
 
 /// Reads what the client still sends. A connection that is closed with unread data is reset.

@@ -66,7 +66,7 @@ async fn tie_to_node(cluster: &ClusterState, node: &Value) -> ApiResult<()> {
         record.node_uid.get_or_insert_with(|| metadata_text(node, "uid").into());
         record.write_to(secret, name);
     };
-    cluster.change(&cluster.core.secrets.storage.resource, NAMESPACE, &Enrollment::secret_name(name), tie).await
+    cluster.change(&cluster.core.secrets.storage.resource, NAMESPACE, &Enrollment::secret_name(name), &tie).await
 }
 
 /// Records the enrollment of a machine that requests a node's certificate with a join token. Its ID is the UID of the
@@ -118,7 +118,7 @@ async fn write(cluster: &ClusterState, node: &str, record: &Enrollment) -> ApiRe
     }
 
     // With the new UID, a deletion that the garbage collector has planned for the earlier record fails.
-    cluster.change(secrets, NAMESPACE, &name, |stored| stored.clone_from(&secret)).await
+    cluster.change(secrets, NAMESPACE, &name, &|stored| stored.clone_from(&secret)).await
 }
 
 /// A certificate request is neither approved nor signed after the credential that made it has ended.

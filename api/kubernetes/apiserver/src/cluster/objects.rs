@@ -260,7 +260,7 @@ impl ClusterState {
         resource: &Resource,
         namespace: &str,
         name: &str,
-        mut change: impl FnMut(&mut Value) + Send,
+        change: &(dyn Fn(&mut Value) + Sync),
     ) -> ApiResult<()> {
         let mut current = self.load(resource, namespace, name).await?;
         for _ in 0..MAX_ATTEMPTS {

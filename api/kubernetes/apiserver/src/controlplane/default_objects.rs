@@ -89,7 +89,7 @@ async fn extend_service_range(cluster: &ClusterState) -> Result<(), Error> {
     if stored.len() == 1 && wanted.len() == 2 && (wanted[0] == stored[0] || is_unordered && wanted[1] == stored[0]) {
         // The first entry cannot change.
         let both: Vec<_> = stored.iter().chain(wanted.iter().filter(|range| **range != stored[0])).collect();
-        let changed = cluster.change(resource, "", DEFAULT_RANGE, |range| range["spec"]["cidrs"] = json!(both)).await;
+        let changed = cluster.change(resource, "", DEFAULT_RANGE, &|range| range["spec"]["cidrs"] = json!(both)).await;
         return changed.map_err(failed);
     }
     if stored != wanted {

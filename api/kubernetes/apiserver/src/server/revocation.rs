@@ -102,7 +102,7 @@ pub(crate) async fn end_if_unused(cluster: &ClusterState) -> ApiResult<()> {
     cluster.core.nodes.storage.cache.wait_current(&*cluster.store).await?;
     if is_migrated(cluster) {
         let mark = |account: &mut Value| account["metadata"]["annotations"][SHARED_TOKENS] = timestamp::now().into();
-        cluster.change(&cluster.core.service_accounts.storage.resource, NAMESPACE, PROXY_ACCOUNT, mark).await?;
+        cluster.change(&cluster.core.service_accounts.storage.resource, NAMESPACE, PROXY_ACCOUNT, &mark).await?;
         tracing::info!("each node has its own token for kube-proxy; tokens without a source have ended");
     }
     Ok(())

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
 use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use http::request::Parts;
@@ -59,6 +60,10 @@ impl Guard {
 
     /// Runs the stream in the background, until its end or that of the API server.
     pub fn spawn(self, stream: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(stream));
+    }
+
+    fn spawn_boxed(self, stream: BoxFuture<'static, ()>) {
         tokio::spawn(async move {
             tokio::select! {
                 _ = panics::catch_future(recovery::COMPONENT, stream) => {}

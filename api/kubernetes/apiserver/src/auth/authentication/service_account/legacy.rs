@@ -83,7 +83,7 @@ async fn record_use(cluster: &ClusterState, claims: &TokenClaims, last: &str) {
     let set = |object: &mut Value| Secret::of_mut(object).metadata_mut().labels_mut().insert(LAST_USED, today);
     let resource = &cluster.core.secrets.resource;
     let legacy = &claims.legacy;
-    if let Err(error) = cluster.change(resource, &legacy.namespace, &legacy.secret, set).await {
+    if let Err(error) = cluster.change(resource, &legacy.namespace, &legacy.secret, &set).await {
         tracing::warn!(secret = legacy.secret, error = error.message(), "the last use of a token is not recorded");
     }
 }

@@ -112,7 +112,7 @@ fn queue_rows(name: &str, set: &QueueSet) -> Vec<Row> {
 fn request_rows(name: &str, set: &QueueSet, has_details: bool) -> Vec<Row> {
     let time = |at: Instant| timestamp::format_micro(SystemTime::now() - at.elapsed());
     let mut requests: Vec<(&u64, &Request)> = set.requests.iter().filter(|(_, one)| !one.is_lingering).collect();
-    requests.sort_by_key(|(id, request)| (request.queue, request.started.is_some(), **id));
+    kelson_common::sort::by_key(&mut requests, |(id, request)| (request.queue, request.started.is_some(), **id));
     let rows = requests.into_iter().map(|(id, request)| {
         let queue = request.queue.and_then(|index| set.queues.get(&index));
         let position = queue.and_then(|queue| queue.waiting.binary_search(id).ok());

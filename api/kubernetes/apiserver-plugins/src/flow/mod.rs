@@ -109,7 +109,7 @@ impl FlowControl {
                 new.classes.push(Arc::new(FlowClass { schema, level: level.clone(), level_uid: uid.clone() }));
             }
         }
-        new.classes.sort_by(|one, other| one.schema.order().cmp(&other.schema.order()));
+        kelson_common::sort::by(&mut new.classes, |one, other| one.schema.order().cmp(&other.schema.order()));
         new.filters = new.classes.iter().map(|class| class.schema.filter()).collect();
         for (name, level) in &old.levels {
             if !new.levels.contains_key(name) {

@@ -144,10 +144,8 @@ fn publish(state: &ServerState, mut current: Vec<Arc<AggregatedApi>>) {
         current.push(Arc::new(resource_metrics::api()));
     }
     // The preferred version of each group comes first.
-    current.sort_by(|left, right| {
-        let order = |api: &AggregatedApi| (api.group.clone(), Reverse((api.priorities.1, priority(&api.version))));
-        order(left).cmp(&order(right))
-    });
+    let order = |api: &Arc<AggregatedApi>| (api.group.clone(), Reverse((api.priorities.1, priority(&api.version))));
+    kelson_common::sort::by_key(&mut current, order);
     if *state.aggregator.apis.load_full() != current {
         state.aggregator.apis.store(Arc::new(current));
     }

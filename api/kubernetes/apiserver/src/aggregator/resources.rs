@@ -72,7 +72,7 @@ pub(super) fn of_aggregated(document: &Value, group: &str, version: &str) -> Opt
 pub(super) fn of_list(resources: &Value, group: &str, version: &str) -> Option<Vec<DiscoveredResource>> {
     let mut listed: Vec<ListedResource> = null_default(resources).ok()?;
     // A resource comes before its subresources.
-    listed.sort_by(|left, right| left.name.split('/').cmp(right.name.split('/')));
+    kelson_common::sort::by(&mut listed, |left, right| left.name.split('/').cmp(right.name.split('/')));
     let mut found: Vec<DiscoveredResource> = Vec::new();
     for entry in listed {
         let or = |own: String, usual: &str| if own.is_empty() { usual.to_owned() } else { own };

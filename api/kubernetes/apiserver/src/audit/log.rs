@@ -118,7 +118,7 @@ impl Rotating {
         let entries = std::fs::read_dir(folder)?.filter_map(|entry| Some(entry.ok()?.path()));
         let mut old: Vec<PathBuf> = entries.filter(is_old).collect();
         // The newest first: the names sort by time.
-        old.sort_unstable_by(|a, b| b.cmp(a));
+        kelson_common::sort::by(&mut old, |a, b| b.cmp(a));
         for (position, path) in old.iter().enumerate() {
             let age = path.metadata()?.modified()?;
             let age = SystemTime::now().duration_since(age).unwrap_or_default();

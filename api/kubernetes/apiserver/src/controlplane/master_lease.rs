@@ -109,7 +109,7 @@ fn subsets(groups: &Groups) -> Value {
     };
     let mut used: Vec<_> = groups.iter().filter(|(_, addresses)| !addresses.is_empty()).collect();
     // Clients of kube-apiserver find the addresses in order.
-    used.sort_by_key(|&(_, addresses)| addresses.first());
+    kelson_common::sort::by_key(&mut used, |&(_, addresses)| addresses.first());
     used.into_iter().map(subset).collect()
 }
 

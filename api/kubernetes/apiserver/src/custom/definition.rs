@@ -103,7 +103,7 @@ pub fn resources(definition: &Value, codec: &Arc<Codec>) -> Vec<Version> {
             Some(Version { resource, is_served, is_storage })
         })
         .collect();
-    versions.sort_by_key(|version| Reverse(priority(&version.resource.version)));
+    kelson_common::sort::by_key(&mut versions, |version| Reverse(priority(&version.resource.version)));
     versions
 }
 

@@ -170,7 +170,7 @@ pub fn label_requirements(text: &str) -> Vec<Value> {
     };
     let mut all: Vec<Value> =
         Parser { text, at: 0 }.requirements().into_iter().flatten().filter_map(requirement).collect();
-    all.sort_by(|one, other| one["key"].as_str().cmp(&other["key"].as_str()));
+    kelson_common::sort::by(&mut all, |one, other| one["key"].as_str().cmp(&other["key"].as_str()));
     all
 }
 

@@ -70,7 +70,7 @@ pub fn answer(
             }
             // A custom resource has its status before its scale.
             if entry.is_builtin() {
-                resources.sort_by_key(|resource| resource["name"].as_str().unwrap_or_default().to_string());
+                kelson_common::sort::by_key(&mut resources, |resource| resource["name"].as_str().map(String::from));
             }
             Ok(respond(json!({
                 "kind": "APIResourceList",

@@ -163,7 +163,7 @@ impl Metrics {
         let mut out = TextWriter::new(&mut text);
         // A copy, so that requests do not wait for the formatting.
         let mut requests: Vec<_> = self.requests.lock().clone().into_iter().collect();
-        requests.sort_unstable_by(|left, right| left.0.cmp(&right.0));
+        kelson_common::sort::by(&mut requests, |left, right| left.0.cmp(&right.0));
         write_requests(&requests, &mut out);
         write_deprecated(&requests, catalog, &mut out);
         write_load(load, &mut out);

@@ -35,13 +35,9 @@ pub fn admit_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> 
     let name = spec.priority_class_name();
     let found = classes(attributes.request, |classes| {
         let name = if name.is_empty() { classes.default.as_deref() } else { Some(name) };
-        match name {
-            None => Some((String::new(), 0, Some(PREEMPT.to_string()))),
-            Some(name) => {
-                let class = classes.by_name.get(name)?;
-                Some((name.to_string(), class.value, class.preemption_policy.clone()))
-            }
-        }
+        let Some(name) = name else { return Some((String::new(), 0, Some(PREEMPT.to_string()))) };
+        let class = classes.by_name.get(name)?;
+        Some((name.to_string(), class.value, class.preemption_policy.clone()))
     });
     let Some((name, priority, policy)) = found else {
         let why = format!("no PriorityClass with name {name} was found");
@@ -80,11 +76,8 @@ pub fn check_class(attributes: &Attributes<'_>, class: &Value) -> ApiResult<()> 
         return Ok(());
     }
     let default = classes(attributes.request, |classes| classes.default.clone());
-    match default.filter(|name| attributes.operation == Operation::Create || *name != *attributes.name) {
-        None => Ok(()),
-        Some(name) => {
-            let why = format!("PriorityClass {name} is already marked as default. Only one default can exist");
-            Err(attributes.forbidden(class, why))
-        }
-    }
+    let other = default.filter(|name| attributes.operation == Operation::Create || *name != *attributes.name);
+    let Some(name) = other else { return Ok(()) };
+    let why = format!("PriorityClass {name} is already marked as default. Only one default can exist");
+    Err(attributes.forbidden(class, why))
 }

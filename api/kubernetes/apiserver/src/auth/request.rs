@@ -1,21 +1,9 @@
-//! What a request asks for, in the terms of access rules, and the refusal.
+//! What a request asks for, in the terms of access rules.
 
-use super::{Attributes, Authorizer, Decision, ResourceAttributes, User};
+use super::{Attributes, ResourceAttributes, User};
 use crate::request::fields::FieldRequirement;
 use crate::request::info::RequestInfo;
 use crate::request::path::is_dots;
-use crate::status::{ApiResult, StatusError};
-
-/// Asks whether a user may do something.
-///
-/// # Errors
-/// 403 if not.
-pub fn check(authorizer: &dyn Authorizer, attributes: &Attributes<'_>) -> ApiResult<()> {
-    match authorizer.authorize(attributes) {
-        Decision::Allow => Ok(()),
-        Decision::Deny(reason) => Err(StatusError::access_denied(attributes, &reason)),
-    }
-}
 
 /// The attributes of a request. They do not depend on what is served, so that refusals do not reveal what exists.
 pub fn attributes<'a>(user: &'a User, info: &'a RequestInfo<'_>) -> Attributes<'a> {

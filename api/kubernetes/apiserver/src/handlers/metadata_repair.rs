@@ -63,10 +63,9 @@ pub(super) fn shrink(
     object: &mut Value,
     text: &mut Option<String>,
 ) -> bool {
-    let is_too_large = failure.code() == StatusCode::PAYLOAD_TOO_LARGE
-        || ["etcdserver: request is too large", "message larger than max"]
-            .iter()
-            .any(|words| failure.message().contains(words));
+    let texts = ["etcdserver: request is too large", "message larger than max"];
+    let is_too_large =
+        failure.code() == StatusCode::PAYLOAD_TOO_LARGE || texts.iter().any(|words| failure.message().contains(words));
     is_too_large
         && !field_manager::is_apply(request)
         && (text.take().is_some() || field_manager::take_entries(object).is_some())

@@ -14,12 +14,12 @@ use super::query::Query;
 use super::route::Target;
 use crate::admission::AdmissionState;
 use crate::aggregator::Aggregator;
-use crate::auth::{self, AccessControl, Attributes, Authorizer, Decision, ResourceAttributes, User};
+use crate::auth::{AccessControl, Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::cache::Cache;
 use crate::cluster::ClusterState;
 use crate::fast_path::FastPaths;
 use crate::registry::Resource;
-use crate::status::ApiResult;
+use crate::status::{ApiResult, StatusError};
 
 /// Runs the handler of a request.
 pub(crate) type Dispatch = for<'a> fn(&'a ApiRequest<'a>) -> BoxFuture<'a, ApiResult<Response<Body>>>;
@@ -66,6 +66,9 @@ impl ApiRequest<'_> {
     /// [`ApiRequest::authorize`] with 403 for a denial.
     pub fn require(&self, verb: &str, resource: ResourceAttributes<'_>) -> ApiResult<()> {
         let asked = Attributes { user: self.user, verb, path: "", resource: Some(resource) };
-        auth::request::check(&*self.access.authorizer, &asked)
+        match self.access.authorizer.authorize(&asked) {
+            Decision::Allow => Ok(()),
+            Decision::Deny(reason) => Err(StatusError::access_denied(&asked, &reason)),
+        }
     }
 }

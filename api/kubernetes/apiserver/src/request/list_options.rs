@@ -17,11 +17,8 @@ pub fn check(query: &Query, is_watch: bool) -> ApiResult<()> {
     query.number("limit")?;
     query.number("timeoutSeconds")?;
     let mut errors = Errors::default();
-    if is_watch {
-        watch(query, &mut errors)
-    } else {
-        list(query, &mut errors)
-    }
+    let check = if is_watch { watch } else { list };
+    check(query, &mut errors);
     StatusError::of_options("ListOptions", &errors)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_generic::flow::{Cost, FlowClass, FlowControl, FlowRequest, Seat};
+use kelson_generic::flow::{Cost, FlowClass, FlowControl, FlowRequest, Rejected, Seat};
 
 use crate::User;
 use crate::auth::Attributes;
@@ -32,9 +32,7 @@ pub async fn take_seat(
     info: &RequestInfo<'_>,
     timeout: Duration,
 ) -> ApiResult<Seat> {
-    let refused = |rejected: kelson_generic::flow::Rejected| {
-        StatusError::too_many_requests().with_retry_after(rejected.retry_after)
-    };
+    let refused = |rejected: Rejected| StatusError::too_many_requests().with_retry_after(rejected.retry_after);
     let mut seat = flow.enter(class, &describe(user, info), cost(info)).map_err(refused)?;
     if seat.must_wait() {
         let own = kelson_common::duration::GoDuration::parse(info.query.get("timeout")).map(|own| own.std());

@@ -63,10 +63,8 @@ impl InflightLimits {
         if already >= self.max_waiting {
             return Err(StatusError::too_many_requests());
         }
-        match tokio::time::timeout(self.queue_timeout, permits.clone().acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(permit),
-            _ => Err(StatusError::too_many_requests()),
-        }
+        let permit = tokio::time::timeout(self.queue_timeout, permits.clone().acquire_owned()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(StatusError::too_many_requests)
     }
 
     /// The numbers of this moment.

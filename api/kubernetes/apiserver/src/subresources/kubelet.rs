@@ -1,11 +1,10 @@
 //! The kubelet that serves logs, streams and the proxy of a node.
 
-use serde_json::Value;
-
 use crate::cluster::ClusterState;
 use crate::object::metadata_text;
 use crate::outbound::{Server, kubelet_address};
 use crate::status::{ApiResult, StatusError};
+use crate::validate::read::text;
 
 /// The kubelet of a node.
 ///
@@ -20,12 +19,9 @@ pub(crate) async fn kubelet_of(cluster: &ClusterState, node: &str) -> ApiResult<
     let name = metadata_text(&node, "name");
     let (host, port) = kubelet_address(&node, &cluster.config.kubelet_address_types).ok_or_else(|| {
         let known = node["status"]["addresses"].as_array().into_iter().flatten();
-        let text = |address: &Value, field: &str| address[field].as_str().unwrap_or_default().to_owned();
         let known: Vec<_> = known.map(|one| format!("{{{} {}}}", text(one, "type"), text(one, "address"))).collect();
-        StatusError::internal(format!(
-            "no preferred addresses found; known addresses: [{}] (node {name})",
-            known.join(" ")
-        ))
+        let known = known.join(" ");
+        StatusError::internal(format!("no preferred addresses found; known addresses: [{known}] (node {name})"))
     })?;
     Ok(client.server(name, host, port))
 }

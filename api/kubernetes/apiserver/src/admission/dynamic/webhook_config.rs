@@ -38,7 +38,7 @@ impl Webhook {
         let webhooks = configuration["webhooks"].as_array().into_iter().flatten().enumerate();
         let parse = |(at, webhook): (usize, &Value)| {
             let name = text(&webhook["name"]);
-            let versions = webhook["admissionReviewVersions"].as_array().into_iter().flatten();
+            let mut versions = webhook["admissionReviewVersions"].as_array().into_iter().flatten();
             Webhook {
                 key: format!("{of}/{name}/{at}"),
                 configuration: of.clone(),
@@ -49,11 +49,7 @@ impl Webhook {
                 ignores_failure: webhook["failurePolicy"] == "Ignore",
                 takes_dry_run: matches!(webhook["sideEffects"].as_str(), Some("None" | "NoneOnDryRun")),
                 reinvoked: webhook["reinvocationPolicy"] == "IfNeeded",
-                version: versions.filter_map(Value::as_str).find_map(|version| match version {
-                    "v1" => Some("v1"),
-                    "v1beta1" => Some("v1beta1"),
-                    _ => None,
-                }),
+                version: versions.find_map(|version| ["v1", "v1beta1"].into_iter().find(|known| version == *known)),
                 name,
             }
         };

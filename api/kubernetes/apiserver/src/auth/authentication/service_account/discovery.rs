@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use http::{HeaderValue, Response, header};
+use http::{HeaderValue, Response, StatusCode, header};
 use kelson_generic::authentication::VerifyingKey;
 use kelson_wire::kube::{Body, full};
 use serde_json::{Value, json};
 
 use crate::auth::AuthenticationConfig;
+use crate::status::response_with;
 
 /// The documents.
 pub struct Discovery {
@@ -59,11 +60,9 @@ impl Discovery {
     }
 
     fn respond(&self, document: &Value, media: &'static str) -> Response<Body> {
-        let mut response = Response::new(full(document.to_string()));
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media));
+        let mut response = response_with(StatusCode::OK, media, full(document.to_string()));
         if let Ok(caching) = HeaderValue::try_from(format!("public, max-age={}", self.max_age.as_secs())) {
-            headers.insert(header::CACHE_CONTROL, caching);
+            response.headers_mut().insert(header::CACHE_CONTROL, caching);
         }
         response
     }

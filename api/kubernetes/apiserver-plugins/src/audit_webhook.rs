@@ -88,10 +88,8 @@ pub struct Delivery(Option<JoinHandle<bool>>);
 impl Delivery {
     /// Whether the webhook has taken the event.
     pub async fn is_done(self) -> bool {
-        match self.0 {
-            Some(task) => task.await.unwrap_or(false),
-            None => false,
-        }
+        let Some(task) = self.0 else { return false };
+        task.await.unwrap_or(false)
     }
 }
 
@@ -129,9 +127,8 @@ impl AuditWebhook {
         }
         let webhook = Webhook::new(http, config.endpoint.clone(), config.initial_backoff)?;
         registry.add(&ERRORS, &["webhook"], 0.0);
-        let tasks = TaskTracker::new();
         let closing = CancellationToken::new();
-        let sender = Arc::new(Sender { webhook, config: config.clone(), registry, tasks, closing });
+        let sender = Arc::new(Sender { webhook, config: config.clone(), registry, tasks: TaskTracker::new(), closing });
         let buffer = is_batched.then(|| {
             let (buffer, events) = mpsc::channel(config.buffer_size.min(MEMORY));
             (buffer, AbortOnDropHandle::new(sender.tasks.spawn(sender.clone().send_batches(events))))

@@ -1,9 +1,20 @@
-//! Access to the metadata of an object.
+//! Access to the members and the metadata of an object.
 
 pub(crate) use kelson_schema::table::selector_text;
 use serde_json::{Map, Value, json};
 
+use crate::nesting::{MAX_STORED, depth};
 use crate::status::{ApiResult, StatusError};
+
+/// The string at a JSON pointer, empty if there is none.
+pub(crate) fn text_at<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The list at a JSON pointer, empty if there is none.
+pub(crate) fn list_at<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
+    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+}
 
 /// A string member of `metadata`, empty if it is absent.
 pub(crate) fn metadata_text<'a>(value: &'a Value, field: &str) -> &'a str {
@@ -51,4 +62,17 @@ pub(crate) fn set_collector_finalizer(metadata: &mut Map<String, Value>, wanted:
     if !finalizers.is_null() {
         metadata.insert("finalizers".into(), finalizers);
     }
+}
+
+/// Checks an object that is to be stored.
+///
+/// # Errors
+/// 400 if it is deeper than [`MAX_STORED`].
+pub(crate) fn check_depth(object: &Value) -> ApiResult<()> {
+    if depth(object) <= MAX_STORED {
+        return Ok(());
+    }
+    Err(StatusError::bad_request(format!(
+        "the object is nested more than {MAX_STORED} levels deep: remove the nested value, or store it as a string"
+    )))
 }

@@ -51,7 +51,7 @@ pub struct FlowControl {
     hasher: RandomState,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Configuration {
     /// In the order in which they are tried.
     classes: Vec<Arc<FlowClass>>,
@@ -109,7 +109,7 @@ impl FlowControl {
                 new.classes.push(Arc::new(FlowClass { schema, level: level.clone(), level_uid: uid.clone() }));
             }
         }
-        new.classes.sort_by(|one, other| one.schema.order().cmp(&other.schema.order()));
+        kelson_common::sort::by(&mut new.classes, |one, other| one.schema.order().cmp(&other.schema.order()));
         new.filters = new.classes.iter().map(|class| class.schema.filter()).collect();
         for (name, level) in &old.levels {
             if !new.levels.contains_key(name) {
@@ -122,11 +122,7 @@ impl FlowControl {
 
     /// Moves seats between the levels, by their demand since the last call.
     pub fn adjust(&self) {
-        let old = self.configuration.load();
-        let classes = old.classes.clone();
-        let filters = old.filters.clone();
-        let levels = old.levels.clone();
-        self.install(Configuration { classes, filters, levels }, Instant::now());
+        self.install(Configuration::clone(&self.configuration.load_full()), Instant::now());
     }
 
     fn install(&self, mut configuration: Configuration, now: Instant) {

@@ -8,8 +8,7 @@ use kelson_wire::kube::quota::{self, resource_list};
 use serde_json::{Value, json};
 
 use super::Attributes;
-use super::attributes::plain_error;
-use crate::status::ApiResult;
+use crate::status::{ApiResult, StatusError};
 
 /// Checks that quotas of the namespace cover what an object adds.
 ///
@@ -25,10 +24,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     if usage.iter().all(|(name, amount)| *amount <= before.get(name).copied().unwrap_or(Amount::count(0))) {
         return Ok(());
     }
-    let storage = &attributes.request.cluster.core.resource_quotas.storage;
-    let entries = storage.cache.snapshot(storage.resource.prefix(&attributes.namespace).as_bytes(), b"", 0).entries;
-    let quotas: Vec<Value> =
-        entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).collect();
+    let quotas = attributes.request.cluster.core.resource_quotas.storage.objects(&attributes.namespace);
     let applying = quotas.iter().filter(|quota| quota::is_in_scope(group, plural, object, quota));
     let covered: BTreeSet<String> =
         applying.flat_map(|quota| resource_list(quota.pointer("/status/hard")).into_keys()).collect();
@@ -40,12 +36,8 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         return Err(attributes.forbidden(object, format!("insufficient quota to consume: {}", uncovered.join(","))));
     }
     let matches = |requirement: &Value| {
-        quota::is_in_scope(
-            group,
-            plural,
-            object,
-            &json!({"spec": {"scopeSelector": {"matchExpressions": [requirement]}}}),
-        )
+        let scoped = json!({"spec": {"scopeSelector": {"matchExpressions": [requirement]}}});
+        quota::is_in_scope(group, plural, object, &scoped)
     };
     let scopes: Vec<Value> = quotas.iter().flat_map(requirements).filter(matches).collect();
     let needed = all.iter().flat_map(|limited| &limited.match_scopes).filter(|needed| matches(&json!(needed)));
@@ -53,7 +45,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let show = |one: &ScopeRequirement| format!("{{{} {} [{}]}}", one.scope_name, one.operator, one.values.join(" "));
     match missing.map(show).collect::<Vec<_>>().join(" ") {
         none if none.is_empty() => Ok(()),
-        listed => Err(plain_error(format!("insufficient quota to match these scopes: [{listed}]"))),
+        listed => Err(StatusError::plain(format!("insufficient quota to match these scopes: [{listed}]"))),
     }
 }
 

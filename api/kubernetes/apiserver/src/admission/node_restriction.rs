@@ -11,12 +11,10 @@ use kelson_objects::resource::ResourceSlice;
 use kelson_schema::features::{self, Feature};
 use serde_json::Value;
 
-use super::attributes::plain_error;
 use super::{Attributes, Operation, token_audiences};
 use crate::auth::enrollment;
 use crate::auth::node::{node_of, refers_to_anything};
-use crate::auth::{self, Authorizer, Decision};
-use crate::cache::Entry;
+use crate::auth::{self, Decision};
 use crate::object::metadata_text;
 use crate::registry::{Served, Subresource};
 use crate::status::{ApiResult, StatusError};
@@ -106,9 +104,7 @@ fn name<'a>(attributes: &'a Attributes<'_>, object: &'a Value) -> &'a str {
 /// # Errors
 /// 404 if it does not exist.
 fn cached(served: &Served, namespace: &str, name: &str) -> ApiResult<Value> {
-    let entry = served.storage.cache.get(served.storage.resource.key(namespace, name).as_bytes());
-    let object = entry.as_deref().map(Entry::object_bytes).and_then(|text| serde_json::from_slice(&text).ok());
-    object.ok_or_else(|| StatusError::not_found(&served.resource, name))
+    served.storage.object(namespace, name).ok_or_else(|| StatusError::not_found(&served.resource, name))
 }
 
 /// Kubelets create mirror pods of their static pods, and delete pods that have ended.
@@ -301,7 +297,7 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
         let actual = metadata_text(&found, "uid");
         if actual != uid {
             let names = format!("PodCertificateRequest for pod {path:?} names {kind} UID {uid:?}");
-            return Err(plain_error(format!("{names}, inconsistent with the running {kind} ({actual:?})")));
+            return Err(StatusError::plain(format!("{names}, inconsistent with the running {kind} ({actual:?})")));
         }
         Ok(found)
     };
@@ -364,7 +360,6 @@ fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> A
     if is_used.map_err(|why| format!("error validating audience {audience:?}: {why}"))? {
         return Ok(());
     }
-    let user = attributes.request.user;
     let resource = auth::ResourceAttributes {
         version: "v1",
         resource: audience,
@@ -372,14 +367,12 @@ fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> A
         name: &attributes.name,
         ..auth::ResourceAttributes::default()
     };
-    let verb = "request-serviceaccounts-token-audience";
-    let asked = auth::Attributes { user, verb, path: "", resource: Some(resource) };
-    if attributes.request.access.authorizer.authorize(&asked) == Decision::Allow {
+    if attributes.request.authorize("request-serviceaccounts-token-audience", resource) == Decision::Allow {
         return Ok(());
     }
     Err(format!(
         "audience {audience:?} not found in pod spec volume, {} is not authorized to request tokens for this audience",
-        user.name
+        attributes.request.user.name
     ))
 }
 

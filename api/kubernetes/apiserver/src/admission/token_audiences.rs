@@ -1,6 +1,7 @@
 //! The audiences for which a kubelet needs tokens on behalf of a pod: those of its projected volumes, and those that
 //! the CSI drivers of its other volumes ask for.
 
+use kelson_generic::config_file::aggregate;
 use serde_json::Value;
 
 use crate::cluster::ClusterState;
@@ -35,11 +36,7 @@ pub(super) fn pod_uses(cluster: &ClusterState, pod: &Value, audience: &str) -> R
             Err(why) => missing.push(why),
         }
     }
-    match missing.as_slice() {
-        [] => Ok(false),
-        [one] => Err(one.clone()),
-        several => Err(format!("[{}]", several.join(", "))),
-    }
+    if missing.is_empty() { Ok(false) } else { Err(aggregate(&missing)) }
 }
 
 /// The CSIDriver of a pod's volume; null if the volume is of another type.
@@ -47,9 +44,7 @@ fn driver(cluster: &ClusterState, pod: &Value, volume: &Value) -> Result<Value, 
     let catalog = cluster.catalog.load();
     let read = |group: &str, singular: &str, name: &str| {
         let storage = catalog.find(group, "v1", &format!("{singular}s")).map(|served| &served.storage);
-        let namespace = metadata_text(pod, "namespace");
-        let entry = storage.and_then(|storage| storage.cache.get(storage.resource.key(namespace, name).as_bytes()));
-        let object = entry.and_then(|entry| serde_json::from_slice::<Value>(&entry.object_bytes()).ok());
+        let object = storage.and_then(|storage| storage.object(metadata_text(pod, "namespace"), name));
         object.ok_or_else(|| format!("{} {name:?} not found", format!("{singular}.{group}").trim_end_matches('.')))
     };
     let generated = volume.get("ephemeral").map(|_| format!("{}-{}", metadata_text(pod, "name"), text(volume, "name")));

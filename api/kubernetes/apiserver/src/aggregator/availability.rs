@@ -12,8 +12,8 @@ use super::api::RemoteDocument;
 use super::resources::{self, DiscoveredResource};
 use super::{AggregatedApi, Aggregator, ApiBackend, openapi};
 use crate::cluster::ClusterState;
+use crate::object::list_at;
 use crate::outbound::{Address, Server};
-use crate::registry::Storage;
 
 /// Maximum duration of a discovery request.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,11 +35,6 @@ pub(super) struct Check {
 
 fn refuse(reason: &'static str, message: String) -> Check {
     Check { is_available: false, reason, message, resources: None, document: None }
-}
-
-fn load(storage: &Storage, namespace: &str, name: &str) -> Option<Value> {
-    let entry = storage.cache.get(storage.resource.key(namespace, name).as_bytes())?;
-    serde_json::from_slice(&entry.object_bytes()).ok()
 }
 
 /// Checks the Service, its endpoints, and the discovery document of the API.
@@ -71,19 +66,17 @@ pub(super) async fn check(cluster: &ClusterState, aggregator: &Aggregator, api: 
 }
 
 fn check_service(cluster: &ClusterState, namespace: &str, name: &str, port: u16) -> Result<(), Check> {
-    let core = &cluster.core;
     let place = format!("service/{name} in {namespace:?}");
-    let service = load(&core.services.storage, namespace, name)
-        .ok_or_else(|| refuse("ServiceNotFound", format!("{place} is not present")))?;
+    let service = cluster.core.services.storage.object(namespace, name);
+    let service = service.ok_or_else(|| refuse("ServiceNotFound", format!("{place} is not present")))?;
     if service.pointer("/spec/type").and_then(Value::as_str).unwrap_or("ClusterIP") != "ClusterIP" {
         return Ok(());
     }
-    let ports = service.pointer("/spec/ports").and_then(Value::as_array);
-    let Some(found) = ports.into_iter().flatten().find(|entry| entry["port"] == port) else {
+    let Some(found) = list_at(&service, "/spec/ports").iter().find(|entry| entry["port"] == port) else {
         return Err(refuse("ServicePortError", format!("{place} is not listening on port {port}")));
     };
     let port_name = found["name"].as_str().unwrap_or("");
-    match cluster.outbound.resolve(namespace, name, port) {
+    match cluster.outbound.services.resolve(namespace, name, port) {
         Ok(_) => Ok(()),
         Err(_) => {
             let message = format!("endpointslices for {place} have no addresses with port name {port_name:?}");
@@ -134,13 +127,4 @@ async fn resources_of(
         return resources::of_aggregated(&document, &api.group, &api.version);
     }
     resources::of_list(listed.as_object()?.get("resources").unwrap_or(&Value::Null), &api.group, &api.version)
-}
-
-/// Checks several APIs at once.
-pub(super) async fn check_all(
-    cluster: &ClusterState,
-    aggregator: &Aggregator,
-    apis: &[Arc<AggregatedApi>],
-) -> Vec<Check> {
-    futures_util::future::join_all(apis.iter().map(|api| check(cluster, aggregator, api))).await
 }

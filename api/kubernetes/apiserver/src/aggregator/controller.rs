@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use http::Method;
 use kelson_wire::kube::{Transport, timestamp};
 use serde_json::{Value, json};
@@ -11,13 +12,14 @@ use tokio::sync::watch::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::api::is_available;
-use super::availability::{Check, check_all};
+use super::availability::{Check, check};
 use super::registration::{self, PATH, Removal, send};
 use super::{AggregatedApi, resource_metrics, trust};
 use crate::cache::Entry;
 use crate::controlplane::progress::Step;
 use crate::custom::priority;
 use crate::defaults::local_availability;
+use crate::object::list_at;
 use crate::registry::Catalog;
 use crate::server::{ServerState, local};
 
@@ -51,7 +53,7 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
     drop(inner);
     let _trust = AbortOnDropHandle::new(tokio::spawn(trust::run(gateway.clone())));
     let mut handled = Handled::default();
-    let snapshot = || storage.storage.cache.snapshot(storage.storage.resource.prefix("").as_bytes(), b"", 0).entries;
+    let snapshot = || storage.storage.entries("");
     loop {
         let Some(inner) = gateway.upgrade() else { return };
         let entries = snapshot();
@@ -105,8 +107,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
             *handled = Handled { catalog: Arc::downgrade(&catalog), revisions };
         }
     }
-    let objects: Vec<Value> =
-        entries.iter().filter_map(|entry| serde_json::from_slice(&entry.object_bytes()).ok()).collect();
+    let objects: Vec<Value> = entries.iter().filter_map(|entry| entry.parse()).collect();
     for object in objects.iter().filter(|object| is_local(object) && !is_available(object)) {
         put_status(&client, object, local_availability()).await;
     }
@@ -120,7 +121,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
     let known = state.aggregator.apis();
     let before = |api: &Arc<AggregatedApi>| known.iter().find(|known| known.name == api.name).unwrap_or(api).clone();
     publish(&state, apis.iter().map(before).collect());
-    let checks = check_all(&state.cluster, &state.aggregator, &apis).await;
+    let checks = join_all(apis.iter().map(|api| check(&state.cluster, &state.aggregator, api))).await;
     let is_all_available = checks.iter().all(|check| check.is_available && check.resources.is_some());
     let mut current = Vec::with_capacity(apis.len() + 1);
     for ((api, object), check) in remote.iter().zip(checks) {
@@ -143,10 +144,8 @@ fn publish(state: &ServerState, mut current: Vec<Arc<AggregatedApi>>) {
         current.push(Arc::new(resource_metrics::api()));
     }
     // The preferred version of each group comes first.
-    current.sort_by(|left, right| {
-        let order = |api: &AggregatedApi| (api.group.clone(), Reverse((api.priorities.1, priority(&api.version))));
-        order(left).cmp(&order(right))
-    });
+    let order = |api: &Arc<AggregatedApi>| (api.group.clone(), Reverse((api.priorities.1, priority(&api.version))));
+    kelson_common::sort::by_key(&mut current, order);
     if *state.aggregator.apis.load_full() != current {
         state.aggregator.apis.store(Arc::new(current));
     }
@@ -160,8 +159,7 @@ fn is_local(object: &Value) -> bool {
 /// Writes the condition `Available` if it has changed.
 async fn write_status(client: &Arc<dyn Transport>, object: &Value, check: &Check) {
     let status = if check.is_available { "True" } else { "False" };
-    let conditions = object.pointer("/status/conditions").and_then(Value::as_array);
-    let old = conditions.into_iter().flatten().find(|condition| condition["type"] == "Available");
+    let old = list_at(object, "/status/conditions").iter().find(|condition| condition["type"] == "Available");
     let is_same = |old: &Value| {
         old["status"] == status && old["reason"] == check.reason && old["message"] == check.message.as_str()
     };

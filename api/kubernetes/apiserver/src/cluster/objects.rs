@@ -7,7 +7,7 @@ use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
 use super::ClusterState;
-use crate::object::metadata_text;
+use crate::object::{check_depth, metadata_text};
 use crate::registry::{ConversionError, Resource, Served, Storage, strategy};
 use crate::status::{ApiResult, StatusError};
 use crate::{json_scan, nesting, protobuf, text_edit};
@@ -104,7 +104,7 @@ impl CurrentObject {
     /// # Errors
     /// 400 if it is too deep.
     pub fn check_depth(&self, new: &Value) -> ApiResult<()> {
-        nesting::check(new).or_else(|too_deep| {
+        check_depth(new).or_else(|too_deep| {
             let is_leaving = !metadata_text(&self.value, "deletionTimestamp").is_empty();
             let is_whole = is_leaving || nesting::shortened(&self.object.value).is_none();
             if is_whole && nesting::depth(new) <= nesting::depth(&self.value) { Ok(()) } else { Err(too_deep) }
@@ -134,11 +134,8 @@ pub(crate) fn serialize_apart(
     };
     let bytes = bytes.map_err(StatusError::internal)?;
     if bytes.len() > limit {
-        return Err(StatusError::too_large_body(limit).with_cause(
-            "",
-            format!("the {} is too large", resource.kind),
-            "",
-        ));
+        let cause = format!("the {} is too large", resource.kind);
+        return Err(StatusError::too_large_body(limit).with_cause("", cause, ""));
     }
     Ok(bytes.into())
 }
@@ -196,8 +193,7 @@ impl ClusterState {
     /// # Errors
     /// Those of the store.
     pub async fn read(&self, served: &Served, namespace: &str, name: &str) -> ApiResult<Option<Bytes>> {
-        let key = served.storage.resource.key(namespace, name);
-        match served.storage.cache.get(key.as_bytes()) {
+        match served.storage.entry(namespace, name) {
             Some(entry) => Ok(Some(entry.object())),
             None => self.read_stored(served, namespace, name).await,
         }
@@ -264,7 +260,7 @@ impl ClusterState {
         resource: &Resource,
         namespace: &str,
         name: &str,
-        mut change: impl FnMut(&mut Value) + Send,
+        change: &(dyn Fn(&mut Value) + Sync),
     ) -> ApiResult<()> {
         let mut current = self.load(resource, namespace, name).await?;
         for _ in 0..MAX_ATTEMPTS {

@@ -1,6 +1,8 @@
 //! Objects of the API server's own that every cluster has: flow schemas with their priority levels, and the range of
 //! Service addresses.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kelson_wire::kube::timestamp;
@@ -34,11 +36,10 @@ pub async fn run(cluster: &ClusterState) -> Result<(), Error> {
     let catalog = cluster.catalog.load_full();
     let mut missing = Vec::new();
     let mut want = |group: &str, plural: &str, object: Value| {
-        if let Some(served) = catalog.find(group, "v1", plural) {
-            let key = served.storage.resource.key("", metadata_text(&object, "name"));
-            if served.storage.cache.get(key.as_bytes()).is_none() {
-                missing.push((served.clone(), object));
-            }
+        if let Some(served) = catalog.find(group, "v1", plural)
+            && served.storage.entry("", metadata_text(&object, "name")).is_none()
+        {
+            missing.push((served.clone(), object));
         }
     };
     for object in flow_control(cluster.config.component_roles) {
@@ -52,11 +53,7 @@ pub async fn run(cluster: &ClusterState) -> Result<(), Error> {
 }
 
 /// Stores a default object, unless its name is taken.
-pub(super) async fn create(
-    cluster: &ClusterState,
-    served: std::sync::Arc<Served>,
-    mut object: Value,
-) -> Result<(), Error> {
+pub(super) async fn create(cluster: &ClusterState, served: Arc<Served>, mut object: Value) -> Result<(), Error> {
     let resource = &served.storage.resource;
     let key = Bytes::from(resource.key("", metadata_text(&object, "name")));
     system_fields::fill(resource, "", &mut object).map_err(failed)?;
@@ -92,7 +89,7 @@ async fn extend_service_range(cluster: &ClusterState) -> Result<(), Error> {
     if stored.len() == 1 && wanted.len() == 2 && (wanted[0] == stored[0] || is_unordered && wanted[1] == stored[0]) {
         // The first entry cannot change.
         let both: Vec<_> = stored.iter().chain(wanted.iter().filter(|range| **range != stored[0])).collect();
-        let changed = cluster.change(resource, "", DEFAULT_RANGE, |range| range["spec"]["cidrs"] = json!(both)).await;
+        let changed = cluster.change(resource, "", DEFAULT_RANGE, &|range| range["spec"]["cidrs"] = json!(both)).await;
         return changed.map_err(failed);
     }
     if stored != wanted {

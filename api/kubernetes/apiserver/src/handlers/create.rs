@@ -5,28 +5,25 @@ use http::{Method, Response, StatusCode};
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
-use super::prepare_update::check_entries;
-use super::write_options::check_options;
 use super::{decode, encode, metadata_repair};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
-use crate::auth::{self, ResourceAttributes};
 use crate::cluster::system_fields::{self, MAX_NAMES, generate_name};
 use crate::cluster::{WriteResult, serialize_apart};
 use crate::fast_path::{flat_writes, managed_fields, repeated_pod};
 use crate::field_manager::{self, FieldManager};
-use crate::object::{metadata_mut, metadata_text, new_uid};
+use crate::object::{check_depth, metadata_mut, metadata_text, new_uid};
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::{defaults, json_scan, kinds, nesting};
+use crate::{defaults, json_scan, kinds};
 
 /// `POST` to a collection.
 pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     if let Some(created) = repeated_pod::create(request).await? {
         return Ok(created);
     }
-    check_options(request)?;
+    decode::check_options(request)?;
     if let Some(created) = flat_writes::create_event(request).await? {
         return Ok(created);
     }
@@ -39,10 +36,11 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     let namespace = request.target.namespace.as_str();
     let dry_run = request.query.dry_run()?;
     let inputs = repeated_pod::inputs(request);
-    if request.parts.method != Method::POST {
-        authorize_create(request)?;
-    }
     let is_post = request.parts.method == Method::POST;
+    if !is_post {
+        // An update or an apply has found the object absent.
+        request.require("create", request.target.attributes())?;
+    }
     let version = metadata_text(&value, "resourceVersion").to_owned();
     let has_version = is_post && version.parse::<u64>().is_ok_and(|version| version != 0);
     // Only a POST cannot create an object that is being deleted.
@@ -120,7 +118,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
         if has_version {
             claims.undo(request.cluster).await;
             let message = "resourceVersion should not be set on objects to be created";
-            return Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message));
+            return Err(StatusError::plain(message));
         }
         let key = Bytes::from(resource.key(namespace, &name));
         let text = serialize_apart(&value, entries.as_deref(), resource, request.cluster.config.max_body);
@@ -175,35 +173,16 @@ async fn name_taken(request: &ApiRequest<'_>, name: &str, base: &str) -> StatusE
     error.with_message(message)
 }
 
-/// Asks whether the user may create the object that an update or an apply found absent.
-///
-/// # Errors
-/// 403 if not.
-fn authorize_create(request: &ApiRequest<'_>) -> ApiResult<()> {
-    let target = &request.target;
-    let Resource { group, version, plural, .. } = &*target.served.resource;
-    let resource = ResourceAttributes {
-        group,
-        version,
-        resource: plural,
-        namespace: &target.namespace,
-        name: &target.name,
-        ..ResourceAttributes::default()
-    };
-    let attributes = auth::Attributes { user: request.user, verb: "create", path: "", resource: Some(resource) };
-    auth::request::check(&request.access.authorizer, &attributes)
-}
-
 /// Brings a named object into its stored form and checks it.
 async fn check(request: &ApiRequest<'_>, name: &str, value: &mut Value) -> ApiResult<()> {
     let resource = request.resource();
-    nesting::check(value)?;
+    check_depth(value)?;
     kinds::check_event(request, value, None)?;
     request.notes.warn_all(strategy::input_warnings(resource, value));
     strategy::create(resource, value)?;
     (kinds::hooks(resource).after_create)(request, value);
     check_name(resource, name)?;
-    check_entries(resource, value)?;
+    strategy::reject_invalid(resource, value, &field_manager::check_entries(value).0)?;
     escalation::check(request, None, value).await?;
     request.notes.warn_all(strategy::warnings(resource, value, None));
     Ok(())
@@ -219,6 +198,5 @@ fn check_name(resource: &Resource, name: &str) -> ApiResult<()> {
         _ => return Ok(()),
     };
     let reason = if name.is_empty() { "FieldValueRequired" } else { "FieldValueInvalid" };
-    let cause = Cause { reason: reason.into(), message: why, field: "metadata.name".into() };
-    Err(StatusError::invalid(resource, name, vec![cause]))
+    Err(StatusError::invalid(resource, name, vec![Cause::new(reason, "metadata.name", why)]))
 }

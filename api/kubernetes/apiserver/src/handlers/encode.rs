@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{Response, StatusCode};
 use kelson_wire::kube::{Body, full};
 use serde_json::Value;
 
@@ -14,17 +14,9 @@ use crate::json_scan;
 use crate::protobuf;
 use crate::registry::{Resource, Subresource, strategy};
 use crate::request::ApiRequest;
-use crate::request::negotiation::{Encoding, Form};
-use crate::status::{ApiResult, StatusError};
+use crate::request::negotiation::Form;
+use crate::status::{ApiResult, StatusError, response_with};
 use crate::table::{self, Include};
-
-/// A response with this body.
-pub fn respond(status: StatusCode, body: impl Into<Bytes>) -> Response<Body> {
-    let mut response = Response::new(full(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
-}
 
 /// A stored object as the response.
 ///
@@ -128,11 +120,7 @@ pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiR
 /// JSON text as the response, in the encoding that the client accepts.
 pub fn encoded(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Response<Body> {
     let (body, encoding) = request.accept.encoding.of_json(text);
-    let mut response = respond(status, body);
-    if encoding != Encoding::Json {
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(encoding.media_type()));
-    }
-    response
+    response_with(status, encoding.media_type(), full(body))
 }
 
 /// The `Status` that answers a `Binding` or an `Eviction`.
@@ -143,8 +131,7 @@ pub fn success_created(request: &ApiRequest<'_>) -> Response<Body> {
 
 /// A `Status` that says that the deletion of the request's object has succeeded.
 pub fn success(request: &ApiRequest<'_>, code: StatusCode, uid: &str) -> Response<Body> {
-    let resource = &request.target.served.resource;
-    let Resource { group, plural, .. } = &**resource;
+    let Resource { group, plural, .. } = &*request.target.served.resource;
     let mut text = Vec::with_capacity(256);
     text.extend_from_slice(br#"{"apiVersion":"v1","details":{"#);
     let details =
@@ -223,7 +210,7 @@ impl Rows {
             let written = table::write_row("autoscaling", "scales", text, SystemTime::now(), Include::None, to);
             written.map_err(StatusError::internal)?;
         } else {
-            strategy::append_row(&self.resource, text, Include::None, to)?;
+            strategy::append_row(&self.resource, text, to)?;
         }
         // The row is opened again: its object has the table's version.
         to.pop();

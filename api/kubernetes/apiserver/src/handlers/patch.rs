@@ -4,11 +4,10 @@ use http::Response;
 use kelson_wire::kube::Body;
 use serde_json::{Map, Value, json};
 
-use super::decode::{FieldValidation, normalize_written};
+use super::decode::{FieldValidation, check_options, normalize_written};
 use super::guaranteed_update::recorded_update;
 use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::{record, served_view};
-use super::write_options::check_options;
 use super::{apply, encode};
 use crate::fast_path::managed_fields::with_entries;
 use crate::fast_path::status;
@@ -41,7 +40,6 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Response<Body>> {
-    let validation = FieldValidation::of(request)?;
     // An absent object is reported before a malformed patch.
     let mut parsed = ParsedPatch::parse(request, kind);
     let resource = &request.target.served.resource;
@@ -49,7 +47,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
     // The first attempt consumes the document. Further attempts and refusals are rare, and parse it again.
     let mut first = parsed.as_mut().ok().map(|parsed| parsed.document.take());
     let document = || ParsedPatch::parse(request, kind).map(|parsed| parsed.document);
-    let outcome = recorded_update(request, None, &|_| keeps_entries, |current| {
+    let outcome = recorded_update(request, None, &|_| keeps_entries, &mut |current| {
         let ParsedPatch { findings, .. } = parsed.as_ref().map_err(Clone::clone)?;
         let live = served_view(request, current)?;
         let patched = |document: Value| {
@@ -58,7 +56,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
             if kind == PatchKind::Json {
                 field_manager::add_nulls(resource, &mut value);
             }
-            strategy::patch(resource, kind, value, document)
+            strategy::patched((&resource.group, &resource.version, &resource.kind), kind, value, document)
         };
         let shown = || patched(document()?).map(|value| with_entries(&value, current.entries.as_deref()));
         let mut value = patched(first.take().map_or_else(document, Ok)?)?;
@@ -67,7 +65,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
         }
         field_manager::mark_reset(resource, &mut value);
         let decoded = normalize_written(request, &mut value, &live);
-        if let Err(why) = report_fields(request, validation, findings, decoded) {
+        if let Err(why) = report_fields(request, findings, decoded) {
             return Err(invalid_patch(kind, &document()?, &shown()?, &why));
         }
         check_name(request, &value)?;
@@ -83,15 +81,10 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
 ///
 /// # Errors
 /// Why the result cannot be decoded, which under strict validation is also each such field.
-fn report_fields(
-    request: &ApiRequest<'_>,
-    validation: FieldValidation,
-    findings: &[String],
-    decoded: ApiResult<Vec<String>>,
-) -> Result<(), String> {
+fn report_fields(request: &ApiRequest<'_>, findings: &[String], decoded: ApiResult<Vec<String>>) -> Result<(), String> {
     let unknown = decoded.map_err(|error| decoder_message(&error).to_owned())?;
     let findings = [findings, &unknown].concat();
-    match validation {
+    match FieldValidation::of(request) {
         FieldValidation::Strict if !findings.is_empty() => {
             return Err(format!("strict decoding error: {}", findings.join(", ")));
         }
@@ -132,7 +125,7 @@ impl ParsedPatch {
         let patched = strategy::patched(("autoscaling", "v1", "Scale"), kind, live.clone(), self.document.clone())?;
         let mut scale = patched.clone();
         let decoded = strategy::normalize_kind("autoscaling", "v1", "Scale", &mut scale);
-        report_fields(request, FieldValidation::of(request)?, &self.findings, decoded)
+        report_fields(request, &self.findings, decoded)
             .map_err(|why| invalid_patch(kind, &self.document, &patched, &why))?;
         Ok(scale)
     }
@@ -152,7 +145,7 @@ impl ParsedPatch {
     /// # Errors
     /// 400 if the body is no patch of this kind.
     pub fn parse(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<ParsedPatch> {
-        let is_strict = FieldValidation::of(request)? != FieldValidation::Ignore;
+        let is_strict = FieldValidation::of(request) != FieldValidation::Ignore;
         let prefix = if is_strict && kind != PatchKind::Strategic { "error decoding patch: " } else { "" };
         let malformed = |why: &dyn std::fmt::Display| StatusError::bad_request(format!("{prefix}{why}"));
         let (document, mut findings) = validate::parse_strict(request.body).map_err(|error| malformed(&error))?;
@@ -211,7 +204,6 @@ fn json_type(value: &Value) -> &'static str {
 /// The refusal of a patch whose result cannot be decoded.
 fn invalid_patch(kind: PatchKind, patch: &Value, patched: &Value, why: &str) -> StatusError {
     let shown = if kind == PatchKind::Strategic { go_text(patch) } else { patched.to_string() };
-    let message = format!("Invalid value: {shown:?}: {why}");
-    let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "patch".into() };
+    let cause = Cause::invalid("patch", &format!("{shown:?}: {why}"));
     StatusError::invalid_kind("", "", "", vec![cause])
 }

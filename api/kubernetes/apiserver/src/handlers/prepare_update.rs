@@ -61,27 +61,20 @@ pub(super) fn check_preconditions(
     }
     let version = metadata_mut(new)?.remove("resourceVersion");
     let version = version.as_ref().and_then(Value::as_str).unwrap_or("");
-    let invalid = |message: String| {
-        vec![Cause { reason: "FieldValueInvalid".into(), message, field: "metadata.resourceVersion".into() }]
-    };
+    let invalid = |detail: &str| vec![Cause::invalid("metadata.resourceVersion", detail)];
     match if version.is_empty() { Ok(0) } else { version.parse::<u64>() } {
         Ok(0) if resource.strategy.conditional_updates && !is_indirect => {
             // The message names the resource in place of the kind, as upstream's does.
-            let causes = invalid("Invalid value: 0: must be specified for an update".into());
+            let causes = invalid("0: must be specified for an update");
             Err(StatusError::invalid_kind(&resource.group, &resource.plural, name, causes))
         }
         Ok(version) if version == 0 || i64::try_from(version) == Ok(current.object.mod_revision) => Ok(()),
         Ok(_) => Err(StatusError::modified(resource, name)),
         Err(_) => {
-            let causes = invalid(format!("Invalid value: {version:?}: must be an unsigned integer"));
+            let causes = invalid(&format!("{version:?}: must be an unsigned integer"));
             Err(StatusError::invalid(resource, name, causes))
         }
     }
-}
-
-/// Checks the limits of `managedFields`.
-pub(super) fn check_entries(resource: &Resource, object: &Value) -> ApiResult<()> {
-    strategy::reject_invalid(resource, object, &field_manager::check_entries(object).0)
 }
 
 /// Members of `metadata` that only the server writes.
@@ -106,13 +99,9 @@ pub(super) fn restore_fixed(
     let before = |field: &str| old_metadata.and_then(|metadata| metadata.get(field));
     for field in SERVER_FIELDS {
         match before(field) {
-            Some(value) => {
-                target.insert(field.into(), value.clone());
-            }
-            None => {
-                target.remove(field);
-            }
-        }
+            Some(value) => target.insert(field.into(), value.clone()),
+            None => target.remove(field),
+        };
     }
     for field in IMMUTABLE_FIELDS {
         if let Some(value) = before(field).filter(|_| field == IMMUTABLE_FIELDS[0] || !target.contains_key(field)) {
@@ -143,7 +132,10 @@ pub(super) fn prepare_update(
     metadata_mut(new)?.remove("resourceVersion");
     field_manager::put_entries(new, entries);
     // Earlier releases accepted any name of a manager.
-    check_entries(resource, new).or_else(|refusal| check_entries(resource, old).map_or(Ok(()), |()| Err(refusal)))?;
+    let errors = field_manager::check_entries(new).0;
+    if !errors.is_empty() && field_manager::check_entries(old).0.is_empty() {
+        strategy::reject_invalid(resource, new, &errors)?;
+    }
     // Bindings and annotations that controllers write with the status are no change of what the user asked for.
     let counts = !matches!(subresource, Some(Subresource::Binding | Subresource::Status));
     if counts && resource.generation.counts(new, old) {

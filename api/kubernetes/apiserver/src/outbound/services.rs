@@ -5,9 +5,9 @@ use std::sync::Arc;
 use rand::seq::SliceRandom;
 use serde_json::Value;
 
+use super::Address;
 use super::kubelet::{KubeletClient, kubelet_address};
-use super::{Address, Server};
-use crate::cache::Entry;
+use crate::object::{list_at, text_at};
 use crate::registry::Storage;
 
 /// Label of an EndpointSlice with the name of its Service.
@@ -25,41 +25,30 @@ pub(crate) struct ServiceResolver {
     pub kubelet_address_types: Arc<[String]>,
 }
 
-fn parse(entry: &Entry) -> Option<Value> {
-    serde_json::from_slice(&entry.object_bytes()).ok()
-}
-
-fn list<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> {
-    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
-}
-
-fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or("")
-}
-
 /// The ready endpoints of a slice, each with the port of this name.
 fn ready<'a>(slice: &'a Value, port_name: &str) -> Vec<(&'a Value, u16)> {
-    let port = list(slice, "/ports")
-        .find(|port| text(port, "/name") == port_name)
+    let port = list_at(slice, "/ports")
+        .iter()
+        .find(|port| text_at(port, "/name") == port_name)
         .and_then(|port| port["port"].as_u64())
         .and_then(|port| u16::try_from(port).ok());
     let is_ready = |endpoint: &&Value| endpoint.pointer("/conditions/ready") != Some(&Value::Bool(false));
-    list(slice, "/endpoints").filter(is_ready).filter_map(|endpoint| Some((endpoint, port?))).collect()
+    list_at(slice, "/endpoints").iter().filter(is_ready).filter_map(|endpoint| Some((endpoint, port?))).collect()
 }
 
 impl ServiceResolver {
     /// Chooses a ready endpoint by chance. `port` is a port of the Service, not of the endpoint.
     pub fn resolve(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
         let service = self.service(namespace, name)?;
-        match text(&service, "/spec/type") {
+        match text_at(&service, "/spec/type") {
             "" | "ClusterIP" | "NodePort" | "LoadBalancer" => {}
-            "ExternalName" => return Ok(Address::Host(text(&service, "/spec/externalName").to_string(), port)),
+            "ExternalName" => return Ok(Address::Host(text_at(&service, "/spec/externalName").to_string(), port)),
             other => return Err(format!("unsupported service type {other:?}")),
         }
         self.choose(&service, (namespace, name), port, |endpoint, port| {
-            let node = text(endpoint, "/nodeName");
+            let node = text_at(endpoint, "/nodeName");
             let target = &endpoint["targetRef"];
-            let pod = (target["kind"] == "Pod").then(|| (text(target, "/namespace"), text(target, "/name")));
+            let pod = (target["kind"] == "Pod").then(|| (text_at(target, "/namespace"), text_at(target, "/name")));
             let forwarded = pod.and_then(|(namespace, name)| self.through_kubelet(node, namespace, name, port));
             forwarded.or_else(|| Some(Address::Host(endpoint.pointer("/addresses/0")?.as_str()?.to_string(), port)))
         })
@@ -69,25 +58,23 @@ impl ServiceResolver {
     /// have. The right to write EndpointSlices gives no access to other servers.
     pub fn resolve_pod(&self, namespace: &str, name: &str, port: u16) -> Result<Address, String> {
         self.choose(&self.service(namespace, name)?, (namespace, name), port, |endpoint, port| {
-            let ip = text(endpoint, "/addresses/0");
-            let pod_name = text(endpoint, "/targetRef/name");
-            if ip.is_empty() || text(endpoint, "/targetRef/namespace") != namespace {
+            let ip = text_at(endpoint, "/addresses/0");
+            let pod_name = text_at(endpoint, "/targetRef/name");
+            if ip.is_empty() || text_at(endpoint, "/targetRef/namespace") != namespace {
                 return None;
             }
-            let entry = self.pods.cache.get(self.pods.resource.key(namespace, pod_name).as_bytes())?;
-            let pod = parse(&entry)?;
-            if text(&pod, "/status/podIP") != ip && list(&pod, "/status/podIPs").all(|own| own["ip"] != ip) {
+            let pod = self.pods.object(namespace, pod_name)?;
+            if text_at(&pod, "/status/podIP") != ip && list_at(&pod, "/status/podIPs").iter().all(|own| own["ip"] != ip)
+            {
                 return None;
             }
-            let forwarded = self.through_kubelet(text(&pod, "/spec/nodeName"), namespace, pod_name, port);
+            let forwarded = self.through_kubelet(text_at(&pod, "/spec/nodeName"), namespace, pod_name, port);
             forwarded.or_else(|| Some(Address::Host(ip.to_string(), port)))
         })
     }
 
     fn service(&self, namespace: &str, name: &str) -> Result<Value, String> {
-        let key = self.services.resource.key(namespace, name);
-        let service = self.services.cache.get(key.as_bytes()).and_then(|entry| parse(&entry));
-        service.ok_or_else(|| format!("service {name:?} not found"))
+        self.services.object(namespace, name).ok_or_else(|| format!("service {name:?} not found"))
     }
 
     /// Chooses by chance among the ready endpoints for which `address`, given endpoint and its port, has a result.
@@ -98,17 +85,17 @@ impl ServiceResolver {
         port: u16,
         address: impl Fn(&Value, u16) -> Option<Address>,
     ) -> Result<Address, String> {
-        let port_name = list(service, "/spec/ports")
+        let port_name = list_at(service, "/spec/ports")
+            .iter()
             .find(|entry| entry["port"] == port)
-            .map(|entry| text(entry, "/name"))
+            .map(|entry| text_at(entry, "/name"))
             .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
-        let prefix = self.slices.resource.prefix(namespace);
-        let slices = self.slices.cache.snapshot(prefix.as_bytes(), b"", 0).entries;
+        let slices = self.slices.entries(namespace);
         let of_service: Vec<Value> = slices
             .iter()
             .filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some())
-            .filter_map(|entry| parse(entry))
-            .filter(|slice| text(slice, SERVICE_LABEL) == name)
+            .filter_map(|entry| entry.parse())
+            .filter(|slice| text_at(slice, SERVICE_LABEL) == name)
             .collect();
         let mut endpoints: Vec<_> = of_service.iter().flat_map(|slice| ready(slice, port_name)).collect();
         endpoints.shuffle(&mut rand::rng());
@@ -119,16 +106,8 @@ impl ServiceResolver {
     /// The address of a port of a pod, if pods are reached through kubelets.
     pub fn through_kubelet(&self, node: &str, namespace: &str, name: &str, port: u16) -> Option<Address> {
         let kubelets = self.kubelets.as_ref()?;
-        let kubelet = self.kubelet(kubelets, node)?;
-        let namespace = namespace.to_string();
-        let name = name.to_string();
-        Some(Address::Pod { kubelet: Box::new(kubelet), namespace, name, port })
-    }
-
-    fn kubelet(&self, kubelets: &KubeletClient, node: &str) -> Option<Server> {
-        let key = self.nodes.resource.key("", node);
-        let object = self.nodes.cache.get(key.as_bytes()).and_then(|entry| parse(&entry))?;
-        let (host, port) = kubelet_address(&object, &self.kubelet_address_types)?;
-        Some(kubelets.server(node, host, port))
+        let (host, kubelet_port) = kubelet_address(&self.nodes.object("", node)?, &self.kubelet_address_types)?;
+        let kubelet = Box::new(kubelets.server(node, host, kubelet_port));
+        Some(Address::Pod { kubelet, namespace: namespace.into(), name: name.into(), port })
     }
 }

@@ -78,12 +78,6 @@ pub fn sort_findings(resource: &Resource, headers: &HeaderMap, body: &Bytes, fin
     }
 }
 
-/// The refusal of strict validation.
-pub fn strict_failure(resource: &Resource, findings: &[String]) -> StatusError {
-    let why = format!("strict decoding error: {}", validate::join_findings(findings));
-    StatusError::bad_request(cannot_be_handled(resource, &why))
-}
-
 /// Brings a new object, which has its defaults, into its stored form and checks it.
 ///
 /// # Errors
@@ -144,12 +138,7 @@ pub(crate) fn reject_invalid(resource: &Resource, value: &Value, errors: &[valid
     if errors.is_empty() {
         return Ok(());
     }
-    let causes = errors.iter().map(|error| Cause {
-        reason: error.reason.cause().to_string(),
-        message: error.body(),
-        field: error.field.clone(),
-    });
-    Err(StatusError::invalid(resource, metadata_text(value, "name"), causes.collect()))
+    Err(StatusError::invalid(resource, metadata_text(value, "name"), errors.iter().map(Cause::of).collect()))
 }
 
 /// Prepares and checks a changed, normalized object. A custom resource gets no defaults here. Returns warnings about
@@ -225,14 +214,6 @@ pub fn warnings(resource: &Resource, value: &Value, old: Option<&Value>) -> Vec<
     }
 }
 
-/// Applies a patch to an object of a resource.
-///
-/// # Errors
-/// Those of [`patched`].
-pub fn patch(resource: &Resource, how: PatchKind, object: Value, patch: Value) -> ApiResult<Value> {
-    patched((&resource.group, &resource.version, &resource.kind), how, object, patch)
-}
-
 /// Applies a patch to an object of a kind, which stays of that kind and version.
 ///
 /// # Errors
@@ -285,8 +266,8 @@ fn check_type((group, version, kind): (&str, &str, &str), object: &Value) -> Api
     if (named_kind.is_empty() || named_kind == kind) && (named.is_empty() || named_group == group && is_known) {
         return Ok(());
     }
-    let message = format!("Invalid value: {named_kind:?} in version {named:?} cannot be handled as a {kind}");
-    let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "patch".into() };
+    let detail = format!("{named_kind:?} in version {named:?} cannot be handled as a {kind}");
+    let cause = Cause::invalid("patch", &detail);
     Err(StatusError::invalid_kind("", "", "", vec![cause]))
 }
 
@@ -298,16 +279,16 @@ pub fn columns(resource: &Resource) -> &Value {
     }
 }
 
-/// Appends one table row.
+/// Appends one table row, without the object.
 ///
 /// # Errors
 /// 500 if the text is no object.
-pub fn append_row(resource: &Resource, text: &[u8], include: Include, to: &mut Vec<u8>) -> ApiResult<()> {
+pub fn append_row(resource: &Resource, text: &[u8], to: &mut Vec<u8>) -> ApiResult<()> {
     let now = SystemTime::now();
     let written = match &resource.object {
-        ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, include, to),
+        ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, Include::None, to),
         ObjectType::Custom(object) => serde_json::from_slice::<Value>(text)
-            .and_then(|value| table::write_cells(&object.columns.cells(&value, now), text, include, to)),
+            .and_then(|value| table::write_cells(&object.columns.cells(&value, now), text, Include::None, to)),
     };
     written.map_err(StatusError::internal)
 }

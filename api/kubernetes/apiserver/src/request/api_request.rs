@@ -14,12 +14,12 @@ use super::query::Query;
 use super::route::Target;
 use crate::admission::AdmissionState;
 use crate::aggregator::Aggregator;
-use crate::auth::{AccessControl, User};
+use crate::auth::{AccessControl, Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::cache::Cache;
 use crate::cluster::ClusterState;
 use crate::fast_path::FastPaths;
 use crate::registry::Resource;
-use crate::status::ApiResult;
+use crate::status::{ApiResult, StatusError};
 
 /// Runs the handler of a request.
 pub(crate) type Dispatch = for<'a> fn(&'a ApiRequest<'a>) -> BoxFuture<'a, ApiResult<Response<Body>>>;
@@ -56,5 +56,19 @@ impl ApiRequest<'_> {
 
     pub fn cache(&self) -> &Arc<Cache> {
         &self.target.served.storage.cache
+    }
+
+    /// Asks whether the user has a further right.
+    pub fn authorize(&self, verb: &str, resource: ResourceAttributes<'_>) -> Decision {
+        self.access.authorizer.authorize(&Attributes { user: self.user, verb, path: "", resource: Some(resource) })
+    }
+
+    /// [`ApiRequest::authorize`] with 403 for a denial.
+    pub fn require(&self, verb: &str, resource: ResourceAttributes<'_>) -> ApiResult<()> {
+        let asked = Attributes { user: self.user, verb, path: "", resource: Some(resource) };
+        match self.access.authorizer.authorize(&asked) {
+            Decision::Allow => Ok(()),
+            Decision::Deny(reason) => Err(StatusError::access_denied(&asked, &reason)),
+        }
     }
 }

@@ -163,7 +163,7 @@ impl Metrics {
         let mut out = TextWriter::new(&mut text);
         // A copy, so that requests do not wait for the formatting.
         let mut requests: Vec<_> = self.requests.lock().clone().into_iter().collect();
-        requests.sort_unstable_by(|left, right| left.0.cmp(&right.0));
+        kelson_common::sort::by(&mut requests, |left, right| left.0.cmp(&right.0));
         write_requests(&requests, &mut out);
         write_deprecated(&requests, catalog, &mut out);
         write_load(load, &mut out);
@@ -214,11 +214,9 @@ fn write_deprecated(requests: &[(RequestLabels, RequestStats)], catalog: &Catalo
         let Some(removed) = beta.as_deref().or(resource.strategy.deprecated) else { continue };
         if requests.iter().any(|(label, _)| label.resource == resource.labels) {
             let ResourceLabels { group, version, plural } = &*resource.labels;
-            out.sample(
-                name,
-                &[("group", group), ("version", version), ("resource", plural), ("removed_release", &removed)],
-                1,
-            );
+            let labels: [(&str, &dyn Display); 4] =
+                [("group", group), ("version", version), ("resource", plural), ("removed_release", &removed)];
+            out.sample(name, &labels, 1);
         }
     }
 }

@@ -102,7 +102,7 @@ pub(crate) async fn end_if_unused(cluster: &ClusterState) -> ApiResult<()> {
     cluster.core.nodes.storage.cache.wait_current(&*cluster.store).await?;
     if is_migrated(cluster) {
         let mark = |account: &mut Value| account["metadata"]["annotations"][SHARED_TOKENS] = timestamp::now().into();
-        cluster.change(&cluster.core.service_accounts.storage.resource, NAMESPACE, PROXY_ACCOUNT, mark).await?;
+        cluster.change(&cluster.core.service_accounts.storage.resource, NAMESPACE, PROXY_ACCOUNT, &mark).await?;
         tracing::info!("each node has its own token for kube-proxy; tokens without a source have ended");
     }
     Ok(())
@@ -115,8 +115,7 @@ fn is_migrated(cluster: &ClusterState) -> bool {
         metadata: ObjectMeta,
     }
 
-    let nodes = &cluster.core.nodes.storage;
-    let mut entries = nodes.cache.snapshot(nodes.resource.prefix("").as_bytes(), b"", 0).entries;
+    let mut entries = cluster.core.nodes.storage.entries("");
     entries.retain(|entry| memchr::memmem::find(&entry.labels(), REAL_LABEL.as_bytes()).is_some());
 
     let has_own_token = |text: &[u8]| {

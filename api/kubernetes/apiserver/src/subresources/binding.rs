@@ -1,11 +1,12 @@
 //! `pods/binding`: a scheduler's decision becomes the pod's node.
 
-use http::{Response, StatusCode};
+use http::Response;
+use kelson_generic::config_file::aggregate;
 use kelson_wire::kube::{Body, timestamp};
 use serde_json::{Map, Value, json};
 
 use crate::admission::{self, Attributes};
-use crate::object::metadata_text;
+use crate::object::{list_at, metadata_text, text_at};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
@@ -26,7 +27,7 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
     check(request, &body)?;
     admission::validate(&attributes, &body).await?;
 
-    let text = |pointer: &str| body.pointer(pointer).and_then(Value::as_str).unwrap_or("");
+    let text = |pointer: &str| text_at(&body, pointer);
     let pod = text("/metadata/name");
     if pod.is_empty() {
         return Err(StatusError::bad_request("Name parameter required."));
@@ -36,20 +37,16 @@ async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
     let version = text("/metadata/resourceVersion");
     let mut target = request.target.clone();
     target.name = pod.to_string();
-    let request = ApiRequest {
-        target,
-        query: crate::request::query::Query::parse(request.parts.uri.query().unwrap_or("")),
-        ..*request
-    };
+    let request = ApiRequest { target, query: request.query.clone(), ..*request };
     let annotations = body.pointer("/metadata/annotations").and_then(Value::as_object);
     let labels = body.pointer("/metadata/labels").and_then(Value::as_object);
-    handlers::guaranteed_update(&request, Some(Subresource::Binding), |current| {
+    handlers::guaranteed_update(&request, Some(Subresource::Binding), &mut |current| {
         let found = current.object.mod_revision.to_string();
         if !version.is_empty() && version != found {
             let why = format!(
                 "Precondition failed: ResourceVersion in precondition: {version}, ResourceVersion in object meta: {found}"
             );
-            return Err(StatusError::binding_conflict(pod, &why));
+            return Err(StatusError::conflict_kind("", "pods/binding", pod, &why));
         }
         let mut value = current.value.clone();
         bind(&request, &mut value, node, uid)?;
@@ -75,19 +72,13 @@ fn check(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<()> {
 
     let ty = schema::kind("", "v1", "Binding").ok_or_else(|| StatusError::internal("no schema for Binding"))?;
     let errors: Vec<String> = validate::create(binding, ty).iter().map(ToString::to_string).collect();
-    let message = match errors.as_slice() {
-        [] => return Ok(()),
-        [one] => one.clone(),
-        several => format!("[{}]", several.join(", ")),
-    };
-    // kube-apiserver gives these errors no status code of their own.
-    Err(StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message))
+    if errors.is_empty() { Ok(()) } else { Err(StatusError::plain(aggregate(&errors))) }
 }
 
 /// Puts the pod on the node, if it may be put anywhere yet.
 fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> ApiResult<()> {
     let name = request.target.name.as_str();
-    let refused = |why: &str| StatusError::binding_conflict(name, why);
+    let refused = |why: &str| StatusError::conflict_kind("", "pods/binding", name, why);
     let current_uid = metadata_text(pod, "uid").to_string();
     if !uid.is_empty() && uid != current_uid {
         return Err(refused(&format!(
@@ -97,12 +88,11 @@ fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> Api
     if pod.pointer("/metadata/deletionTimestamp").is_some() {
         return Err(refused(&format!("pod {name} is being deleted, cannot be assigned to a host")));
     }
-    let before = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("");
+    let before = text_at(pod, "/spec/nodeName");
     if !before.is_empty() {
         return Err(refused(&format!("pod {name} is already assigned to node \"{before}\"")));
     }
-    let gated = pod.pointer("/spec/schedulingGates").and_then(Value::as_array).is_some_and(|gates| !gates.is_empty());
-    if gated {
+    if !list_at(pod, "/spec/schedulingGates").is_empty() {
         return Err(refused(&format!("pod {name} has non-empty .spec.schedulingGates")));
     }
     if let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) {

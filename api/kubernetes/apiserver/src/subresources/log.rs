@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Body, full};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::object::text_at;
 use crate::outbound::Trust;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{ApiResult, Cause, StatusError, response_with};
 use crate::subresources::connect::messages;
 use crate::subresources::kubelet::kubelet_of;
 
@@ -26,7 +27,7 @@ pub(crate) async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let pod = request.cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     let container = container(&request.target.name, request.query.get("container"), &pod)?;
     let options = options(request)?;
-    let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or("");
+    let node = text_at(&pod, "/spec/nodeName");
     if node.is_empty() {
         return Ok(text(full("")));
     }
@@ -65,9 +66,7 @@ pub(crate) async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 fn text(body: Body) -> Response<Body> {
-    let mut response = Response::new(body);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    response
+    response_with(StatusCode::OK, "text/plain", body)
 }
 
 fn names(pod: &Value, list: &str) -> Vec<String> {
@@ -109,10 +108,7 @@ pub(crate) fn container(name: &str, asked: &str, pod: &Value) -> ApiResult<Strin
 /// The kubelet's query, checked as `PodLogOptions` are.
 fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
     let query = &request.query;
-    let invalid = |field: &str, message: String| {
-        let cause = Cause { reason: "FieldValueInvalid".into(), message, field: field.into() };
-        Err(StatusError::invalid_kind("", "PodLogOptions", &request.target.name, vec![cause]))
-    };
+    let refuse = |cause| Err(StatusError::invalid_kind("", "PodLogOptions", &request.target.name, vec![cause]));
     let mut pairs = Vec::new();
     for flag in ["follow", "previous", "timestamps"] {
         if query.flag(flag) {
@@ -123,7 +119,7 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
         if let Some(number) = query.number(field)? {
             if number < least {
                 let bound = if least == 0 { "greater than or equal to 0" } else { "greater than 0" };
-                return invalid(field, format!("Invalid value: {number}: must be {bound}"));
+                return refuse(Cause::invalid(field, &format!("{number}: must be {bound}")));
             }
             pairs.push(format!("{field}={number}"));
         }
@@ -131,16 +127,7 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
     let since = query.get("sinceTime");
     if !since.is_empty() {
         if query.has("sinceSeconds") {
-            return Err(StatusError::invalid_kind(
-                "",
-                "PodLogOptions",
-                &request.target.name,
-                vec![Cause {
-                    reason: "FieldValueForbidden".into(),
-                    message: "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified".into(),
-                    field: String::new(),
-                }],
-            ));
+            return refuse(Cause::forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified"));
         }
         if kelson_wire::kube::timestamp::parse(since).is_none() {
             return Err(StatusError::bad_request(format!("parsing time {since:?}: not an RFC 3339 time (sinceTime)")));

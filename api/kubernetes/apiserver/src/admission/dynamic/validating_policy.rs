@@ -11,6 +11,7 @@ use super::versions::Versions;
 use crate::cel::Budget;
 use crate::long_work;
 use crate::status::{ApiResult, StatusError};
+use crate::validate::read::list;
 
 /// Longest value of an audit annotation, in bytes.
 const MAX_ANNOTATION: usize = 10 * 1024;
@@ -56,7 +57,7 @@ pub fn run(policies: &[Policy], attributes: &Attributes<'_>, versions: &mut Vers
     let namespace = if attributes.resource().namespaced { attributes.namespace_object() } else { Value::Null };
     for policy in policies {
         let object = versions.object;
-        let Some(served) = policy.find(attributes, object) else { continue };
+        let Some(served) = policy.matcher.find(attributes, object) else { continue };
         if let Err(error) = policy.param_resource(attributes) {
             if !policy.ignores_failure {
                 deny(policy, None, &Failure::error(0, format!("failed to configure policy: {error}")));
@@ -179,7 +180,7 @@ fn validate<'v>(
     budget: &mut Budget,
 ) -> Vec<Failure> {
     let mut failures = Vec::new();
-    for (index, validation) in list(&policy.spec["validations"]).iter().enumerate() {
+    for (index, validation) in list(&policy.spec, "validations").iter().enumerate() {
         let source = &validation["expression"];
         let failed = |error: String| {
             let source = source.as_str().unwrap_or_default();
@@ -212,7 +213,7 @@ fn annotate<'v>(
     annotations: &mut Vec<(String, Vec<String>)>,
 ) -> Vec<Failure> {
     let mut failures = Vec::new();
-    for annotation in list(&policy.spec["auditAnnotations"]) {
+    for annotation in list(&policy.spec, "auditAnnotations") {
         let source = &annotation["valueExpression"];
         let value = policy.expression(source).and_then(|expression| {
             let value = evaluate(expression, facts, variables, budget).map_err(|error| {
@@ -233,21 +234,13 @@ fn annotate<'v>(
     failures
 }
 
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
 /// Adds a value to an annotation, once.
 fn add(annotations: &mut Vec<(String, Vec<String>)>, key: &Value, value: &str) {
     if value.is_empty() {
         return;
     }
     let key = key.as_str().unwrap_or_default();
-    let mut end = value.len().min(MAX_ANNOTATION);
-    while !value.is_char_boundary(end) {
-        end -= 1;
-    }
-    let value = value[..end].to_string();
+    let value = value[..value.floor_char_boundary(MAX_ANNOTATION)].to_string();
     match annotations.iter_mut().find(|(known, _)| known == key) {
         Some((_, values)) if values.contains(&value) => {}
         Some((_, values)) => values.push(value),

@@ -14,20 +14,17 @@ pub struct PriorityClasses {
 }
 
 /// The fields of a PriorityClass that admission reads.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct PriorityClass {
-    #[serde(default)]
     pub value: i64,
     pub preemption_policy: Option<String>,
-    #[serde(default)]
     pub global_default: bool,
 }
 
 impl PriorityClasses {
     pub fn of(cluster: &ClusterState) -> PriorityClasses {
-        let storage = &cluster.core.priority_classes.storage;
-        let entries = storage.cache.snapshot(storage.resource.prefix("").as_bytes(), b"", 0).entries;
+        let entries = cluster.core.priority_classes.storage.entries("");
         let parsed = entries
             .iter()
             .filter_map(|entry| Some((entry.name().to_string(), serde_json::from_slice(&entry.object_bytes()).ok()?)));

@@ -77,11 +77,9 @@ pub(crate) async fn claim(
     }
 }
 
-/// Releases what a deleted object held.
-pub(crate) async fn release(cluster: &ClusterState, resource: &Resource, old: &Value) {
-    if is_service(resource) {
-        Allocations(Some(Box::new((Owner::of(old), Held::default())))).keep(cluster, old, None).await;
-    }
+/// Releases what a deleted Service held.
+pub(crate) async fn release(cluster: &ClusterState, old: &Value) {
+    Allocations(Some(Box::new((Owner::of(old), Held::default())))).keep(cluster, old, None).await;
 }
 
 async fn give_back(cluster: &ClusterState, owner: &Owner, held: &Held) {
@@ -171,9 +169,8 @@ impl Claim<'_> {
                 )));
             }
             (Err(why), Some(_)) => {
-                let message =
-                    format!("Invalid value: {}: failed to allocate IP {asked}: {why}", Value::from(addresses.clone()));
-                let cause = Cause { reason: "FieldValueInvalid".into(), message, field: "spec.clusterIPs".into() };
+                let detail = format!("{}: failed to allocate IP {asked}: {why}", Value::from(addresses.clone()));
+                let cause = Cause::invalid("spec.clusterIPs", &detail);
                 return Err(StatusError::invalid_kind("", "Service", &self.owner.name, vec![cause]));
             }
         }

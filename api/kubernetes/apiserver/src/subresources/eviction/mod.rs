@@ -11,7 +11,7 @@ use crate::admission::{self, Attributes};
 use crate::cluster::{CurrentObject, system_fields};
 use crate::handlers::{self, delete_object};
 use crate::object::metadata_text;
-use crate::request::{ApiRequest, DeleteOptions};
+use crate::request::{ApiRequest, DeleteOptions, Preconditions};
 use crate::status::{ApiResult, Cause, StatusError};
 use budget::Clearance;
 
@@ -53,11 +53,8 @@ fn check(request: &ApiRequest<'_>, eviction: &Value) -> ApiResult<()> {
         return Err(StatusError::bad_request("name in URL does not match name in Eviction object"));
     }
     if eviction["deleteOptions"][UNSAFE_DELETION] == true {
-        let cause = Cause {
-            reason: "FieldValueInvalid".into(),
-            message: "Invalid value: true: can not be set for pod eviction, try after removing the option".into(),
-            field: format!("deleteOptions.{UNSAFE_DELETION}"),
-        };
+        let detail = "true: can not be set for pod eviction, try after removing the option";
+        let cause = Cause::invalid(&format!("deleteOptions.{UNSAFE_DELETION}"), detail);
         return Err(StatusError::invalid_kind("policy", "Eviction", &request.target.name, vec![cause]));
     }
     Ok(())
@@ -151,20 +148,14 @@ impl Eviction<'_> {
     }
 
     fn check_preconditions(&self, pod: &CurrentObject) -> ApiResult<()> {
-        let version = pod.object.mod_revision.to_string();
-        for (field, called, found, fate) in [
-            ("uid", "UID", metadata_text(&pod.value, "uid"), "deleted and then recreated"),
-            ("resourceVersion", "ResourceVersion", version.as_str(), "modified"),
-        ] {
-            if let Some(wanted) = self.precondition(field).filter(|wanted| *wanted != found) {
-                let why = format!(
-                    "the {called} in the precondition ({wanted}) does not match the {called} in record ({found}). The \
-                     object might have been {fate}"
-                );
-                return Err(StatusError::conflict_kind("", "Pod", &self.request.target.name, &why));
-            }
-        }
-        Ok(())
+        let [uid, resource_version] =
+            ["uid", "resourceVersion"].map(|field| self.precondition(field).map(String::from));
+        let mut options = DeleteOptions::default();
+        options.preconditions = Some(Preconditions { uid, resource_version });
+
+        let target = &self.request.target;
+        let uid = metadata_text(&pod.value, "uid");
+        handlers::check_preconditions(target.resource(), &target.name, &options, uid, pod.object.mod_revision)
     }
 }
 

@@ -110,164 +110,132 @@ impl<'de: 'a, 'a> Deserialize<'de> for StringMap<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Meta<'a> {
-    #[serde(borrow)]
     pub name: Text<'a>,
-    #[serde(borrow)]
     pub namespace: Text<'a>,
-    #[serde(borrow)]
     pub uid: Text<'a>,
-    #[serde(borrow)]
     pub resource_version: Text<'a>,
-    #[serde(borrow)]
     pub creation_timestamp: Option<Text<'a>>,
-    #[serde(borrow)]
     pub deletion_timestamp: Option<Text<'a>>,
-    #[serde(borrow)]
     pub labels: StringMap<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub owner_references: Vec<OwnerReference<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct OwnerReference<'a> {
-    #[serde(borrow)]
     pub api_version: Text<'a>,
-    #[serde(borrow)]
     pub kind: Text<'a>,
-    #[serde(borrow)]
     pub name: Text<'a>,
     #[serde(deserialize_with = "null_default")]
     pub controller: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Pod<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub spec: PodSpec<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub status: PodStatus<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct PodStatus<'a> {
-    #[serde(borrow)]
     pub phase: Text<'a>,
-    #[serde(borrow)]
     pub start_time: Option<Text<'a>>,
-    #[serde(borrow)]
     pub nominated_node_name: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub conditions: Vec<Condition<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub resource_claim_statuses: Vec<PodClaim<'a>>,
     pub extended_resource_claim_status: Option<IgnoredAny>,
 }
 
 /// Resource claim of a pod. In the status: the name of a generated claim, if one was needed.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct PodClaim<'a> {
-    #[serde(borrow)]
     pub name: Text<'a>,
-    #[serde(borrow)]
     pub resource_claim_name: Option<Text<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Condition<'a> {
-    #[serde(rename = "type", borrow)]
+    #[serde(rename = "type")]
     pub kind: Text<'a>,
-    #[serde(borrow)]
     pub status: Text<'a>,
-    #[serde(borrow)]
     pub reason: Text<'a>,
-    #[serde(borrow)]
     pub message: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct PodSpec<'a> {
-    #[serde(borrow)]
     pub node_name: Text<'a>,
-    #[serde(borrow)]
     pub scheduler_name: Text<'a>,
     pub priority: Option<i32>,
-    #[serde(borrow)]
     pub preemption_policy: Text<'a>,
     #[serde(deserialize_with = "null_default")]
     pub host_network: bool,
     #[serde(deserialize_with = "null_default")]
     pub scheduling_gates: Vec<IgnoredAny>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub containers: Vec<Container<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub init_containers: Vec<Container<'a>>,
-    #[serde(borrow)]
     pub resources: Option<Requirements<'a>>,
-    #[serde(borrow)]
     pub overhead: StringMap<'a>,
-    #[serde(borrow)]
     pub node_selector: StringMap<'a>,
-    #[serde(borrow)]
     pub affinity: Option<Affinity<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub tolerations: Vec<Toleration<'a>>,
     pub topology_spread_constraints: List<core::TopologySpreadConstraint>,
     pub volumes: List<core::Volume>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub resource_claims: Vec<PodClaim<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Container<'a> {
-    #[serde(borrow)]
     pub name: Text<'a>,
-    #[serde(borrow)]
     pub image: Text<'a>,
-    #[serde(borrow)]
     pub restart_policy: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub resources: Requirements<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub ports: Vec<Port<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Requirements<'a> {
-    #[serde(borrow)]
     pub requests: StringMap<'a>,
-    #[serde(borrow)]
     pub limits: StringMap<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Port<'a> {
     #[serde(deserialize_with = "null_default")]
     pub host_port: i64,
     #[serde(deserialize_with = "null_default")]
     pub container_port: i64,
-    #[serde(rename = "hostIP", borrow)]
+    #[serde(rename = "hostIP")]
     pub host_ip: Text<'a>,
-    #[serde(borrow)]
     pub protocol: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Affinity<'a> {
-    #[serde(borrow)]
     pub node_affinity: Option<NodeAffinity<'a>>,
     pub pod_affinity: core::PodAffinity,
     /// Anti-affinity has the fields of affinity.
@@ -275,123 +243,113 @@ pub struct Affinity<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct NodeAffinity<'a> {
-    #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution", borrow)]
+    #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
     pub required: Option<NodeSelector<'a>>,
-    #[serde(rename = "preferredDuringSchedulingIgnoredDuringExecution", borrow, deserialize_with = "null_default")]
+    #[serde(rename = "preferredDuringSchedulingIgnoredDuringExecution", deserialize_with = "null_default")]
     pub preferred: Vec<Preferred<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct NodeSelector<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub node_selector_terms: Vec<Term<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Preferred<'a> {
     #[serde(deserialize_with = "null_default")]
     pub weight: i32,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub preference: Term<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Term<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub match_expressions: Vec<Requirement<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub match_fields: Vec<Requirement<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Requirement<'a> {
-    #[serde(borrow)]
     pub key: Text<'a>,
-    #[serde(borrow)]
     pub operator: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub values: Vec<Text<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Toleration<'a> {
-    #[serde(borrow)]
     pub key: Text<'a>,
-    #[serde(borrow)]
     pub operator: Text<'a>,
-    #[serde(borrow)]
     pub value: Text<'a>,
-    #[serde(borrow)]
     pub effect: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Node<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub spec: NodeSpec<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub status: NodeStatus<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct NodeSpec<'a> {
     #[serde(deserialize_with = "null_default")]
     pub unschedulable: bool,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub taints: Vec<Taint<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Taint<'a> {
-    #[serde(borrow)]
     pub key: Text<'a>,
-    #[serde(borrow)]
     pub value: Text<'a>,
-    #[serde(borrow)]
     pub effect: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct NodeStatus<'a> {
-    #[serde(borrow)]
     pub allocatable: StringMap<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub images: Vec<Image<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Image<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub names: Vec<Text<'a>>,
     #[serde(deserialize_with = "null_default")]
     pub size_bytes: i64,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct Namespace<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct DisruptionBudget<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
     #[serde(deserialize_with = "null_default")]
     pub spec: SelectorSpec,
@@ -415,26 +373,25 @@ pub struct BudgetStatus {
 
 /// A Service or ReplicationController.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct PairsOwner<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub spec: PairsSpec<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct PairsSpec<'a> {
-    #[serde(borrow)]
     pub selector: StringMap<'a>,
 }
 
 /// A ReplicaSet or StatefulSet.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct SelectorOwner<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
     #[serde(deserialize_with = "null_default")]
     pub spec: SelectorSpec,
@@ -442,9 +399,9 @@ pub struct SelectorOwner<'a> {
 
 /// A PodGroup of the coscheduling plugin.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub struct PodGroup<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
     #[serde(deserialize_with = "null_default")]
     pub spec: PodGroupSpec,

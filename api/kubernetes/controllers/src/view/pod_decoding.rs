@@ -50,11 +50,10 @@ fn from_siblings(text: &str) -> Option<Pod> {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct RawPod<'a> {
     metadata: ObjectMeta,
     spec: Spec,
-    #[serde(borrow)]
     status: Status<'a>,
 }
 
@@ -135,56 +134,48 @@ fn time(text: Option<&Text<'_>>) -> Seconds {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct Status<'a> {
-    #[serde(borrow)]
     phase: Text<'a>,
-    #[serde(borrow)]
     reason: Option<Text<'a>>,
-    #[serde(borrow)]
     start_time: Option<Text<'a>>,
     observed_generation: Option<i64>,
-    #[serde(rename = "podIP", borrow)]
+    #[serde(rename = "podIP")]
     pod_ip: Text<'a>,
-    #[serde(rename = "podIPs", borrow, deserialize_with = "null_default")]
+    #[serde(rename = "podIPs", deserialize_with = "null_default")]
     pod_ips: Vec<PodIp<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     conditions: Vec<PodCondition<'a>>,
     #[serde(deserialize_with = "null_default")]
     resource_claim_statuses: Vec<ResourceClaimName>,
     extended_resource_claim_status: Option<ResourceClaimName>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     init_container_statuses: Vec<ContainerStatus<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     container_statuses: Vec<ContainerStatus<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     ephemeral_container_statuses: Vec<ContainerStatus<'a>>,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct PodCondition<'a> {
-    #[serde(rename = "type", borrow)]
+    #[serde(rename = "type")]
     kind: Text<'a>,
-    #[serde(borrow)]
     status: Text<'a>,
-    #[serde(borrow)]
     reason: Text<'a>,
-    #[serde(borrow)]
     last_transition_time: Option<Text<'a>>,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct PodIp<'a> {
-    #[serde(borrow)]
     ip: Text<'a>,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ContainerStatus<'a> {
-    #[serde(borrow)]
     name: Text<'a>,
     restart_count: i64,
     state: ContainerState,

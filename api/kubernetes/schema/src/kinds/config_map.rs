@@ -47,13 +47,12 @@ fn validate(object: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Data"), Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ConfigMapView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     data: Keys<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     binary_data: Keys<'a>,
 }
 

@@ -45,9 +45,8 @@ const COLUMNS: &[Column] =
     &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ControllerRevisionView<'a> {
-    #[serde(borrow)]
     metadata: OwnedMeta<'a>,
     revision: i64,
 }
@@ -72,24 +71,19 @@ impl<'a> View<'a> for ControllerRevisionView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct OwnedMeta<'a> {
-    #[serde(borrow)]
     name: Text<'a>,
-    #[serde(borrow)]
     creation_timestamp: Option<Text<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     owner_references: Vec<OwnerView<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct OwnerView<'a> {
-    #[serde(borrow)]
     api_version: Text<'a>,
-    #[serde(borrow)]
     kind: Text<'a>,
-    #[serde(borrow)]
     name: Text<'a>,
     controller: Option<bool>,
 }

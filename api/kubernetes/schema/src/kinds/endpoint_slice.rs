@@ -178,15 +178,13 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct EndpointSliceView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     address_type: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     endpoints: Vec<EndpointView<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     ports: Vec<PortView<'a>>,
 }
 
@@ -209,8 +207,8 @@ impl<'a> View<'a> for EndpointSliceView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct EndpointView<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     addresses: Vec<Text<'a>>,
 }

@@ -78,11 +78,10 @@ fn warn(endpoints: &Value, warnings: &mut Warnings) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Endpoints"), Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct EndpointsView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     subsets: Vec<SubsetView<'a>>,
 }
 
@@ -105,10 +104,10 @@ impl<'a> View<'a> for EndpointsView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct SubsetView<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     addresses: Vec<AddressView<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     ports: Vec<PortView<'a>>,
 }

@@ -221,32 +221,21 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct EventView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     involved_object: ObjectReference<'a>,
-    #[serde(borrow)]
     reason: Text<'a>,
-    #[serde(borrow)]
     message: Text<'a>,
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     kind: Text<'a>,
-    #[serde(borrow)]
     source: EventSource<'a>,
-    #[serde(borrow)]
     reporting_component: Text<'a>,
-    #[serde(borrow)]
     reporting_instance: Text<'a>,
-    #[serde(borrow)]
     first_timestamp: Option<Text<'a>>,
-    #[serde(borrow)]
     last_timestamp: Option<Text<'a>>,
-    #[serde(borrow)]
     event_time: Option<Text<'a>>,
     count: i64,
-    #[serde(borrow)]
     series: Option<EventSeries<'a>>,
 }
 
@@ -290,30 +279,24 @@ impl<'a> View<'a> for EventView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ObjectReference<'a> {
-    #[serde(borrow)]
     kind: Text<'a>,
-    #[serde(borrow)]
     name: Text<'a>,
-    #[serde(borrow)]
     field_path: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct EventSource<'a> {
-    #[serde(borrow)]
     component: Text<'a>,
-    #[serde(borrow)]
     host: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct EventSeries<'a> {
     count: i64,
-    #[serde(borrow)]
     last_observed_time: Option<Text<'a>>,
 }
 

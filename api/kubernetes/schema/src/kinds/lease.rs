@@ -65,11 +65,9 @@ fn validate(object: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Holder"), Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct LeaseView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: LeaseSpec<'a>,
 }
 
@@ -81,8 +79,7 @@ impl<'a> View<'a> for LeaseView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct LeaseSpec<'a> {
-    #[serde(borrow)]
     holder_identity: Option<Text<'a>>,
 }

@@ -104,11 +104,9 @@ fn validate_status(object: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Status"), Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct NamespaceView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     status: NamespaceStatus<'a>,
 }
 
@@ -119,8 +117,7 @@ impl<'a> View<'a> for NamespaceView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct NamespaceStatus<'a> {
-    #[serde(borrow)]
     phase: Text<'a>,
 }

@@ -42,11 +42,9 @@ const COLUMNS: &[Column] =
     &[Column::NAME, Column::string("Containers"), Column::string("Images"), Column::string("Pod Labels")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct PodTemplateView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     template: TemplateView<'a>,
 }
 

@@ -44,11 +44,9 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ReplicaSetView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: WorkloadSpec<'a>,
     status: ReplicaSetStatus,
 }

@@ -161,13 +161,12 @@ fn key_pair(data: &Value) -> Result<(), String> {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Type"), Column::string("Data"), Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct SecretView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     kind: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     data: Keys<'a>,
 }
 

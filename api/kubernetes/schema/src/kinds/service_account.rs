@@ -38,9 +38,8 @@ fn warn_update(account: &Value, old: &Value, warnings: &mut Warnings) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Age")];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ServiceAccountView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
 }
 

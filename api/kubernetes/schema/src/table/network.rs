@@ -8,22 +8,18 @@ use super::view::{Text, or};
 const SHOWN: usize = 3;
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct PortView<'a> {
     pub port: Option<i64>,
     pub node_port: i64,
-    #[serde(borrow)]
     pub protocol: Text<'a>,
-    #[serde(borrow)]
     pub name: Option<Text<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 pub(crate) struct AddressView<'a> {
-    #[serde(borrow)]
     pub ip: Text<'a>,
-    #[serde(borrow)]
     pub hostname: Text<'a>,
 }
 

@@ -45,9 +45,8 @@ pub(crate) fn read<'a, V: View<'a>>(text: &'a [u8], now: SystemTime) -> Option<V
 
 /// A kind that has no columns of its own.
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 pub(super) struct PlainView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
 }
 
@@ -95,13 +94,10 @@ pub(crate) fn or<'b>(text: &'b str, other: &'b str) -> &'b str {
 pub(crate) type Labels<'a> = BTreeMap<Text<'a>, Text<'a>>;
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct Meta<'a> {
-    #[serde(borrow)]
     pub name: Text<'a>,
-    #[serde(borrow)]
     pub creation_timestamp: Option<Text<'a>>,
-    #[serde(borrow)]
     pub deletion_timestamp: Option<Text<'a>>,
 }
 
@@ -112,13 +108,11 @@ impl Meta<'_> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct Condition<'a> {
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     pub kind: Text<'a>,
-    #[serde(borrow)]
     pub status: Text<'a>,
-    #[serde(borrow)]
     pub reason: Text<'a>,
 }
 
@@ -128,13 +122,10 @@ pub(crate) fn is_true(conditions: &[Condition<'_>], kind: &str) -> bool {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct Container<'a> {
-    #[serde(borrow)]
     pub name: Text<'a>,
-    #[serde(borrow)]
     pub image: Text<'a>,
-    #[serde(borrow)]
     pub restart_policy: Option<Text<'a>>,
 }
 
@@ -151,22 +142,20 @@ pub(crate) fn format_labels(labels: &Labels<'_>) -> String {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct Selector<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     match_labels: Labels<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     match_expressions: Vec<Requirement<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct Requirement<'a> {
-    #[serde(borrow)]
     key: Text<'a>,
-    #[serde(borrow)]
     operator: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     values: Vec<Text<'a>>,
 }
 

@@ -6,40 +6,36 @@ use serde::Deserialize;
 use super::view::{Cells, Container, Labels, Selector, format_selector, layout, or};
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 pub(crate) struct TemplateView<'a> {
-    #[serde(borrow)]
     pub metadata: TemplateMeta<'a>,
-    #[serde(borrow)]
     pub spec: TemplateSpec<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 pub(crate) struct TemplateMeta<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub labels: Labels<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct TemplateSpec<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub containers: Vec<Container<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     pub node_selector: Labels<'a>,
 }
 
 /// The part of `spec` that the workloads share.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 pub(crate) struct WorkloadSpec<'a> {
     pub replicas: Option<i64>,
     pub completions: Option<i64>,
     pub parallelism: Option<i64>,
-    #[serde(borrow)]
     pub selector: Option<Selector<'a>>,
-    #[serde(borrow)]
     pub template: TemplateView<'a>,
 }
 

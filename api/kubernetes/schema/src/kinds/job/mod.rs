@@ -467,13 +467,10 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct JobView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: WorkloadSpec<'a>,
-    #[serde(borrow)]
     status: JobStatus<'a>,
 }
 
@@ -524,13 +521,11 @@ impl<'a> View<'a> for JobView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct JobStatus<'a> {
     succeeded: i64,
-    #[serde(borrow)]
     start_time: Option<Text<'a>>,
-    #[serde(borrow)]
     completion_time: Option<Text<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     conditions: Vec<Condition<'a>>,
 }

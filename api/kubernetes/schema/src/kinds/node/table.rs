@@ -25,12 +25,10 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct NodeView<'a> {
-    #[serde(borrow)]
     metadata: NodeMeta<'a>,
     spec: NodeSpec,
-    #[serde(borrow)]
     status: NodeStatus<'a>,
 }
 
@@ -91,13 +89,11 @@ impl<'a> View<'a> for NodeView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct NodeMeta<'a> {
-    #[serde(borrow)]
     name: Text<'a>,
-    #[serde(borrow)]
     creation_timestamp: Option<Text<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     labels: Labels<'a>,
 }
 
@@ -108,36 +104,29 @@ struct NodeSpec {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct NodeStatus<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     conditions: Vec<Condition<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     addresses: Vec<NodeAddress<'a>>,
-    #[serde(borrow)]
     node_info: NodeInfo<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct NodeAddress<'a> {
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     kind: Text<'a>,
-    #[serde(borrow)]
     address: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct NodeInfo<'a> {
-    #[serde(borrow)]
     kubelet_version: Text<'a>,
-    #[serde(borrow)]
     os_image: Text<'a>,
-    #[serde(borrow)]
     kernel_version: Text<'a>,
-    #[serde(borrow)]
     container_runtime_version: Text<'a>,
-    #[serde(borrow)]
     architecture: Text<'a>,
 }

@@ -23,13 +23,10 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct PodView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: PodSpec<'a>,
-    #[serde(borrow)]
     status: PodStatus<'a>,
 }
 
@@ -160,81 +157,69 @@ impl<'a> View<'a> for PodView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct PodSpec<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     containers: Vec<Container<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     init_containers: Vec<Container<'a>>,
-    #[serde(borrow)]
     node_name: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     readiness_gates: Vec<ReadinessGate<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ReadinessGate<'a> {
-    #[serde(borrow)]
     condition_type: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct PodStatus<'a> {
-    #[serde(borrow)]
     phase: Text<'a>,
-    #[serde(borrow)]
     reason: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     conditions: Vec<Condition<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     container_statuses: Vec<ContainerStatus<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     init_container_statuses: Vec<ContainerStatus<'a>>,
-    #[serde(borrow)]
     nominated_node_name: Text<'a>,
-    #[serde(borrow, rename = "podIP")]
+    #[serde(rename = "podIP")]
     pod_ip: Text<'a>,
-    #[serde(borrow, rename = "podIPs", deserialize_with = "null_default")]
+    #[serde(rename = "podIPs", deserialize_with = "null_default")]
     pod_ips: Vec<PodIp<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct PodIp<'a> {
-    #[serde(borrow)]
     ip: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ContainerStatus<'a> {
-    #[serde(borrow)]
     name: Text<'a>,
     ready: bool,
     started: Option<bool>,
     restart_count: i64,
-    #[serde(borrow)]
     state: ContainerState<'a>,
-    #[serde(borrow)]
     last_state: ContainerState<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ContainerState<'a> {
-    #[serde(borrow)]
     waiting: Option<Waiting<'a>>,
     running: Option<Running>,
-    #[serde(borrow)]
     terminated: Option<Terminated<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct Waiting<'a> {
-    #[serde(borrow)]
     reason: Text<'a>,
 }
 
@@ -242,13 +227,11 @@ struct Waiting<'a> {
 struct Running {}
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct Terminated<'a> {
-    #[serde(borrow)]
     reason: Text<'a>,
     exit_code: i64,
     signal: i64,
-    #[serde(borrow)]
     finished_at: Option<Text<'a>>,
 }
 

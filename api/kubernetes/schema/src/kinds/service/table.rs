@@ -23,13 +23,10 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ServiceView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: ServiceSpec<'a>,
-    #[serde(borrow)]
     status: ServiceStatus<'a>,
 }
 
@@ -78,34 +75,32 @@ impl<'a> View<'a> for ServiceView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ServiceSpec<'a> {
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     kind: Text<'a>,
-    #[serde(borrow, rename = "clusterIP")]
+    #[serde(rename = "clusterIP")]
     cluster_ip: Text<'a>,
-    #[serde(borrow, rename = "clusterIPs", deserialize_with = "null_default")]
+    #[serde(rename = "clusterIPs", deserialize_with = "null_default")]
     cluster_ips: Vec<Text<'a>>,
-    #[serde(borrow, rename = "externalIPs", deserialize_with = "null_default")]
+    #[serde(rename = "externalIPs", deserialize_with = "null_default")]
     external_ips: Vec<Text<'a>>,
-    #[serde(borrow)]
     external_name: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     ports: Vec<PortView<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     selector: Labels<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ServiceStatus<'a> {
-    #[serde(borrow)]
     load_balancer: LoadBalancer<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct LoadBalancer<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     ingress: Vec<AddressView<'a>>,
 }

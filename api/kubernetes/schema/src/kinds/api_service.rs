@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::defaults::edit::copy_metadata;
 use crate::strategy::Strategy;
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{present, problems, supported};
 use crate::validate::read::{boolean, child, int, list, text};
 use crate::validate::{Errors, Path, format, meta};
@@ -22,7 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     allows_any_finalizer: true,
     validate,
     validate_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("apiregistration.k8s.io/v1", "APIService")
 };
 
@@ -107,21 +107,19 @@ fn validate_status(object: &Value, errors: &mut Errors) {
     }
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Service"), Column::string("Available"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let service = match row.object.pointer("/spec/service") {
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("Service").with(|row| match row.object.pointer("/spec/service") {
         Some(Value::Object(_)) => row.join(&["/spec/service/namespace", "/spec/service/name"], "/"),
         _ => "Local".into(),
-    };
-    vec![row.name(), service, availability(row).into(), row.age()]
-}
+    }),
+    Column::string("Available").with(|row| availability(row).into()),
+    Column::AGE,
+];
 
 /// The condition `Available` of an APIService, with the reason if it is not true.
 fn availability(row: &Row<'_>) -> String {
-    let mut conditions = row.list("/status/conditions").iter();
-    match conditions.find(|condition| condition["type"] == "Available") {
+    match row.condition("Available") {
         None => "Unknown".into(),
         Some(condition) if condition["status"] == "True" => "True".into(),
         Some(condition) => match text_at(condition, "/reason") {

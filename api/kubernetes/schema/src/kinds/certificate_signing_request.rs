@@ -13,7 +13,7 @@ use crate::Subresource;
 use crate::defaults::edit::{copy_field, items_mut, keep_all_but, map_text, status_of};
 use crate::strategy::{SelectableField, Strategy, SubresourceStrategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table, duration};
+use crate::table::{Column, Row, Table, duration};
 use crate::validate::check::{non_empty, one_of, present};
 use crate::validate::error::quote;
 use crate::validate::read::{child, int, list, text};
@@ -27,7 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     name_rule: format::path_segment,
     validate,
     subresources: &[APPROVAL, STATUS],
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("certificates.k8s.io/v1", "CertificateSigningRequest")
 };
 
@@ -221,32 +221,21 @@ fn certificates(encoded: &str) -> Result<(), String> {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Age"),
-    Column::string("SignerName"),
-    Column::string("Requestor"),
-    Column::string("RequestedDuration"),
-    Column::string("Condition"),
+    Column::AGE,
+    Column::string("SignerName").with(|row| row.or("/spec/signerName", "<none>")),
+    Column::string("Requestor").with(|row| row.text("/spec/username")),
+    Column::string("RequestedDuration").with(|row| {
+        match row.object.pointer("/spec/expirationSeconds").and_then(Value::as_u64) {
+            Some(seconds) => duration::human(i64::try_from(seconds).unwrap_or(i64::MAX)).into(),
+            None => "<none>".into(),
+        }
+    }),
+    Column::string("Condition").with(|row| signing_status(row).into()),
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let duration = match row.object.pointer("/spec/expirationSeconds").and_then(Value::as_u64) {
-        Some(seconds) => duration::human(i64::try_from(seconds).unwrap_or(i64::MAX)).into(),
-        None => "<none>".into(),
-    };
-    let signer = row.or("/spec/signerName", "<none>");
-    vec![row.name(), row.age(), signer, row.text("/spec/username"), duration, signing_status(row).into()]
-}
-
 fn signing_status(row: &Row<'_>) -> String {
-    let has = |kind: &str| row.list("/status/conditions").iter().any(|condition| condition["type"] == kind);
-    let mut status = if has("Denied") {
-        "Denied"
-    } else if has("Approved") {
-        "Approved"
-    } else {
-        "Pending"
-    }
-    .to_string();
+    let has = |kind: &str| row.condition(kind).is_some();
+    let mut status = ["Denied", "Approved"].into_iter().find(|kind| has(kind)).unwrap_or("Pending").to_owned();
     if has("Failed") {
         status.push_str(",Failed");
     }

@@ -20,9 +20,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     name_rule: |_| Vec::new(),
     validate_create,
     validate_update,
-    table: Table::new(&[Column::NAME, Column::string("SignerName")], |row| {
-        vec![row.name(), row.or("/spec/signerName", "<none>")]
-    }),
+    table: Table::new(&[Column::NAME, Column::string("SignerName").with(|row| row.or("/spec/signerName", "<none>"))]),
     ..Strategy::new("certificates.k8s.io/v1beta1", "ClusterTrustBundle")
 };
 

@@ -44,7 +44,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Data"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Data"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, bound = "'de: 'a")]

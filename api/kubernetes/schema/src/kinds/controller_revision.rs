@@ -41,8 +41,7 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     immutable(object, old, "data", &Path::ROOT, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::job;
 use crate::Subresource;
 use crate::strategy::{Generation, Strategy, SubresourceStrategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{non_negative, one_of};
 use crate::validate::read::{child, text};
 use crate::validate::warnings::Warnings;
@@ -22,7 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     warn,
     warn_create: workload::warn_name,
     warn_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("batch/v1", "CronJob")
 };
 
@@ -128,40 +128,21 @@ fn warn_update(object: &Value, _old: &Value, warnings: &mut Warnings) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Schedule"),
-    Column::string("Timezone"),
-    Column::boolean("Suspend"),
-    Column::integer("Active"),
-    Column::string("Last Schedule"),
-    Column::string("Age"),
-    Column::string("Containers").wide(),
-    Column::string("Images").wide(),
-    Column::string("Selector").wide(),
-];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let last = match row.object.pointer("/status/lastScheduleTime") {
+    Column::string("Schedule").with(|row| row.text("/spec/schedule")),
+    Column::string("Timezone").with(|row| row.or("/spec/timeZone", "<none>")),
+    Column::boolean("Suspend").with(|row| Value::from(if row.flag("/spec/suspend") { "True" } else { "False" })),
+    Column::integer("Active").with(|row| row.count("/status/active")),
+    Column::string("Last Schedule").with(|row| match row.object.pointer("/status/lastScheduleTime") {
         Some(_) => row.since("/status/lastScheduleTime"),
         None => "<none>".into(),
-    };
-    let suspended = if row.flag("/spec/suspend") { "True" } else { "False" };
-    let [names, images] = row.containers("/spec/jobTemplate/spec/template/spec/containers");
-    let selector = row.selector("/spec/jobTemplate/spec/selector");
-    let active = row.count("/status/active");
-    let zone = row.or("/spec/timeZone", "<none>");
-    vec![
-        row.name(),
-        row.text("/spec/schedule"),
-        zone,
-        suspended.into(),
-        active,
-        last,
-        row.age(),
-        names,
-        images,
-        selector,
-    ]
-}
+    }),
+    Column::AGE,
+    Column::string("Containers")
+        .wide()
+        .with(|row| row.each("/spec/jobTemplate/spec/template/spec/containers", "/name")),
+    Column::string("Images").wide().with(|row| row.each("/spec/jobTemplate/spec/template/spec/containers", "/image")),
+    Column::string("Selector").wide().with(|row| row.selector("/spec/jobTemplate/spec/selector")),
+];
 
 #[cfg(test)]
 mod tests {

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::drop_unused_in_spec;
 use crate::strategy::{Generation, Strategy};
-use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::view::or;
+use crate::table::{Column, Table};
 use crate::validate::check::supported;
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, int, list, text};
@@ -24,7 +24,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: |driver, warnings| warn_update(driver, &Value::Null, warnings),
     warn_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "CSIDriver")
 };
 
@@ -117,22 +117,14 @@ fn warn_update(driver: &Value, old: &Value, warnings: &mut Warnings) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::boolean("AttachRequired"),
-    Column::boolean("PodInfoOnMount"),
-    Column::boolean("StorageCapacity"),
-    Column::string("TokenRequests"),
-    Column::boolean("RequiresRepublish"),
-    Column::string("Modes"),
-    Column::string("Age"),
+    Column::boolean("AttachRequired").with(|row| row.flag("/spec/attachRequired").into()),
+    Column::boolean("PodInfoOnMount").with(|row| row.flag("/spec/podInfoOnMount").into()),
+    Column::boolean("StorageCapacity").with(|row| row.flag("/spec/storageCapacity").into()),
+    Column::string("TokenRequests").with(|row| match row.list("/spec/tokenRequests") {
+        [] => "<unset>".into(),
+        _ => row.each("/spec/tokenRequests", "/audience"),
+    }),
+    Column::boolean("RequiresRepublish").with(|row| row.flag("/spec/requiresRepublish").into()),
+    Column::string("Modes").with(|row| or(&row.strings("/spec/volumeLifecycleModes", ","), "<none>").into()),
+    Column::AGE,
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [attach, mount, capacity, republish] =
-        ["attachRequired", "podInfoOnMount", "storageCapacity", "requiresRepublish"]
-            .map(|field| row.flag(&format!("/spec/{field}")).into());
-    let tokens: Vec<&str> = row.list("/spec/tokenRequests").iter().map(|token| text_at(token, "/audience")).collect();
-    let tokens = if tokens.is_empty() { "<unset>".to_string() } else { tokens.join(",") };
-    let modes = row.strings("/spec/volumeLifecycleModes", ",");
-    let modes = if modes.is_empty() { "<none>".to_string() } else { modes };
-    vec![row.name(), attach, mount, capacity, tokens.into(), republish, modes.into(), row.age()]
-}

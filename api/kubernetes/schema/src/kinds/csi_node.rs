@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{non_negative, problems};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::read::{child, list, text};
@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::integer("Drivers").with(|row| row.count("/spec/drivers")), Column::AGE]),
     ..Strategy::new("storage.k8s.io/v1", "CSINode")
 };
 
@@ -75,10 +75,4 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
             }
         }
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::integer("Drivers"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.count("/spec/drivers"), row.age()]
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, map, text};
@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "CSIStorageCapacity")
 };
 
@@ -51,8 +51,8 @@ fn warn(capacity: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("StorageClassName"), Column::string("Capacity")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.text("/storageClassName"), row.or("/capacity", "<unset>")]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("StorageClassName").with(|row| row.text("/storageClassName")),
+    Column::string("Capacity").with(|row| row.or("/capacity", "<unset>")),
+];

@@ -145,7 +145,7 @@ const COLUMNS: &[Column] = &[
     Column::integer("Up-to-date"),
     Column::integer("Available"),
     Column::string("Node Selector"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Containers").wide(),
     Column::string("Images").wide(),
     Column::string("Selector").wide(),

@@ -94,7 +94,7 @@ const COLUMNS: &[Column] = &[
     Column::string("Ready"),
     Column::string("Up-to-date"),
     Column::string("Available"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Containers").wide(),
     Column::string("Images").wide(),
     Column::string("Selector").wide(),

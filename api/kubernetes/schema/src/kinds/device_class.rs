@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::devices::{configurations, selectors};
 use crate::validate::read::child;
 use crate::validate::{Errors, Path, format};
@@ -13,7 +13,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     name_rule: long_name,
     validate,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::AGE]),
     ..Strategy::new("resource.k8s.io/v1", "DeviceClass")
 };
 
@@ -34,10 +34,4 @@ fn validate(object: &Value, errors: &mut Errors) {
     if let Some(name) = spec["extendedResourceName"].as_str().filter(|name| !is_extended(name)) {
         errors.invalid(&path.field("extendedResourceName"), name, "must be a valid extended resource name");
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.age()]
 }

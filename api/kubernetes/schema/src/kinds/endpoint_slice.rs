@@ -169,13 +169,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     immutable(object, old, "addressType", &Path::ROOT, errors);
 }
 
-const COLUMNS: &[Column] = &[
-    Column::NAME,
-    Column::string("AddressType"),
-    Column::string("Ports"),
-    Column::string("Endpoints"),
-    Column::string("Age"),
-];
+const COLUMNS: &[Column] =
+    &[Column::NAME, Column::string("AddressType"), Column::string("Ports"), Column::string("Endpoints"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, bound = "'de: 'a")]

@@ -75,7 +75,7 @@ fn warn(endpoints: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Endpoints"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Endpoints"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

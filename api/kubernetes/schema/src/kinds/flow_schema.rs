@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 
 use crate::defaults::edit::{keep_all_metadata, set_if_zero};
 use crate::strategy::{Generation, Strategy};
-use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::{boolean, child, int, list, text};
 use crate::validate::{Errors, Path, conditions, format};
@@ -16,7 +15,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_status: keep_all_metadata,
     validate,
     validate_status: conditions::distinct_types,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("flowcontrol.apiserver.k8s.io/v1", "FlowSchema")
 };
 
@@ -209,17 +208,9 @@ fn other_rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("PriorityLevel"),
-    Column::string("MatchingPrecedence"),
-    Column::string("DistinguisherMethod"),
-    Column::string("Age"),
-    Column::string("MissingPL"),
+    Column::string("PriorityLevel").with(|row| row.text("/spec/priorityLevelConfiguration/name")),
+    Column::string("MatchingPrecedence").with(|row| row.number("/spec/matchingPrecedence")),
+    Column::string("DistinguisherMethod").with(|row| row.or("/spec/distinguisherMethod/type", "<none>")),
+    Column::AGE,
+    Column::string("MissingPL").with(|row| row.condition("Dangling").map_or("?", |one| text(one, "status")).into()),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let dangling = row.list("/status/conditions").iter().find(|condition| condition["type"] == "Dangling");
-    let dangling = dangling.map_or("?", |condition| text_at(condition, "/status"));
-    let level = row.text("/spec/priorityLevelConfiguration/name");
-    let method = row.or("/spec/distinguisherMethod/type", "<none>");
-    vec![row.name(), level, row.number("/spec/matchingPrecedence"), method, row.age(), dangling.into()]
-}

@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::view::or;
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{if_set, ip, maybe, named, port_number, port_or_name, problems};
 use crate::validate::read::{child, list, text};
 use crate::validate::warnings::Warnings;
@@ -18,7 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_status,
     warn_create,
     warn_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "Ingress")
 };
 
@@ -159,37 +160,32 @@ const SHOWN_HOSTS: usize = 3;
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Class"),
-    Column::string("Hosts"),
-    Column::string("Address"),
-    Column::string("Ports"),
-    Column::string("Age"),
+    Column::string("Class").with(|row| row.or("/spec/ingressClassName", "<none>")),
+    Column::string("Hosts").with(hosts_cell),
+    Column::string("Address").with(address_cell),
+    Column::string("Ports").with(|row| Value::from(if row.list("/spec/tls").is_empty() { "80" } else { "80, 443" })),
+    Column::AGE,
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
+fn hosts_cell(row: &Row<'_>) -> Value {
     let rules = row.list("/spec/rules");
     let named = rules.iter().map(|rule| text_at(rule, "/host")).enumerate().filter(|(_, host)| !host.is_empty());
     let (positions, hosts): (Vec<usize>, Vec<&str>) = named.take(SHOWN_HOSTS).unzip();
     // Every further rule counts, also one without a host.
-    let hosts = match positions[..] {
-        [] => "*".to_string(),
+    match positions[..] {
+        [] => "*".into(),
         [_, _, last] if last + 1 < rules.len() => {
-            format!("{} + {} more...", hosts.join(","), rules.len() - SHOWN_HOSTS)
+            format!("{} + {} more...", hosts.join(","), rules.len() - SHOWN_HOSTS).into()
         }
-        _ => hosts.join(","),
-    };
-    let mut addresses: Vec<&str> = row
-        .list("/status/loadBalancer/ingress")
-        .iter()
-        .map(|ingress| {
-            Some(text_at(ingress, "/ip")).filter(|ip| !ip.is_empty()).unwrap_or(text_at(ingress, "/hostname"))
-        })
-        .collect();
+        _ => hosts.join(",").into(),
+    }
+}
+
+fn address_cell(row: &Row<'_>) -> Value {
+    let entries = row.list("/status/loadBalancer/ingress").iter();
+    let mut addresses: Vec<&str> = entries.map(|entry| or(text(entry, "ip"), text(entry, "hostname"))).collect();
     addresses.sort_unstable();
     addresses.dedup();
     addresses.retain(|address| !address.is_empty());
-    let ports = if row.list("/spec/tls").is_empty() { "80" } else { "80, 443" };
-    let age = row.age();
-    let class = row.or("/spec/ingressClassName", "<none>");
-    vec![row.name(), class, hosts.into(), addresses.join(",").into(), ports.into(), age]
+    addresses.join(",").into()
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::ingress::typed_reference;
 use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{if_set, problems};
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta};
@@ -14,7 +14,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "IngressClass")
 };
 
@@ -60,18 +60,16 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     meta::immutable(child(object, "spec"), child(old, "spec"), "controller", &path, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Controller"), Column::string("Parameters"), Column::string("Age")];
+const COLUMNS: &[Column] = &[
+    Column::NAME.with(|row| row.default_name(&["ingressclass.kubernetes.io/is-default-class"])),
+    Column::string("Controller").with(|row| row.text("/spec/controller")),
+    Column::string("Parameters").with(parameters_cell),
+    Column::AGE,
+];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let parameters = match row.object.pointer("/spec/parameters") {
-        Some(parameters) => {
-            let group = parameters.get("apiGroup").and_then(Value::as_str);
-            let group = group.map(|group| format!(".{group}")).unwrap_or_default();
-            format!("{}{group}/{}", text_at(parameters, "/kind"), text_at(parameters, "/name")).into()
-        }
-        None => "<none>".into(),
-    };
-    let name = row.default_name(&["ingressclass.kubernetes.io/is-default-class"]);
-    vec![name, row.text("/spec/controller"), parameters, row.age()]
+fn parameters_cell(row: &Row<'_>) -> Value {
+    let Some(parameters) = row.object.pointer("/spec/parameters") else { return "<none>".into() };
+    let group = parameters.get("apiGroup").and_then(Value::as_str);
+    let group = group.map(|group| format!(".{group}")).unwrap_or_default();
+    format!("{}{group}/{}", text_at(parameters, "/kind"), text_at(parameters, "/name")).into()
 }

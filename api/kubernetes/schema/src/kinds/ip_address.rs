@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::strategy::{Beta, Revalidation, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{maybe, problems};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, text};
@@ -20,7 +20,7 @@ const V1: Strategy = Strategy {
     validate,
     revalidation: Revalidation::Always,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::string("ParentRef").with(parent_cell)]),
     ..Strategy::new("networking.k8s.io/v1", "IPAddress")
 };
 
@@ -54,20 +54,12 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     );
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("ParentRef")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let parent = row.object.pointer("/spec/parentRef");
-    let parent = parent.map_or_else(
-        || "<none>".into(),
-        |parent| {
-            let group = text_at(parent, "/group");
-            let namespace = text_at(parent, "/namespace");
-            let group = if group.is_empty() { String::new() } else { format!(".{group}") };
-            let namespace = if namespace.is_empty() { String::new() } else { format!("/{namespace}") };
-            let resource = format!("{}{group}", text_at(parent, "/resource")).to_lowercase();
-            format!("{resource}{namespace}/{}", text_at(parent, "/name"))
-        },
-    );
-    vec![row.name(), parent.into()]
+fn parent_cell(row: &Row<'_>) -> Value {
+    let Some(parent) = row.object.pointer("/spec/parentRef") else { return "<none>".into() };
+    let group = text_at(parent, "/group");
+    let namespace = text_at(parent, "/namespace");
+    let group = if group.is_empty() { String::new() } else { format!(".{group}") };
+    let namespace = if namespace.is_empty() { String::new() } else { format!("/{namespace}") };
+    let resource = format!("{}{group}", text_at(parent, "/resource")).to_lowercase();
+    format!("{resource}{namespace}/{}", text_at(parent, "/name")).into()
 }

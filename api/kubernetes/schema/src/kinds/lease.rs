@@ -62,7 +62,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Holder"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Holder"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

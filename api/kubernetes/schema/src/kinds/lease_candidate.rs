@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::lease::{OLDEST_EMULATION_VERSION, election_strategy};
 use crate::features::Feature;
 use crate::strategy::{Beta, SelectableField, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::present;
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta};
@@ -22,7 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update: |object, old, errors| {
         meta::immutable(child(object, "spec"), child(old, "spec"), "leaseName", &Path::ROOT.field("spec"), errors);
     },
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("coordination.k8s.io/v1beta1", "LeaseCandidate")
 };
 
@@ -55,14 +55,8 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("LeaseName"),
-    Column::string("BinaryVersion"),
-    Column::string("EmulationVersion"),
-    Column::string("Age"),
+    Column::string("LeaseName").with(|row| row.text("/spec/leaseName")),
+    Column::string("BinaryVersion").with(|row| row.text("/spec/binaryVersion")),
+    Column::string("EmulationVersion").with(|row| row.text("/spec/emulationVersion")),
+    Column::AGE,
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [lease, binary, emulated] =
-        ["/spec/leaseName", "/spec/binaryVersion", "/spec/emulationVersion"].map(|pointer| row.text(pointer));
-    vec![row.name(), lease, binary, emulated, row.age()]
-}

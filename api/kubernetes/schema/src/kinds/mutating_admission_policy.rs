@@ -6,7 +6,7 @@ use super::validating_admission_policy;
 use crate::cel::types::Type;
 use crate::features::Feature;
 use crate::strategy::{Beta, Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::admission_match::{REINVOCATION_POLICIES, is_blank};
 use crate::validate::admission_policy::{mutable_operations, policy};
 use crate::validate::check::one_of;
@@ -24,7 +24,7 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy")
 };
 
@@ -65,10 +65,9 @@ fn validate(object: &Value, errors: &mut Errors) {
     one_of(spec, "reinvocationPolicy", &REINVOCATION_POLICIES, &path, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::integer("Mutations"), Column::string("ParamKind"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let kind = validating_admission_policy::param_kind_cell(row);
-    vec![row.name(), row.count("/spec/mutations"), kind, row.age()]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::integer("Mutations").with(|row| row.count("/spec/mutations")),
+    Column::string("ParamKind").with(validating_admission_policy::param_kind_cell),
+    Column::AGE,
+];

@@ -5,7 +5,6 @@ use serde_json::Value;
 use super::validating_admission_policy_binding;
 use crate::features::Feature;
 use crate::strategy::{Beta, Generation, Strategy};
-use crate::table::{Column, Table};
 use crate::validate::admission_policy::{binding, mutable_operations};
 use crate::validate::read::child;
 use crate::validate::{Errors, Path};
@@ -21,7 +20,7 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
-    table: Table::new(COLUMNS, validating_admission_policy_binding::cells),
+    table: validating_admission_policy_binding::STRATEGY.table,
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicyBinding")
 };
 
@@ -31,6 +30,3 @@ fn validate(object: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
     mutable_operations(child(child(object, "spec"), "matchResources"), &path.field("matchResources"), errors);
 }
-
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("PolicyName"), Column::string("ParamRef"), Column::string("Age")];

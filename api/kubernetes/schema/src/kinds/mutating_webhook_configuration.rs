@@ -1,7 +1,7 @@
 //! MutatingWebhookConfiguration: webhooks that may change objects during admission.
 
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::webhook;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -10,12 +10,6 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate: webhook::webhooks,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::integer("Webhooks").with(|row| row.count("/webhooks")), Column::AGE]),
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration")
 };
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::integer("Webhooks"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.count("/webhooks"), row.age()]
-}

@@ -101,7 +101,7 @@ fn validate_status(object: &Value, errors: &mut Errors) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Status"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Status"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

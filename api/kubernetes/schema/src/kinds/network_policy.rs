@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{cidr, port_number, port_or_name, present, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::selector::label_selector;
@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "NetworkPolicy")
 };
 
@@ -130,8 +130,5 @@ fn warn(policy: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Pod-Selector"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.selector("/spec/podSelector"), row.age()]
-}
+const COLUMNS: &[Column] =
+    &[Column::NAME, Column::string("Pod-Selector").with(|row| row.selector("/spec/podSelector")), Column::AGE];

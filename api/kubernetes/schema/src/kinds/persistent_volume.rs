@@ -8,7 +8,7 @@ use super::persistent_volume_claim::{
 };
 use crate::defaults::edit::{child_mut, copy_field, map_text, set_default, status_of};
 use crate::strategy::{Revalidation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{maybe, named, problems, supported};
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::pod_spec::volume_source::{self, LONG_INTERFACE, has_long_interface};
@@ -29,7 +29,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     subresources: &[STATUS],
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("v1", "PersistentVolume")
 };
 
@@ -271,34 +271,17 @@ fn warn(volume: &Value, warnings: &mut Warnings) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Capacity"),
-    Column::string("Access Modes"),
-    Column::string("Reclaim Policy"),
-    Column::string("Status"),
-    Column::string("Claim"),
-    Column::string("StorageClass"),
-    Column::string("VolumeAttributesClass"),
-    Column::string("Reason"),
-    Column::string("Age"),
-    Column::string("VolumeMode").wide(),
-];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let claim = match row.object.pointer("/spec/claimRef") {
+    Column::string("Capacity").with(|row| row.or("/spec/capacity/storage", "0")),
+    Column::string("Access Modes").with(|row| access_modes_cell(row, "/spec/accessModes")),
+    Column::string("Reclaim Policy").with(|row| row.text("/spec/persistentVolumeReclaimPolicy")),
+    Column::string("Status").with(phase_cell),
+    Column::string("Claim").with(|row| match row.object.pointer("/spec/claimRef") {
         Some(_) => row.join(&["/spec/claimRef/namespace", "/spec/claimRef/name"], "/"),
         None => "".into(),
-    };
-    vec![
-        row.name(),
-        row.or("/spec/capacity/storage", "0"),
-        access_modes_cell(row, "/spec/accessModes"),
-        row.text("/spec/persistentVolumeReclaimPolicy"),
-        phase_cell(row),
-        claim,
-        class_cell(row),
-        row.or("/spec/volumeAttributesClassName", "<unset>"),
-        row.text("/status/reason"),
-        row.age(),
-        row.or("/spec/volumeMode", "<unset>"),
-    ]
-}
+    }),
+    Column::string("StorageClass").with(class_cell),
+    Column::string("VolumeAttributesClass").with(|row| row.or("/spec/volumeAttributesClassName", "<unset>")),
+    Column::string("Reason").with(|row| row.text("/status/reason")),
+    Column::AGE,
+    Column::string("VolumeMode").wide().with(|row| row.or("/spec/volumeMode", "<unset>")),
+];

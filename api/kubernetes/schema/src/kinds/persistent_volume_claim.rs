@@ -6,7 +6,7 @@ use crate::Subresource;
 use crate::defaults::edit::copy_field;
 use crate::strategy::{Revalidation, Strategy, SubresourceStrategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{maybe, present, problems, supported};
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::read::{child, list, map, text};
@@ -27,7 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     subresources: &[STATUS],
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("v1", "PersistentVolumeClaim")
 };
 
@@ -293,34 +293,19 @@ pub(crate) fn warn_spec(spec: &Value, path: &Path<'_>, warnings: &mut Warnings) 
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Status"),
-    Column::string("Volume"),
-    Column::string("Capacity"),
-    Column::string("Access Modes"),
-    Column::string("StorageClass"),
-    Column::string("VolumeAttributesClass"),
-    Column::string("Age"),
-    Column::string("VolumeMode").wide(),
+    Column::string("Status").with(phase_cell),
+    Column::string("Volume").with(|row| row.text("/spec/volumeName")),
+    Column::string("Capacity").with(|row| if_bound(row, row.or("/status/capacity/storage", "0"))),
+    Column::string("Access Modes").with(|row| if_bound(row, access_modes_cell(row, "/status/accessModes"))),
+    Column::string("StorageClass").with(class_cell),
+    Column::string("VolumeAttributesClass")
+        .with(|row| row.object["spec"][ATTRIBUTES].as_str().unwrap_or("<unset>").into()),
+    Column::AGE,
+    Column::string("VolumeMode").wide().with(|row| row.or("/spec/volumeMode", "<unset>")),
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let bound = !text_at(row.object, "/spec/volumeName").is_empty();
-    let (capacity, modes) = if bound {
-        (row.or("/status/capacity/storage", "0"), access_modes_cell(row, "/status/accessModes"))
-    } else {
-        ("".into(), "".into())
-    };
-    vec![
-        row.name(),
-        phase_cell(row),
-        row.text("/spec/volumeName"),
-        capacity,
-        modes,
-        class_cell(row),
-        row.object["spec"][ATTRIBUTES].as_str().unwrap_or("<unset>").into(),
-        row.age(),
-        row.or("/spec/volumeMode", "<unset>"),
-    ]
+fn if_bound(row: &Row<'_>, cell: Value) -> Value {
+    if text_at(row.object, "/spec/volumeName").is_empty() { "".into() } else { cell }
 }
 
 pub(super) fn class_cell(row: &Row<'_>) -> Value {

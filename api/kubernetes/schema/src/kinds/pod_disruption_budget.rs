@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{at_most_all, count_or_percent, non_negative};
 use crate::validate::read::child;
 use crate::validate::selector::label_selector;
@@ -16,7 +16,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     allows_any_finalizer: true,
     validate,
     validate_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("policy/v1", "PodDisruptionBudget")
 };
 
@@ -50,14 +50,8 @@ fn validate_status(object: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Min Available"),
-    Column::string("Max Unavailable"),
-    Column::integer("Allowed Disruptions"),
-    Column::string("Age"),
+    Column::string("Min Available").with(|row| row.or("/spec/minAvailable", "N/A")),
+    Column::string("Max Unavailable").with(|row| row.or("/spec/maxUnavailable", "N/A")),
+    Column::integer("Allowed Disruptions").with(|row| row.number("/status/disruptionsAllowed")),
+    Column::AGE,
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let minimum = row.or("/spec/minAvailable", "N/A");
-    let maximum = row.or("/spec/maxUnavailable", "N/A");
-    vec![row.name(), minimum, maximum, row.number("/status/disruptionsAllowed"), row.age()]
-}

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::one_of;
 use crate::validate::read::{boolean, child, int, text};
 use crate::validate::{Errors, Path, meta};
@@ -13,7 +13,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     ratchets: false,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("scheduling.k8s.io/v1", "PriorityClass")
 };
 
@@ -54,13 +54,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Value"),
-    Column::boolean("Global-Default"),
-    Column::string("Age"),
-    Column::string("PreemptionPolicy"),
+    Column::integer("Value").with(|row| row.number("/value")),
+    Column::boolean("Global-Default").with(|row| row.flag("/globalDefault").into()),
+    Column::AGE,
+    Column::string("PreemptionPolicy").with(|row| row.text("/preemptionPolicy")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let default = row.flag("/globalDefault").into();
-    vec![row.name(), row.number("/value"), default, row.age(), row.text("/preemptionPolicy")]
-}

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::defaults::edit::{keep_all_metadata, set_default, set_if_zero};
 use crate::strategy::{Generation, Revalidation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, conditions};
 
@@ -19,7 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     revalidation: Revalidation::ContentOrAnnotations,
     validate_status: conditions::distinct_types,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("flowcontrol.apiserver.k8s.io/v1", "PriorityLevelConfiguration")
 };
 
@@ -156,21 +156,14 @@ fn entropy_bits(queues: i64, hand: i64) -> u32 {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Type"),
-    Column::string("NominalConcurrencyShares"),
-    Column::string("Queues"),
-    Column::string("HandSize"),
-    Column::string("QueueLengthLimit"),
-    Column::string("Age"),
+    Column::string("Type").with(|row| row.text("/spec/type")),
+    Column::string("NominalConcurrencyShares").with(|row| limit_cell(row, "nominalConcurrencyShares")),
+    Column::string("Queues").with(|row| limit_cell(row, "limitResponse/queuing/queues")),
+    Column::string("HandSize").with(|row| limit_cell(row, "limitResponse/queuing/handSize")),
+    Column::string("QueueLengthLimit").with(|row| limit_cell(row, "limitResponse/queuing/queueLengthLimit")),
+    Column::AGE,
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let [shares, queues, hand, length] = [
-        "nominalConcurrencyShares",
-        "limitResponse/queuing/queues",
-        "limitResponse/queuing/handSize",
-        "limitResponse/queuing/queueLengthLimit",
-    ]
-    .map(|field| row.object.pointer(&format!("/spec/limited/{field}")).cloned().unwrap_or("<none>".into()));
-    vec![row.name(), row.text("/spec/type"), shares, queues, hand, length, row.age()]
+fn limit_cell(row: &Row<'_>, field: &str) -> Value {
+    row.object.pointer(&format!("/spec/limited/{field}")).cloned().unwrap_or("<none>".into())
 }

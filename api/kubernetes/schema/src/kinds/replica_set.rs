@@ -37,7 +37,7 @@ const COLUMNS: &[Column] = &[
     Column::integer("Desired"),
     Column::integer("Current"),
     Column::integer("Ready"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Containers").wide(),
     Column::string("Images").wide(),
     Column::string("Selector").wide(),

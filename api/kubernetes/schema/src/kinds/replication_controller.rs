@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::{child_mut, set_default};
 use crate::strategy::{Generation, SelectableField, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::non_negative;
 use crate::validate::read::child;
 use crate::validate::workload::{self, labels_of, long_running, mismatch};
@@ -22,7 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_status_update: workload::validate_counters,
     warn: workload::warn_template,
     warn_create: workload::warn_name,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("v1", "ReplicationController")
 };
 
@@ -63,19 +63,11 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Desired"),
-    Column::integer("Current"),
-    Column::integer("Ready"),
-    Column::string("Age"),
-    Column::string("Containers").wide(),
-    Column::string("Images").wide(),
-    Column::string("Selector").wide(),
+    Column::integer("Desired").with(|row| row.number("/spec/replicas")),
+    Column::integer("Current").with(|row| row.number("/status/replicas")),
+    Column::integer("Ready").with(|row| row.number("/status/readyReplicas")),
+    Column::AGE,
+    Column::string("Containers").wide().with(|row| row.each("/spec/template/spec/containers", "/name")),
+    Column::string("Images").wide().with(|row| row.each("/spec/template/spec/containers", "/image")),
+    Column::string("Selector").wide().with(|row| row.map("/spec/selector", "<none>")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [names, images] = row.containers("/spec/template/spec/containers");
-    let selector = row.map("/spec/selector", "<none>");
-    let counts = ["/spec/replicas", "/status/replicas", "/status/readyReplicas"].map(|path| row.number(path));
-    let [desired, current, ready] = counts;
-    vec![row.name(), desired, current, ready, row.age(), names, images, selector]
-}

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{at_most, one_of, present};
 use crate::validate::devices::{self, claim_spec, fits, keyed_list, pool_name, reference, request_names};
 use crate::validate::internal::immutable;
@@ -23,7 +23,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ratchets: false,
     validate_update,
     validate_status_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::string("State").with(|row| claim_state(row).into()), Column::AGE]),
     ..Strategy::new("resource.k8s.io/v1", "ResourceClaim")
 };
 
@@ -198,12 +198,6 @@ fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut E
     if let Some(selector) = allocation.get("nodeSelector") {
         scheduling::required_nodes(selector, &path.field("nodeSelector"), errors);
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("State"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), claim_state(row).into(), row.age()]
 }
 
 fn claim_state(row: &Row<'_>) -> String {

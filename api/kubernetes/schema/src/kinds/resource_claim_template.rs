@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::devices::claim_spec;
 use crate::validate::read::child;
 use crate::validate::{Errors, Path, internal, meta};
@@ -12,7 +12,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::AGE]),
     ..Strategy::new("resource.k8s.io/v1", "ResourceClaimTemplate")
 };
 
@@ -25,10 +25,4 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     internal::immutable(object, old, "spec", "resource/ResourceClaimTemplateSpec", &Path::ROOT, errors);
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.age()]
 }

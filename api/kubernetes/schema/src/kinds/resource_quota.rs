@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::read::{child, list, map, text};
 use crate::validate::resources::{self, amount, is_standard_in_quota};
@@ -18,7 +18,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     validate_status,
     warn_create,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("v1", "ResourceQuota")
 };
 
@@ -155,18 +155,19 @@ fn warn_create(quota: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Request"), Column::string("Limit"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let (limits, requests): (Vec<_>, Vec<_>) = usage(row).into_iter().partition(|entry| entry.starts_with("limits."));
-    vec![row.name(), requests.join(", ").into(), limits.join(", ").into(), row.age()]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("Request").with(|row| usage(row, false)),
+    Column::string("Limit").with(|row| usage(row, true)),
+    Column::AGE,
+];
 
 /// `name: used/hard` of each resource.
-fn usage(row: &Row<'_>) -> Vec<String> {
+fn usage(row: &Row<'_>, of_limits: bool) -> Value {
     let hard = row.object.pointer("/status/hard").and_then(Value::as_object);
     let used = row.object.pointer("/status/used");
     let used = |name: &str| used.and_then(|used| used.get(name)).and_then(Value::as_str).unwrap_or("0");
     let entry = |(name, hard): (&String, &Value)| format!("{name}: {}/{}", used(name), hard.as_str().unwrap_or("0"));
-    hard.into_iter().flatten().map(entry).collect()
+    let shown = hard.into_iter().flatten().filter(|(name, _)| name.starts_with("limits.") == of_limits);
+    shown.map(entry).collect::<Vec<_>>().join(", ").into()
 }

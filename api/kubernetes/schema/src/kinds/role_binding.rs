@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::map_text;
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{maybe, named, present};
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format};
@@ -15,7 +15,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     name_rule: format::path_segment,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("rbac.authorization.k8s.io/v1", "RoleBinding")
 };
 
@@ -78,18 +78,12 @@ pub(super) fn validate_update(object: &Value, old: &Value, errors: &mut Errors) 
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Role"),
-    Column::string("Age"),
-    Column::string("Users").wide(),
-    Column::string("Groups").wide(),
-    Column::string("ServiceAccounts").wide(),
+    Column::string("Role").with(|row| row.join(&["/roleRef/kind", "/roleRef/name"], "/")),
+    Column::AGE,
+    Column::string("Users").wide().with(|row| subjects_cell(row, "User")),
+    Column::string("Groups").wide().with(|row| subjects_cell(row, "Group")),
+    Column::string("ServiceAccounts").wide().with(|row| subjects_cell(row, "ServiceAccount")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let role = row.join(&["/roleRef/kind", "/roleRef/name"], "/");
-    let [users, groups, accounts] = ["User", "Group", "ServiceAccount"].map(|kind| subjects_cell(row, kind));
-    vec![row.name(), role, row.age(), users, groups, accounts]
-}
 
 fn subjects_cell(row: &Row<'_>, kind: &str) -> Value {
     let subjects = row.list("/subjects").iter().filter(|subject| subject["kind"] == kind);

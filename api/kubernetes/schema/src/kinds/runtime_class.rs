@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::read::{child, list, map};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, check, format, meta, node_labels, resources, scheduling};
@@ -18,7 +18,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::string("Handler").with(|row| row.text("/handler")), Column::AGE]),
     ..Strategy::new("node.k8s.io/v1", "RuntimeClass")
 };
 
@@ -49,10 +49,4 @@ fn warn(class: &Value, warnings: &mut Warnings) {
     for advice in labels.filter_map(|(key, _)| node_labels::deprecation(key)) {
         warnings.push(format!("scheduling.nodeSelector: {advice}"));
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Handler"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.text("/handler"), row.age()]
 }

@@ -158,7 +158,7 @@ fn key_pair(data: &Value) -> Result<(), String> {
     if differs { Err("tls: private key does not match public key".to_owned()) } else { Ok(()) }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Type"), Column::string("Data"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Type"), Column::string("Data"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

@@ -35,7 +35,7 @@ fn warn_update(account: &Value, old: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

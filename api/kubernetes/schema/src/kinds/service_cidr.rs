@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::defaults::edit::keep_metadata;
 use crate::strategy::{Beta, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::read::{child, list};
 use crate::validate::{Errors, Path, network};
 
@@ -18,7 +18,7 @@ const V1: Strategy = Strategy {
     validate,
     ratchets: false,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "ServiceCIDR")
 };
 
@@ -61,11 +61,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("CIDRs"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.strings("/spec/cidrs", ",").into(), row.age()]
-}
+const COLUMNS: &[Column] =
+    &[Column::NAME, Column::string("CIDRs").with(|row| row.strings("/spec/cidrs", ",").into()), Column::AGE];
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use super::persistent_volume_claim;
 use crate::defaults::edit::{items_mut, map_text, set_default};
 use crate::features::{Feature, enabled};
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{at_most_all, count_of, count_or_percent, maybe, non_negative, one_of};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::selector::{self, label_selector};
@@ -31,7 +31,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     warn: workload::warn_template,
     warn_create: |set, warnings| warn_spec(set, None, warnings),
     warn_update: |set, _, warnings| warn_spec(set, Some("Spec"), warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("apps/v1", "StatefulSet")
 };
 
@@ -202,17 +202,12 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Ready"),
-    Column::string("Age"),
-    Column::string("Containers").wide(),
-    Column::string("Images").wide(),
+    Column::string("Ready")
+        .with(|row| format!("{}/{}", row.number("/status/readyReplicas"), row.number("/spec/replicas")).into()),
+    Column::AGE,
+    Column::string("Containers").wide().with(|row| row.each("/spec/template/spec/containers", "/name")),
+    Column::string("Images").wide().with(|row| row.each("/spec/template/spec/containers", "/image")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let ready = format!("{}/{}", row.number("/status/readyReplicas"), row.number("/spec/replicas"));
-    let [names, images] = row.containers("/spec/template/spec/containers");
-    vec![row.name(), ready.into(), row.age(), names, images]
-}
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{non_empty, problems, supported};
 use crate::validate::meta::{immutable, label_name};
 use crate::validate::read::{list, text};
@@ -19,7 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "StorageClass")
 };
 
@@ -90,20 +90,13 @@ fn warn(class: &Value, warnings: &mut Warnings) {
 }
 
 const COLUMNS: &[Column] = &[
-    Column::NAME,
-    Column::string("Provisioner"),
-    Column::string("ReclaimPolicy"),
-    Column::string("VolumeBindingMode"),
-    Column::string("AllowVolumeExpansion"),
-    Column::string("Age"),
+    Column::NAME.with(|row| row.default_name(&DEFAULT_ANNOTATIONS)),
+    Column::string("Provisioner").with(|row| row.text("/provisioner")),
+    Column::string("ReclaimPolicy").with(|row| row.or("/reclaimPolicy", "Delete")),
+    Column::string("VolumeBindingMode").with(|row| row.or("/volumeBindingMode", "Immediate")),
+    Column::string("AllowVolumeExpansion").with(|row| row.flag("/allowVolumeExpansion").into()),
+    Column::AGE,
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let name = row.default_name(&[
-        "storageclass.kubernetes.io/is-default-class",
-        "storageclass.beta.kubernetes.io/is-default-class",
-    ]);
-    let policy = row.or("/reclaimPolicy", "Delete");
-    let mode = row.or("/volumeBindingMode", "Immediate");
-    vec![name, row.text("/provisioner"), policy, mode, row.flag("/allowVolumeExpansion").into(), row.age()]
-}
+const DEFAULT_ANNOTATIONS: [&str; 2] =
+    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::defaults::edit::keep_metadata;
 use crate::features::Feature;
 use crate::strategy::{Beta, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, conditions, format, meta};
 
@@ -16,7 +16,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     validate_update: |object, old, errors| meta::immutable(object, old, "spec", &Path::ROOT, errors),
     validate_status_update,
-    table: Table::new(&[Column::string("Name"), Column::string("Resource"), Column::string("Status")], cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storagemigration.k8s.io/v1beta1", "StorageVersionMigration")
 };
 
@@ -64,9 +64,18 @@ fn is_true(status: &Value, kind: &str) -> bool {
     list(status, "conditions").iter().any(|condition| condition["type"] == kind && condition["status"] == "True")
 }
 
-fn cells(row: &Row<'_>) -> Cells {
+const COLUMNS: &[Column] = &[
+    Column::string("Name").with(|row| row.name()),
+    Column::string("Resource").with(resource_cell),
+    Column::string("Status").with(status_cell),
+];
+
+fn resource_cell(row: &Row<'_>) -> Value {
     let resource = child(child(row.object, "spec"), "resource");
-    let name = format!("{}.{}", text(resource, "resource"), text(resource, "group"));
+    format!("{}.{}", text(resource, "resource"), text(resource, "group")).trim_end_matches('.').into()
+}
+
+fn status_cell(row: &Row<'_>) -> Value {
     let state = ["Failed", "Succeeded", "Running"].into_iter().find(|kind| is_true(child(row.object, "status"), kind));
-    vec![row.name(), name.trim_end_matches('.').into(), state.unwrap_or("Unknown").into()]
+    state.unwrap_or("Unknown").into()
 }

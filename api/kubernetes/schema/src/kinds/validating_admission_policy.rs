@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::cel::types::Type;
 use crate::defaults::edit::keep_metadata;
 use crate::strategy::{Beta, Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::admission_match::{Variables, is_blank};
 use crate::validate::admission_policy::policy;
 use crate::validate::check::{present, problems, supported};
@@ -26,7 +26,7 @@ const V1: Strategy = Strategy {
     allows_any_finalizer: true,
     validate,
     validate_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")
 };
 
@@ -129,12 +129,12 @@ fn validate_status(policy: &Value, errors: &mut Errors) {
     conditions::validate(status, &path, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::integer("Validations"), Column::string("ParamKind"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.count("/spec/validations"), param_kind_cell(row), row.age()]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::integer("Validations").with(|row| row.count("/spec/validations")),
+    Column::string("ParamKind").with(param_kind_cell),
+    Column::AGE,
+];
 
 pub(super) fn param_kind_cell(row: &Row<'_>) -> Value {
     match row.object.pointer("/spec/paramKind") {

@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use crate::strategy::{Beta, Generation, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::view::or;
+use crate::table::{Column, Table};
 use crate::validate::admission_match::elements;
 use crate::validate::admission_policy::binding;
 use crate::validate::read::{child, list, map, text};
@@ -20,7 +21,7 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding")
 };
 
@@ -48,19 +49,15 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("PolicyName"), Column::string("ParamRef"), Column::string("Age")];
-
-pub(super) fn cells(row: &Row<'_>) -> Cells {
-    let parameter = match row.object.pointer("/spec/paramRef/name").and_then(Value::as_str) {
-        Some(name) => {
-            let namespace = text_at(row.object, "/spec/paramRef/namespace");
-            format!("{}/{name}", if namespace.is_empty() { "*" } else { namespace }).into()
-        }
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("PolicyName").with(|row| row.text("/spec/policyName")),
+    Column::string("ParamRef").with(|row| match row.object.pointer("/spec/paramRef/name").and_then(Value::as_str) {
+        Some(name) => format!("{}/{name}", or(text_at(row.object, "/spec/paramRef/namespace"), "*")).into(),
         None => row.object.pointer("/spec/paramRef/selector").map_or("<unset>".into(), selector_cell),
-    };
-    vec![row.name(), row.text("/spec/policyName"), parameter, row.age()]
-}
+    }),
+    Column::AGE,
+];
 
 /// A selector in the form of Go's generated `String` method, which upstream uses here.
 fn selector_cell(selector: &Value) -> Value {

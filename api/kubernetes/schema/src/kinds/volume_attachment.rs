@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::persistent_volume;
 use crate::defaults::edit::keep_metadata;
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{between, problems};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, map, text};
@@ -19,7 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     validate_update,
     validate_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "VolumeAttachment")
 };
 
@@ -70,15 +70,9 @@ fn validate_status(object: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::name("Attacher"),
-    Column::string("PV"),
-    Column::string("Node"),
-    Column::boolean("Attached"),
-    Column::string("Age"),
+    Column::name("Attacher").with(|row| row.text("/spec/attacher")),
+    Column::string("PV").with(|row| row.text("/spec/source/persistentVolumeName")),
+    Column::string("Node").with(|row| row.text("/spec/nodeName")),
+    Column::boolean("Attached").with(|row| row.flag("/status/attached").into()),
+    Column::AGE,
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let volume = row.text("/spec/source/persistentVolumeName");
-    let attached = row.flag("/status/attached").into();
-    vec![row.name(), row.text("/spec/attacher"), volume, row.text("/spec/nodeName"), attached, row.age()]
-}

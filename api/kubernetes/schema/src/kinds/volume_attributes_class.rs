@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::features::Feature;
 use crate::strategy::{Beta, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::text;
 use crate::validate::storage::parameters;
@@ -18,7 +18,7 @@ const V1: Strategy = Strategy {
     returns_deleted: true,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::string("DriverName").with(|row| row.text("/driverName")), Column::AGE]),
     ..Strategy::new("storage.k8s.io/v1", "VolumeAttributesClass")
 };
 
@@ -42,10 +42,4 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
             errors.forbidden(&Path::ROOT.field(name), format!("updates to {name} are forbidden."));
         }
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("DriverName"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.text("/driverName"), row.age()]
 }

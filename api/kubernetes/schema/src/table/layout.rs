@@ -24,17 +24,12 @@ pub enum Include {
 /// Makes a row from the text of an object; `None` if the object does not fit its kind.
 type ReadView = fn(&[u8], SystemTime) -> Option<ViewedRow>;
 
-#[derive(Clone, Copy, Debug)]
-enum CellSource {
-    Parsed(fn(&Row<'_>) -> Cells),
-    Text(ReadView),
-}
-
 /// The columns of a kind, and how their cells are made.
 #[derive(Clone, Copy, Debug)]
 pub struct Table {
     columns: &'static [Column],
-    source: CellSource,
+    /// Without a view, each column reads its cell from the parsed object.
+    view: Option<ReadView>,
     /// Brings an object into the version that the cells read.
     convert: Option<fn(&mut Map<String, Value>)>,
 }
@@ -45,14 +40,14 @@ impl Table {
         view::read::<PlainView<'_>>(text, now)
     });
 
-    /// A table whose cells are read from the parsed object. `cells` returns one for each column.
-    pub(crate) const fn new(columns: &'static [Column], cells: fn(&Row<'_>) -> Cells) -> Table {
-        Table { columns, source: CellSource::Parsed(cells), convert: None }
+    /// A table whose columns read their cells from the parsed object: see [`Column::with`].
+    pub(crate) const fn new(columns: &'static [Column]) -> Table {
+        Table { columns, view: None, convert: None }
     }
 
     /// A table whose cells come from a view that borrows from the object's text: for kinds with long lists.
     pub(crate) const fn borrowed(columns: &'static [Column], read: ReadView) -> Table {
-        Table { columns, source: CellSource::Text(read), convert: None }
+        Table { columns, view: Some(read), convert: None }
     }
 
     /// The same table for another version of the kind, whose objects `convert` brings into this one.
@@ -63,7 +58,7 @@ impl Table {
     /// Whether the cells come from a view.
     #[cfg(test)]
     pub(super) fn has_view(&self) -> bool {
-        matches!(self.source, CellSource::Text(_))
+        self.view.is_some()
     }
 
     /// `columnDefinitions` of the table.
@@ -79,9 +74,9 @@ impl Table {
             return Table { convert: None, ..*self }.cells(&Value::Object(converted), now);
         }
         let row = Row { object, now };
-        match self.source {
-            CellSource::Parsed(cells) => cells(&row),
-            CellSource::Text(read) => match read(object.to_string().as_bytes(), now) {
+        match self.view {
+            None => self.columns.iter().map(|column| (column.cell)(&row)).collect(),
+            Some(read) => match read(object.to_string().as_bytes(), now) {
                 Some(viewed) => viewed.cells,
                 None => self.columns.iter().map(|column| if column.is_name { row.name() } else { "".into() }).collect(),
             },
@@ -99,7 +94,7 @@ impl Table {
         include: Include,
         out: &mut Vec<u8>,
     ) -> Result<(), serde_json::Error> {
-        if let CellSource::Text(read) = self.source
+        if let Some(read) = self.view
             && self.convert.is_none()
             && let Some(viewed) = read(object, now)
         {

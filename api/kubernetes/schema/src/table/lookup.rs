@@ -29,10 +29,12 @@ static TABLES: LazyLock<FxHashMap<&str, GroupTables>> = LazyLock::new(|| {
 });
 
 /// The table of the subresource `scale`, as the resource `scales` of the group `autoscaling`.
-const SCALE: Table = Table::new(
-    &[Column::string("Name"), Column::integer("Desired"), Column::integer("Available"), Column::string("Age")],
-    |row| vec![row.name(), row.number("/spec/replicas"), row.number("/status/replicas"), row.age()],
-);
+const SCALE: Table = Table::new(&[
+    Column::string("Name").with(|row| row.name()),
+    Column::integer("Desired").with(|row| row.number("/spec/replicas")),
+    Column::integer("Available").with(|row| row.number("/status/replicas")),
+    Column::AGE,
+]);
 
 static PLAIN: LazyLock<(Table, Value)> = LazyLock::new(|| (Table::PLAIN, Table::PLAIN.definitions()));
 

@@ -24,10 +24,6 @@ impl Row<'_> {
         self.text("/metadata/name")
     }
 
-    pub fn age(&self) -> Value {
-        self.since("/metadata/creationTimestamp")
-    }
-
     pub fn text(&self, pointer: &str) -> Value {
         text_at(self.object, pointer).into()
     }
@@ -87,11 +83,14 @@ impl Row<'_> {
         if text.is_empty() { "<none>".into() } else { text.into() }
     }
 
-    /// Names and images of containers, each in one cell.
-    pub fn containers(&self, pointer: &str) -> [Value; 2] {
-        ["/name", "/image"].map(|field| {
-            self.list(pointer).iter().map(|container| text_at(container, field)).collect::<Vec<_>>().join(",").into()
-        })
+    /// One field of all elements of a list, such as the images of containers.
+    pub fn each(&self, pointer: &str, field: &str) -> Value {
+        self.list(pointer).iter().map(|element| text_at(element, field)).collect::<Vec<_>>().join(",").into()
+    }
+
+    /// A condition of the status.
+    pub fn condition(&self, kind: &str) -> Option<&Value> {
+        self.list("/status/conditions").iter().find(|condition| condition["type"] == kind)
     }
 
     /// The name, marked if one of the annotations makes the object the default one.

@@ -89,6 +89,7 @@ fn each_row_has_a_cell_for_each_column() {
         let plural = resource.plural;
         let cells = resource.strategy.table.cells(&json!({"metadata": {"name": "x"}}), now());
         assert_eq!(cells.len(), columns(group, plural).as_array().unwrap().len(), "{plural}.{group}");
+        assert!(!cells.contains(&Value::Null), "{plural}.{group}: {cells:?}");
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::defaults::edit::{child_mut, remove_annotations, set_default};
 use crate::strategy::{Conversion, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::check::{named, non_negative, problems, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, format, resources};
@@ -20,7 +20,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ],
     validate,
     validate_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("autoscaling/v2", "HorizontalPodAutoscaler")
 };
 
@@ -28,7 +28,7 @@ const V1: Strategy = Strategy {
     conversion: Conversion { to_served: conversion::to_v1, to_storage: conversion::to_v2 },
     validate,
     validate_status,
-    table: Table::new(COLUMNS, cells).after(conversion::to_v2),
+    table: Table::new(COLUMNS).after(conversion::to_v2),
     ..Strategy::new("autoscaling/v1", "HorizontalPodAutoscaler")
 };
 
@@ -227,21 +227,13 @@ const SHOWN_METRICS: usize = 2;
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Reference"),
-    Column::string("Targets"),
-    Column::string("MinPods"),
-    Column::string("MaxPods"),
-    Column::string("Replicas"),
-    Column::string("Age"),
+    Column::string("Reference").with(|row| row.join(&["/spec/scaleTargetRef/kind", "/spec/scaleTargetRef/name"], "/")),
+    Column::string("Targets").with(|row| metrics_cell(row).into()),
+    Column::string("MinPods").with(|row| row.or("/spec/minReplicas", "<unset>")),
+    Column::string("MaxPods").with(|row| row.number("/spec/maxReplicas")),
+    Column::string("Replicas").with(|row| row.number("/status/currentReplicas")),
+    Column::AGE,
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let target = row.join(&["/spec/scaleTargetRef/kind", "/spec/scaleTargetRef/name"], "/");
-    let minimum = row.or("/spec/minReplicas", "<unset>");
-    let maximum = row.number("/spec/maxReplicas");
-    let current = row.number("/status/currentReplicas");
-    vec![row.name(), target, metrics_cell(row).into(), minimum, maximum, current, row.age()]
-}
 
 /// `cpu: 10%/50%, 3/5 + 1 more...`: current and target value of each metric.
 fn metrics_cell(row: &Row<'_>) -> String {

@@ -460,7 +460,7 @@ const COLUMNS: &[Column] = &[
     Column::string("Status"),
     Column::string("Completions"),
     Column::string("Duration"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Containers").wide(),
     Column::string("Images").wide(),
     Column::string("Selector").wide(),

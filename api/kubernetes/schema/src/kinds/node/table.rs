@@ -15,7 +15,7 @@ const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::string("Status"),
     Column::string("Roles"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Version"),
     Column::string("Internal-IP").wide(),
     Column::string("External-IP").wide(),

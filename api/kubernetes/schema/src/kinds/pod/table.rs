@@ -15,7 +15,7 @@ const COLUMNS: &[Column] = &[
     Column::string("Ready"),
     Column::string("Status"),
     Column::string("Restarts"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("IP").wide(),
     Column::string("Node").wide(),
     Column::string("Nominated Node").wide(),

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::defaults::edit::keep_metadata;
 use crate::features::Feature;
 use crate::strategy::{Beta, SelectableField, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, format, meta, signers};
@@ -27,7 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_create,
     validate_update: |object, old, errors| meta::immutable(object, old, "spec", &Path::ROOT, errors),
     validate_status_update: status::validate,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("certificates.k8s.io/v1beta1", "PodCertificateRequest")
 };
 
@@ -125,20 +125,10 @@ fn is_allowed(key: &PublicKey, path: &Path<'_>, errors: &mut Errors) -> bool {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("PodName"),
-    Column::string("ServiceAccountName"),
-    Column::string("NodeName"),
-    Column::string("SignerName"),
-    Column::string("State"),
-    Column::string("UnverifiedUserAnnotations").wide(),
+    Column::string("PodName").with(|row| row.text("/spec/podName")),
+    Column::string("ServiceAccountName").with(|row| row.text("/spec/serviceAccountName")),
+    Column::string("NodeName").with(|row| row.text("/spec/nodeName")),
+    Column::string("SignerName").with(|row| row.text("/spec/signerName")),
+    Column::string("State").with(|row| status::outcome(child(row.object, "status")).unwrap_or("Pending").into()),
+    Column::string("UnverifiedUserAnnotations").wide().with(|row| row.map("/spec/unverifiedUserAnnotations", "<none>")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let mut cells = vec![row.name()];
-    cells.extend(
-        ["podName", "serviceAccountName", "nodeName", "signerName"].map(|name| row.text(&format!("/spec/{name}"))),
-    );
-    cells.push(status::outcome(child(row.object, "status")).unwrap_or("Pending").into());
-    cells.push(row.map("/spec/unverifiedUserAnnotations", "<none>"));
-    cells
-}

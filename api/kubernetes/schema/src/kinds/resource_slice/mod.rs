@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::{count_change, items_mut, map_text};
 use crate::strategy::{Generation, SelectableField, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::devices::{keyed_list, pool_name};
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::read::{boolean, child, int, list, map, text};
@@ -30,7 +30,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("resource.k8s.io/v1", "ResourceSlice")
 };
 
@@ -136,10 +136,10 @@ fn warn(slice: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Node"), Column::string("Driver"), Column::string("Pool"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [node, driver, pool] = ["/spec/nodeName", "/spec/driver", "/spec/pool/name"].map(|path| row.text(path));
-    vec![row.name(), node, driver, pool, row.age()]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("Node").with(|row| row.text("/spec/nodeName")),
+    Column::string("Driver").with(|row| row.text("/spec/driver")),
+    Column::string("Pool").with(|row| row.text("/spec/pool/name")),
+    Column::AGE,
+];

@@ -18,7 +18,7 @@ const COLUMNS: &[Column] = &[
     Column::string("Cluster-IP"),
     Column::string("External-IP"),
     Column::string("Port(s)"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Selector").wide(),
 ];
 

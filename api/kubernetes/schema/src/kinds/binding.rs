@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::Strategy;
+use crate::validate::check::present;
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path};
 
@@ -16,7 +17,5 @@ fn validate(object: &Value, errors: &mut Errors) {
     if !["", "Node"].contains(&kind) {
         errors.not_supported(&path.field("kind"), kind, &["Node", "<empty>"]);
     }
-    if text(target, "name").is_empty() {
-        errors.required(&path.field("name"), "");
-    }
+    present(target, "name", &path, errors);
 }

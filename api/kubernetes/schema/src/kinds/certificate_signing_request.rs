@@ -14,9 +14,9 @@ use crate::defaults::edit::{copy_field, items_mut, keep_all_but, map_text, statu
 use crate::strategy::{SelectableField, Strategy, SubresourceStrategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table, duration};
-use crate::validate::check::{non_empty, one_of, present};
+use crate::validate::check::{at_least, non_empty, one_of, present};
 use crate::validate::error::quote;
-use crate::validate::read::{child, int, list, text};
+use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format, ratchet, signers};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -148,10 +148,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         }
         name => signers::signer_name(name, &path.field("signerName"), errors),
     }
-    if let Some(seconds) = int(spec, "expirationSeconds").filter(|seconds| *seconds < 600) {
-        let detail = "may not specify a duration less than 600 seconds (10 minutes)";
-        errors.invalid(&path.field("expirationSeconds"), seconds, detail);
-    }
+    let detail = "may not specify a duration less than 600 seconds (10 minutes)";
+    at_least(spec, "expirationSeconds", 600, detail, &path, errors);
 }
 
 /// Checks that a request is signed with the key that it names.

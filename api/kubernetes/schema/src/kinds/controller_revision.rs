@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::strategy::Strategy;
 use crate::table::view::{self, Text, View};
 use crate::table::{Cells, Column, Table, duration};
+use crate::validate::check::non_negative;
 use crate::validate::meta::immutable;
-use crate::validate::read::int;
 use crate::validate::{Errors, Path};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -23,10 +23,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// The rules of a ControllerRevision.
 fn validate(object: &Value, errors: &mut Errors) {
-    let revision = int(object, "revision").unwrap_or_default();
-    if revision < 0 {
-        errors.invalid(&Path::ROOT.field("revision"), revision, "must be greater than or equal to 0");
-    }
+    non_negative(object, &["revision"], &Path::ROOT, errors);
 }
 
 fn validate_create(object: &Value, errors: &mut Errors) {

@@ -8,7 +8,7 @@ use crate::defaults::edit::drop_unused_in_spec;
 use crate::strategy::{Generation, Strategy};
 use crate::table::view::or;
 use crate::table::{Column, Table};
-use crate::validate::check::supported;
+use crate::validate::check::{at_least, supported};
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::warnings::Warnings;
@@ -61,10 +61,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     if spec.get("seLinuxMount").is_none() {
         errors.required(&path.field("seLinuxMount"), "");
     }
-    if let Some(period) = int(spec, "nodeAllocatableUpdatePeriodSeconds").filter(|period| *period < 10) {
-        let detail = "must be greater than or equal to 10 seconds";
-        errors.invalid(&path.field("nodeAllocatableUpdatePeriodSeconds"), period, detail);
-    }
+    let detail = "must be greater than or equal to 10 seconds";
+    at_least(spec, "nodeAllocatableUpdatePeriodSeconds", 10, detail, &path, errors);
     if let Some(value) = spec.get("serviceAccountTokenInSecrets")
         && list(spec, "tokenRequests").is_empty()
     {

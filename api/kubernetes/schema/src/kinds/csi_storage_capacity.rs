@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
-use crate::validate::check::problems;
+use crate::validate::check::formatted;
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, map, text};
 use crate::validate::selector::label_selector;
@@ -26,8 +26,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     if let Some(topology) = object.get("nodeTopology") {
         label_selector(topology, &Path::ROOT.field("nodeTopology"), errors);
     }
-    let class = text(object, "storageClassName");
-    problems(format::dns_subdomain(class), class, &Path::ROOT.field("storageClassName"), errors);
+    formatted(object, "storageClassName", format::dns_subdomain, &Path::ROOT, errors);
     let size = text(object, "capacity");
     if size.starts_with('-') {
         errors.invalid(&Path::ROOT.field("capacity"), size, "must be greater than or equal to 0");

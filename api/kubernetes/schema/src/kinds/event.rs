@@ -9,7 +9,7 @@ use crate::flat_object::FlatObject;
 use crate::strategy::{Conversion, SelectableField, Strategy};
 use crate::table::view::{self, Meta, Text, View, or};
 use crate::table::{Cells, Column, Table, duration};
-use crate::validate::check::{present, problems};
+use crate::validate::check::{formatted, maybe, present};
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, FieldError, Path, format, internal, meta};
 
@@ -106,12 +106,9 @@ fn validate(object: &Value, errors: &mut Errors) {
         return;
     }
     for name in ["reportingComponent", "reportingInstance", "action", "reason"] {
-        if text(object, name).is_empty() {
-            errors.required(&Path::ROOT.field(name), "");
-        }
+        present(object, name, &Path::ROOT, errors);
     }
-    let component = text(object, "reportingComponent");
-    problems(format::qualified_name(component), component, &Path::ROOT.field("reportingComponent"), errors);
+    formatted(object, "reportingComponent", format::qualified_name, &Path::ROOT, errors);
     for (name, max) in [("reportingInstance", SHORT), ("action", SHORT), ("reason", SHORT), ("message", LONG)] {
         if text(object, name).len() > max {
             errors.invalid(&Path::ROOT.field(name), "", format!("can have at most {max} characters"));
@@ -161,10 +158,7 @@ pub fn events_v1(event: &Value, old: Option<&Value>, errors: &mut Vec<FieldError
 
 fn new_event(event: &Value, errors: &mut Errors) {
     let root = Path::ROOT;
-    let name = text(child(event, "metadata"), "name");
-    if !name.is_empty() {
-        problems(format::dns_subdomain(name), name, &root.field("metadata.name"), errors);
-    }
+    maybe(child(event, "metadata"), "name", format::dns_subdomain, &root.field("metadata"), errors);
     present(event, "eventTime", &root, errors);
     if !matches!(text(event, "type"), "Normal" | "Warning") {
         errors.invalid(&root.field("type"), "", format!("has invalid value: {}", text(event, "type")));

@@ -6,7 +6,7 @@ use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
 use crate::table::view::or;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{if_set, ip, maybe, named, port_number, port_or_name, problems};
+use crate::validate::check::{if_set, ip, maybe, named, non_empty, port_number, port_or_name, problems};
 use crate::validate::read::{child, list, text};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, format, network};
@@ -51,12 +51,9 @@ fn validate(object: &Value, errors: &mut Errors) {
         }
         let Some(http) = rule.get("http") else { continue };
         let path = path.field("http");
+        non_empty(http, "paths", &path, errors);
         let paths_path = path.field("paths");
-        let paths = list(http, "paths");
-        if paths.is_empty() {
-            errors.required(&paths_path, "");
-        }
-        for (at, entry) in paths.iter().enumerate() {
+        for (at, entry) in list(http, "paths").iter().enumerate() {
             http_path(entry, &paths_path.index(at), errors);
         }
     }

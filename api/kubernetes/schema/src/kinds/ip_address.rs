@@ -5,9 +5,9 @@ use serde_json::Value;
 use crate::strategy::{Beta, Revalidation, Strategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{maybe, problems};
+use crate::validate::check::{maybe, named};
 use crate::validate::internal::immutable;
-use crate::validate::read::{child, text};
+use crate::validate::read::child;
 use crate::validate::{Errors, Path, format, meta};
 
 pub(crate) const STRATEGY: Strategy =
@@ -30,12 +30,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let path = path.field("parentRef");
     let Some(parent) = spec.get("parentRef") else { return errors.required(&path, "") };
     maybe(parent, "group", format::dns_subdomain, &path, errors);
-    for name in ["resource", "name"] {
-        match text(parent, name) {
-            "" => errors.required(&path.field(name), ""),
-            value => problems(format::path_segment(value), value, &path.field(name), errors),
-        }
-    }
+    named(parent, "resource", format::path_segment, &path, errors);
+    named(parent, "name", format::path_segment, &path, errors);
     maybe(parent, "namespace", format::path_segment, &path, errors);
 }
 
@@ -44,14 +40,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     if object["metadata"]["generateName"] != old["metadata"]["generateName"] {
         meta::generate_name(&object["metadata"], format::ip_address, &Path::ROOT.field("metadata"), errors);
     }
-    immutable(
-        child(object, "spec"),
-        child(old, "spec"),
-        "parentRef",
-        "networking/ParentReference",
-        &Path::ROOT.field("spec"),
-        errors,
-    );
+    let path = Path::ROOT.field("spec");
+    immutable(child(object, "spec"), child(old, "spec"), "parentRef", "networking/ParentReference", &path, errors);
 }
 
 fn parent_cell(row: &Row<'_>) -> Value {

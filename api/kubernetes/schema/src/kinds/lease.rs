@@ -10,8 +10,8 @@ use crate::features::{self, Feature};
 use crate::strategy::Strategy;
 use crate::table::view::{self, Meta, Text, View};
 use crate::table::{Cells, Column, Table};
-use crate::validate::check::problems;
-use crate::validate::read::{child, int, text};
+use crate::validate::check::{at_least, problems};
+use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -48,12 +48,8 @@ pub(super) fn election_strategy(strategy: &str, path: &Path<'_>, errors: &mut Er
 /// The rules of a Lease.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    if let Some(seconds) = int(spec, "leaseDurationSeconds").filter(|seconds| *seconds <= 0) {
-        errors.invalid(&path.field("leaseDurationSeconds"), seconds, "must be greater than 0");
-    }
-    if let Some(count) = int(spec, "leaseTransitions").filter(|count| *count < 0) {
-        errors.invalid(&path.field("leaseTransitions"), count, "must be greater than or equal to 0");
-    }
+    at_least(spec, "leaseDurationSeconds", 1, "must be greater than 0", &path, errors);
+    at_least(spec, "leaseTransitions", 0, "must be greater than or equal to 0", &path, errors);
     if let Some(strategy) = spec["strategy"].as_str() {
         election_strategy(strategy, &path.field("strategy"), errors);
     }

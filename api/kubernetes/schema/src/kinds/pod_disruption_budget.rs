@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
-use crate::validate::check::{at_most_all, count_or_percent, non_negative};
+use crate::validate::check::{at_most_all, count_or_percent, non_negative, supported};
 use crate::validate::read::child;
 use crate::validate::selector::label_selector;
 use crate::validate::{Errors, Path, conditions, format};
@@ -33,12 +33,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         count_or_percent(value, &path.field(name), errors);
         at_most_all(value, &path.field(name), errors);
     }
-    if let Some(policy) = spec.get("unhealthyPodEvictionPolicy").and_then(Value::as_str) {
-        let known = ["AlwaysAllow", "IfHealthyBudget"];
-        if !known.contains(&policy) {
-            errors.not_supported(&path.field("unhealthyPodEvictionPolicy"), policy, &known);
-        }
-    }
+    supported(spec, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"], &path, errors);
     label_selector(child(spec, "selector"), &path.field("selector"), errors);
 }
 

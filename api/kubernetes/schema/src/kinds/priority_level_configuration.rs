@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::defaults::edit::{keep_all_metadata, set_default, set_if_zero};
 use crate::strategy::{Generation, Revalidation, Strategy};
 use crate::table::{Column, Row, Table};
+use crate::validate::check::{at_least, between};
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, conditions};
 
@@ -94,19 +95,13 @@ fn mandatory(name: &str, spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn shares(level: &Value, path: &Path<'_>, errors: &mut Errors) {
-    if let Some(shares) = int(level, "nominalConcurrencyShares").filter(|shares| *shares < 0) {
-        errors.invalid(&path.field("nominalConcurrencyShares"), shares, "must be a non-negative integer");
-    }
-    if let Some(share) = int(level, "lendablePercent").filter(|share| !(0..=100).contains(share)) {
-        errors.invalid(&path.field("lendablePercent"), share, "must be between 0 and 100, inclusive");
-    }
+    at_least(level, "nominalConcurrencyShares", 0, "must be a non-negative integer", path, errors);
+    between(level, "lendablePercent", 0..=100, path, errors);
 }
 
 fn limited(limited: &Value, path: &Path<'_>, errors: &mut Errors) {
     shares(limited, path, errors);
-    if let Some(share) = int(limited, "borrowingLimitPercent").filter(|share| *share < 0) {
-        errors.invalid(&path.field("borrowingLimitPercent"), share, "if specified, must be a non-negative integer");
-    }
+    at_least(limited, "borrowingLimitPercent", 0, "if specified, must be a non-negative integer", path, errors);
     let response = child(limited, "limitResponse");
     let path = path.field("limitResponse");
     match (text(response, "type"), response.get("queuing")) {

@@ -8,12 +8,12 @@ use uuid::Uuid;
 use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
 use crate::strategy::Strategy;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{at_most, one_of, present};
+use crate::validate::check::{at_most, formatted, one_of, present};
 use crate::validate::devices::{self, claim_spec, fits, keyed_list, pool_name, reference, request_names};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, list, text};
 use crate::validate::storage::driver_name;
-use crate::validate::{Errors, Path, Reason, conditions, network, ratchet, scheduling};
+use crate::validate::{Errors, Path, Reason, conditions, format, network, ratchet, scheduling};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
@@ -145,7 +145,7 @@ fn reports(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn identity(device: &Value, path: &Path<'_>, errors: &mut Errors) {
     driver_name(text(device, "driver"), &path.field("driver"), errors);
     pool_name(text(device, "pool"), &path.field("pool"), errors);
-    devices::label(device, "device", path, errors);
+    formatted(device, "device", format::dns_label, path, errors);
     let Some(share) = device["shareID"].as_str() else { return };
     let detail = match Uuid::try_parse(share) {
         Ok(id) if id.to_string() == share => return,

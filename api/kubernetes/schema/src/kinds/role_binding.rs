@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use crate::defaults::edit::map_text;
 use crate::strategy::Strategy;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{maybe, named, present};
+use crate::validate::check::{among, maybe, named, present};
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format};
 
@@ -33,32 +33,24 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
     let namespaced = !text(child(object, "metadata"), "namespace").is_empty();
     let role = child(object, "roleRef");
     let path = Path::ROOT.field("roleRef");
-    if text(role, "apiGroup") != GROUP {
-        errors.not_supported(&path.field("apiGroup"), text(role, "apiGroup"), &[GROUP]);
-    }
+    among(role, "apiGroup", &[GROUP], &path, errors);
     let kinds: &[&str] = if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] };
-    if !kinds.contains(&text(role, "kind")) {
-        errors.not_supported(&path.field("kind"), text(role, "kind"), kinds);
-    }
+    among(role, "kind", kinds, &path, errors);
     named(role, "name", format::path_segment, &path, errors);
     let subjects_path = Path::ROOT.field("subjects");
     for (at, subject) in list(object, "subjects").iter().enumerate() {
         let path = subjects_path.index(at);
         present(subject, "name", &path, errors);
-        let group = text(subject, "apiGroup");
         match text(subject, "kind") {
             "ServiceAccount" => {
                 maybe(subject, "name", format::dns_subdomain, &path, errors);
-                if !group.is_empty() {
-                    errors.not_supported(&path.field("apiGroup"), group, &[""]);
-                }
+                among(subject, "apiGroup", &[""], &path, errors);
                 // In a RoleBinding the default is its own namespace.
                 if !namespaced && text(subject, "namespace").is_empty() {
                     errors.required(&path.field("namespace"), "");
                 }
             }
-            "User" | "Group" if group != GROUP => errors.not_supported(&path.field("apiGroup"), group, &[GROUP]),
-            "User" | "Group" => {}
+            "User" | "Group" => among(subject, "apiGroup", &[GROUP], &path, errors),
             kind => errors.not_supported(&path.field("kind"), kind, &["ServiceAccount", "User", "Group"]),
         }
     }

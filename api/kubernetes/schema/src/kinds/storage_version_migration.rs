@@ -6,6 +6,7 @@ use crate::defaults::edit::keep_metadata;
 use crate::features::Feature;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Row, Table};
+use crate::validate::check::joined;
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, conditions, format, meta};
 
@@ -28,9 +29,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
     for (name, rule) in [("resource", format::dns_1035_label as fn(&str) -> _), ("group", format::dns_subdomain)] {
         let value = text(resource, name);
-        let problems = rule(text(resource, name));
-        if !value.is_empty() && !problems.is_empty() {
-            errors.invalid(&path.field(name), value, problems.join(","));
+        if !value.is_empty() {
+            joined(rule(value), value, &path.field(name), errors);
         }
     }
 }

@@ -6,7 +6,7 @@ use super::persistent_volume;
 use crate::defaults::edit::keep_metadata;
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
-use crate::validate::check::{between, problems};
+use crate::validate::check::{between, formatted, problems};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, map, text};
 use crate::validate::storage::driver_name;
@@ -28,8 +28,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     const EXACTLY_ONE: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
     driver_name(text(spec, "attacher"), &path.field("attacher"), errors);
-    let node = text(spec, "nodeName");
-    problems(format::dns_subdomain(node), node, &path.field("nodeName"), errors);
+    formatted(spec, "nodeName", format::dns_subdomain, &path, errors);
     let (source, path) = (child(spec, "source"), path.field("source"));
     let name = source["persistentVolumeName"].as_str();
     let name_path = path.field("persistentVolumeName");

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::check::{named, supported};
+use super::check::{at_most, named, supported};
 use super::error::Errors;
 use super::format;
 use super::path::Path;
@@ -134,9 +134,7 @@ fn resources(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
 pub(super) fn conditions(parent: &Value, variables: &Variables, path: &Path<'_>, errors: &mut Errors) {
     let conditions = list(parent, "matchConditions");
     let list_path = path.field("matchConditions");
-    if conditions.len() > MAX_CONDITIONS {
-        errors.too_many(&list_path, conditions.len(), MAX_CONDITIONS);
-    }
+    at_most(parent, "matchConditions", MAX_CONDITIONS, path, errors);
     for (at, condition) in conditions.iter().enumerate() {
         let path = list_path.index(at);
         if is_blank(condition, "expression") {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::admission_match::{FAILURE_POLICIES, MATCH_POLICIES, Variables, conditions, elements, is_blank, rule};
-use super::check::{named, one_of, problems, supported};
+use super::check::{joined, named, non_empty, one_of, problems, supported};
 use super::error::Errors;
 use super::format;
 use super::path::Path;
@@ -53,9 +53,7 @@ pub(crate) fn policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) -> Vari
         None => errors.required(&path.field("matchConstraints"), ""),
         Some(constraints) => {
             match_resources(spec, "matchConstraints", path, errors);
-            if list(constraints, "resourceRules").is_empty() {
-                errors.required(&path.field("matchConstraints").field("resourceRules"), "");
-            }
+            non_empty(constraints, "resourceRules", &path.field("matchConstraints"), errors);
         }
     }
     let has_params = spec.get("paramKind").is_some();
@@ -84,11 +82,6 @@ fn param_kind(kind: &Value, path: &Path<'_>, errors: &mut Errors) {
     let api_version = text(kind, "apiVersion");
     let name = text(kind, "kind");
     let version_path = path.field("apiVersion");
-    let joined = |found: format::Problems, value: &str, errors: &mut Errors| {
-        if !found.is_empty() {
-            errors.invalid(&version_path, value, found.join(","));
-        }
-    };
     match api_version.split_once('/').unwrap_or(("", api_version)) {
         _ if api_version.is_empty() => errors.required(&version_path, ""),
         (_, version) if version.contains('/') => {
@@ -96,11 +89,11 @@ fn param_kind(kind: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         (group, version) => {
             if !group.is_empty() {
-                joined(format::dns_subdomain(group), group, errors);
+                joined(format::dns_subdomain(group), group, &version_path, errors);
             }
             match version {
                 "" => errors.invalid(&version_path, api_version, "version must be specified"),
-                version => joined(format::dns_1035_label(version), version, errors),
+                version => joined(format::dns_1035_label(version), version, &version_path, errors),
             }
         }
     }

@@ -21,6 +21,19 @@ pub(crate) fn problems(problems: Problems, value: &str, path: &Path<'_>, errors:
     }
 }
 
+/// Adds what a format check found, as one error.
+pub(crate) fn joined(problems: Problems, value: &str, path: &Path<'_>, errors: &mut Errors) {
+    if !problems.is_empty() {
+        errors.invalid(path, value, problems.join(","));
+    }
+}
+
+/// A field that is of a format; an absent one is checked as an empty text.
+pub(crate) fn formatted(parent: &Value, name: &str, check: fn(&str) -> Problems, path: &Path<'_>, errors: &mut Errors) {
+    let value = text(parent, name);
+    problems(check(value), value, &path.field(name), errors);
+}
+
 /// A field that must be set and of a format.
 pub(crate) fn named(parent: &Value, name: &str, check: fn(&str) -> Problems, path: &Path<'_>, errors: &mut Errors) {
     match text(parent, name) {
@@ -48,6 +61,21 @@ pub(crate) fn if_set(parent: &Value, name: &str, check: fn(&str) -> Problems, pa
 pub(crate) fn supported(parent: &Value, name: &str, values: &[&str], path: &Path<'_>, errors: &mut Errors) {
     if let Some(value) = parent.get(name).and_then(Value::as_str).filter(|value| !values.contains(value)) {
         errors.not_supported(&path.field(name), value, values);
+    }
+}
+
+/// A field that is one of a few values; an absent one is the unsupported value `""`.
+pub(crate) fn among(parent: &Value, name: &str, values: &[&str], path: &Path<'_>, errors: &mut Errors) {
+    let value = text(parent, name);
+    if !values.contains(&value) {
+        errors.not_supported(&path.field(name), value, values);
+    }
+}
+
+/// A number that is absent or not below a bound. Upstream words the error in many ways.
+pub(crate) fn at_least(parent: &Value, name: &str, least: i64, detail: &str, path: &Path<'_>, errors: &mut Errors) {
+    if let Some(value) = int(parent, name).filter(|value| *value < least) {
+        errors.invalid(&path.field(name), value, detail);
     }
 }
 
@@ -99,9 +127,7 @@ pub(crate) fn maybe_one_of(parent: &Value, name: &str, values: &[&str], path: &P
 /// Fields that may not be negative.
 pub(crate) fn non_negative(parent: &Value, names: &[&str], path: &Path<'_>, errors: &mut Errors) {
     for name in names {
-        if let Some(value) = parent.get(*name).and_then(Value::as_i64).filter(|value| *value < 0) {
-            errors.invalid(&path.field(name), value, "must be greater than or equal to 0");
-        }
+        at_least(parent, name, 0, "must be greater than or equal to 0", path, errors);
     }
 }
 

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::check::{present, supported};
+use super::check::{at_least, present, supported};
 use super::error::Errors;
 use super::meta::label_name;
 use super::path::Path;
-use super::read::{child, int, list, text};
+use super::read::{child, list, text};
 
 pub(crate) const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 
@@ -26,9 +26,7 @@ pub(crate) fn validate(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
     each_once(parent, path, errors, |condition, path, errors| {
         label_name(text(condition, "type"), &path.field("type"), errors);
         supported(condition, "status", &STATUSES, path, errors);
-        if let Some(generation) = int(condition, "observedGeneration").filter(|generation| *generation < 0) {
-            errors.invalid(&path.field("observedGeneration"), generation, "must be greater than or equal to zero");
-        }
+        at_least(condition, "observedGeneration", 0, "must be greater than or equal to zero", path, errors);
         present(condition, "lastTransitionTime", path, errors);
         present(condition, "reason", path, errors);
         let reason = text(condition, "reason");

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use kelson_cel::device;
 use serde_json::Value;
 
-use super::check::{maybe, named, one_of, problems};
+use super::check::{formatted, maybe, named, one_of, problems};
 use super::error::Errors;
 use super::format;
 use super::meta::label_name;
@@ -88,7 +88,7 @@ pub(crate) fn claim_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn request(request: &Value, path: &Path<'_>, errors: &mut Errors) {
-    label(request, "name", path, errors);
+    formatted(request, "name", format::dns_label, path, errors);
     let alternatives = list(request, "firstAvailable");
     match (request.get("exactly"), alternatives) {
         (None, []) => errors.required(path, "exactly one of `exactly` or `firstAvailable` is required"),
@@ -104,13 +104,8 @@ fn request(request: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn alternative(request: &Value, path: &Path<'_>, errors: &mut Errors) {
-    label(request, "name", path, errors);
+    formatted(request, "name", format::dns_label, path, errors);
     demand(request, path, errors);
-}
-
-/// The name of a request or device. An empty one breaks the rule of the format.
-pub(crate) fn label(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
-    problems(format::dns_label(text(parent, name)), text(parent, name), &path.field(name), errors);
 }
 
 /// Class, selectors and number of the devices that a request asks for.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::check::{named, non_negative, problems};
 use super::error::{Errors, quote};
 use super::format::{self, Problems};
 use super::path::Path;
@@ -25,22 +26,14 @@ pub(crate) fn create(metadata: &Value, namespaced: bool, name_rule: NameRule, pa
     if name.is_empty() {
         errors.required(&path.field("name"), "name or generateName is required");
     } else {
-        for problem in name_rule(name) {
-            errors.invalid(&path.field("name"), name, problem);
-        }
+        problems(name_rule(name), name, &path.field("name"), errors);
     }
-    let namespace = text(metadata, "namespace");
-    if !namespaced && !namespace.is_empty() {
+    if namespaced {
+        named(metadata, "namespace", format::dns_label, path, errors);
+    } else if !text(metadata, "namespace").is_empty() {
         errors.forbidden(&path.field("namespace"), "not allowed on this type");
-    } else if namespaced && namespace.is_empty() {
-        errors.required(&path.field("namespace"), "");
-    } else if namespaced {
-        for problem in format::dns_label(namespace) {
-            errors.invalid(&path.field("namespace"), namespace, problem);
-        }
     }
-    let generation = int(metadata, "generation").unwrap_or_default();
-    non_negative(generation, &path.field("generation"), errors);
+    non_negative(metadata, &["generation"], path, errors);
     contents(metadata, path, errors);
 }
 
@@ -48,9 +41,7 @@ pub(crate) fn create(metadata: &Value, namespaced: bool, name_rule: NameRule, pa
 pub(crate) fn generate_name(metadata: &Value, name_rule: NameRule, path: &Path<'_>, errors: &mut Errors) {
     let prefix = text(metadata, "generateName");
     if !prefix.is_empty() {
-        for problem in format::generate_name(prefix, name_rule) {
-            errors.invalid(&path.field("generateName"), prefix, problem);
-        }
+        problems(format::generate_name(prefix, name_rule), prefix, &path.field("generateName"), errors);
     }
 }
 
@@ -132,29 +123,18 @@ pub(crate) fn immutable(new: &Value, old: &Value, name: &str, path: &Path<'_>, e
     }
 }
 
-/// `must be greater than or equal to 0`.
-pub(crate) fn non_negative(value: i64, path: &Path<'_>, errors: &mut Errors) {
-    if value < 0 {
-        errors.invalid(path, value, "must be greater than or equal to 0");
-    }
-}
-
 /// Keys and values of labels.
 pub(crate) fn labels(labels: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     for (key, value) in labels.and_then(Value::as_object).into_iter().flatten() {
         label_name(key, path, errors);
         let value = value.as_str().unwrap_or_default();
-        for problem in format::label_value(value) {
-            errors.invalid(path, value, problem);
-        }
+        problems(format::label_value(value), value, path, errors);
     }
 }
 
 /// A label's key.
 pub(crate) fn label_name(key: &str, path: &Path<'_>, errors: &mut Errors) {
-    for problem in format::qualified_name(key) {
-        errors.invalid(path, key, problem);
-    }
+    problems(format::qualified_name(key), key, path, errors);
 }
 
 /// Keys of annotations, and their size.
@@ -167,9 +147,7 @@ pub(crate) fn annotations(metadata: &Value, path: &Path<'_>, errors: &mut Errors
         } else {
             format::qualified_name(key)
         };
-        for problem in checked {
-            errors.invalid(path, key.as_str(), problem);
-        }
+        problems(checked, key, path, errors);
     }
     if size > ANNOTATIONS_MAX {
         errors.too_long(path, ANNOTATIONS_MAX);
@@ -225,9 +203,7 @@ pub(crate) fn reserved_finalizer(name: &str, path: &Path<'_>, errors: &mut Error
 fn finalizers(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {
     let names = list(metadata, "finalizers");
     for name in names.iter().filter_map(Value::as_str) {
-        for problem in format::qualified_name(name) {
-            errors.invalid(path, name, problem);
-        }
+        problems(format::qualified_name(name), name, path, errors);
     }
     let has = |wanted: &str| names.iter().any(|name| name == wanted);
     if has("orphan") && has("foregroundDeletion") {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
-use super::check::{one_of, problems, supported};
+use super::check::{among, at_least, one_of, problems, supported};
 use super::error::{Errors, Reason};
 use super::format;
 use super::meta::{NameRule, label_name, labels};
@@ -208,21 +208,14 @@ pub(crate) fn topology_spread(constraints: &[Value], path: &Path<'_>, errors: &m
         if key.is_empty() {
             errors.required(&path.field("topologyKey"), "can not be empty");
         }
-        if !["DoNotSchedule", "ScheduleAnyway"].contains(&action) {
-            let supported = ["DoNotSchedule", "ScheduleAnyway"];
-            errors.not_supported(&path.field("whenUnsatisfiable"), action, &supported);
-        }
+        among(constraint, "whenUnsatisfiable", &["DoNotSchedule", "ScheduleAnyway"], &path, errors);
         if last.get(&(key, action)) != Some(&at) {
             errors.duplicate(&path.field("{topologyKey, whenUnsatisfiable}"), format!("{{{key}, {action}}}"));
         }
-        if let Some(domains) = int(constraint, "minDomains") {
-            if domains <= 0 {
-                errors.invalid(&path.field("minDomains"), domains, "must be greater than zero");
-            }
-            if action != "DoNotSchedule" {
-                let detail = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}");
-                errors.invalid(&path.field("minDomains"), domains, detail);
-            }
+        at_least(constraint, "minDomains", 1, "must be greater than zero", &path, errors);
+        if let Some(domains) = int(constraint, "minDomains").filter(|_| action != "DoNotSchedule") {
+            let detail = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}");
+            errors.invalid(&path.field("minDomains"), domains, detail);
         }
         for name in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
             supported(constraint, name, &["Honor", "Ignore"], &path, errors);

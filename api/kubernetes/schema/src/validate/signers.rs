@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::check::problems;
+use super::check::{among, problems};
 use super::error::{Errors, quote};
 use super::format::{self, Problems};
 use super::path::Path;
@@ -117,10 +117,7 @@ pub(super) fn certificate_projection(source: &Value, path: &Path<'_>, errors: &m
     let signer = text(source, "signerName");
     signer_name(signer, &path.field("signerName"), errors);
     user_annotations(source, "userAnnotations", path, errors);
-    let key_type = text(source, "keyType");
-    if !KEY_TYPES.contains(&key_type) {
-        errors.not_supported(&path.field("keyType"), key_type, &KEY_TYPES);
-    }
+    among(source, "keyType", &KEY_TYPES, path, errors);
     if let Some(seconds) = int(source, "maxExpirationSeconds") {
         let path = path.field("maxExpirationSeconds");
         let most = max_life(signer);

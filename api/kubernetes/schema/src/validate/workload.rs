@@ -2,12 +2,12 @@
 
 use serde_json::{Map, Value, json};
 
-use super::check::non_negative;
+use super::check::{among, non_negative};
 use super::error::{Errors, Reason};
 use super::internal;
 use super::path::Path;
 use super::pod_spec;
-use super::read::{child, int, text};
+use super::read::{child, int};
 use super::selector::{self, label_selector};
 use super::warnings::Warnings;
 use crate::defaults::edit::{map_text, set_default};
@@ -59,10 +59,7 @@ pub(crate) fn long_running(template: &Value, owner: &str, path: &Path<'_>, error
 /// The rules that only templates of pods that are meant to stay up have.
 pub(crate) fn stays_up(template: &Value, owner: &str, path: &Path<'_>, errors: &mut Errors) {
     let (spec, spec_path) = (child(template, "spec"), path.field("spec"));
-    let policy = text(spec, "restartPolicy");
-    if policy != "Always" {
-        errors.not_supported(&spec_path.field("restartPolicy"), policy, &["Always"]);
-    }
+    among(spec, "restartPolicy", &["Always"], &spec_path, errors);
     if spec.get("activeDeadlineSeconds").is_some() {
         let detail = format!("activeDeadlineSeconds in {owner} is not Supported");
         errors.forbidden(&spec_path.field("activeDeadlineSeconds"), detail);

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use kelson_common::tls::Verifier;
 use serde_json::Value;
 
+use crate::validate::check::{one_of, problems};
 use crate::validate::read::{boolean, child, list, text};
 use crate::validate::{Errors, Path, format, webhook};
 
@@ -35,11 +36,7 @@ pub fn check(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Er
     if strategy != "None" && boolean(spec, "preserveUnknownFields") {
         errors.invalid(&path.field("strategy"), strategy, "must be None if spec.preserveUnknownFields is true");
     }
-    match strategy {
-        "None" | "Webhook" => {}
-        "" => errors.required(&path.field("strategy"), ""),
-        strategy => errors.not_supported(&path.field("strategy"), strategy, &["None", "Webhook"]),
-    }
+    one_of(conversion, "strategy", &["None", "Webhook"], path, errors);
     let webhook = child(conversion, "webhook");
     let client = webhook.get("clientConfig").filter(|client| !client.is_null());
     let client_path = path.field("webhookClientConfig");
@@ -81,9 +78,7 @@ fn review_versions(versions: &[Value], path: &Path<'_>, errors: &mut Errors) {
             errors.invalid(&path.index(at), name, "duplicate version");
             continue;
         }
-        for problem in format::dns_1035_label(name) {
-            errors.invalid(&path.index(at), name, problem);
-        }
+        problems(format::dns_1035_label(name), name, &path.index(at), errors);
     }
     if !versions.iter().any(|version| REVIEW_VERSIONS.iter().any(|known| version == known)) {
         let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));

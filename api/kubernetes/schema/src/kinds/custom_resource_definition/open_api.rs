@@ -6,6 +6,7 @@ use super::rules::{RuleScope, TotalCost};
 use super::{defaults, structure};
 use crate::custom::Schema;
 use crate::custom::schema::MAX_DEPTH;
+use crate::validate::check::supported;
 use crate::validate::read::{child, list, map, text};
 use crate::validate::{Errors, Path};
 
@@ -217,11 +218,9 @@ fn extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         false
     };
-    if let Some(found) = map_type {
+    if map_type.is_some() {
         has_type("object", MAP_TYPE, errors);
-        if !matches!(found, "atomic" | "granular") {
-            errors.not_supported(&path.field(MAP_TYPE), found, &["atomic", "granular"]);
-        }
+        supported(schema, MAP_TYPE, &["atomic", "granular"], path, errors);
     }
     let items = child(schema, "items");
     if let Some(found) = list_type {
@@ -239,9 +238,7 @@ fn extensions(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
                 _ => {}
             }
         }
-        if !matches!(found, "atomic" | "set" | "map") {
-            errors.not_supported(&path.field(LIST_TYPE), found, &["atomic", "set", "map"]);
-        }
+        supported(schema, LIST_TYPE, &["atomic", "set", "map"], path, errors);
     }
     let keys: Vec<&str> = list(schema, "x-kubernetes-list-map-keys").iter().filter_map(Value::as_str).collect();
     if !keys.is_empty() && list_type != Some("map") {

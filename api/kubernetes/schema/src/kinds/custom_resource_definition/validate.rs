@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::version::{self, Common, Owner, Part};
 use super::{approval, conversion, structure};
 use crate::patterns;
+use crate::validate::check::{joined, one_of};
 use crate::validate::read::{boolean, child, list, text};
 use crate::validate::{Errors, Path, format};
 
@@ -100,11 +101,7 @@ fn contents(definition: &Value, old: Option<&Value>, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
     let (spec, old_spec) = (child(definition, "spec"), old.map(|old| child(old, "spec")));
     group(text(spec, "group"), &path.field("group"), errors);
-    match text(spec, "scope") {
-        "Cluster" | "Namespaced" => {}
-        "" => errors.required(&path.field("scope"), ""),
-        scope => errors.not_supported(&path.field("scope"), scope, &["Cluster", "Namespaced"]),
-    }
+    one_of(spec, "scope", &["Cluster", "Namespaced"], &path, errors);
     let is_open = boolean(spec, "preserveUnknownFields");
     required_schemas(spec, old_spec, &path, errors);
     if is_open && version::schemas(spec).any(|schema| structure::any_node(schema, has_default)) {
@@ -178,12 +175,8 @@ fn group(group: &str, path: &Path<'_>, errors: &mut Errors) {
 fn versions(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     let list_path = path.field("versions");
     let versions = list(spec, "versions");
-    let label = |name: &str, path: &Path<'_>, errors: &mut Errors| {
-        let problems = format::dns_1035_label(name);
-        if !problems.is_empty() {
-            errors.invalid(path, name, problems.join(","));
-        }
-    };
+    let label =
+        |name: &str, path: &Path<'_>, errors: &mut Errors| joined(format::dns_1035_label(name), name, path, errors);
     let own_parts: Vec<Part> = Part::ALL.into_iter().filter(|part| !part.is_shared(spec)).collect();
     let common = Common::of(spec, old);
     for (at, version) in versions.iter().enumerate() {
@@ -221,10 +214,7 @@ fn names(names: &Value, path: &Path<'_>, errors: &mut Errors) {
     let labels = |name: &str, errors: &mut Errors| {
         let path = path.field(name);
         for (at, label) in list(names, name).iter().filter_map(Value::as_str).enumerate() {
-            let problems = format::dns_1035_label(label);
-            if !problems.is_empty() {
-                errors.invalid(&path.index(at), label, problems.join(","));
-            }
+            joined(format::dns_1035_label(label), label, &path.index(at), errors);
         }
     };
     labels("shortNames", errors);

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{open_api, structure};
 use crate::custom::{Schema, field_path};
+use crate::validate::check::present;
 use crate::validate::read::{boolean, child, list, text};
 use crate::validate::{Errors, FieldError, Path, Reason};
 
@@ -196,9 +197,7 @@ fn scale(scale: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn column(column: &Value, path: &Path<'_>, errors: &mut Errors) {
-    if text(column, "name").is_empty() {
-        errors.required(&path.field("name"), "");
-    }
+    present(column, "name", path, errors);
     let one_of = |values: &[&str]| format!("must be one of {}", values.join(","));
     match text(column, "type") {
         "" => errors.required(&path.field("type"), one_of(&COLUMN_TYPES)),

@@ -8,7 +8,7 @@ use crate::defaults::edit::{child_mut, remove_annotations, set_default};
 use crate::strategy::{Conversion, Strategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{named, non_negative, problems, supported};
+use crate::validate::check::{among, at_least, named, non_negative, problems, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, format, resources};
 
@@ -67,9 +67,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
     let minimum = int(spec, "minReplicas").unwrap_or(1);
     let maximum = int(spec, "maxReplicas").unwrap_or_default();
-    if minimum < 1 {
-        errors.invalid(&path.field("minReplicas"), minimum, "must be greater than or equal to 1");
-    }
+    at_least(spec, "minReplicas", 1, "must be greater than or equal to 1", &path, errors);
     if maximum == 0 {
         errors.required(&path.field("maxReplicas"), "must be set and greater than 0");
     } else if maximum < 0 {
@@ -112,9 +110,7 @@ fn metric(metric: &Value, path: &Path<'_>, errors: &mut Errors) {
     if kind.is_empty() {
         errors.required(&path.field("type"), "must specify a metric source type");
     }
-    if !TYPES.contains(&kind) {
-        errors.not_supported(&path.field("type"), kind, &TYPES);
-    }
+    among(metric, "type", &TYPES, path, errors);
     let present: Vec<_> = SOURCES.iter().filter(|(_, field)| metric.get(*field).is_some()).collect();
     if let Some((_, field)) = present.first() {
         source(field, child(metric, field), &path.field(field), errors);
@@ -164,9 +160,7 @@ fn target(source: &str, target: &Value, path: &Path<'_>, errors: &mut Errors) {
             errors.invalid(&path.field(name), value.clone(), "must be positive");
         }
     }
-    if let Some(share) = int(target, "averageUtilization").filter(|share| *share < 1) {
-        errors.invalid(&path.field("averageUtilization"), share, "must be greater than 0");
-    }
+    at_least(target, "averageUtilization", 1, "must be greater than 0", path, errors);
     let has = |name: &str| target.get(name).is_some();
     let average = path.field("averageValue");
     match (source, has("value"), has("averageValue"), has("averageUtilization")) {

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use crate::validate::check::{cidr, named, present};
-use crate::validate::read::{boolean, child, int, list, map, text};
+use crate::validate::check::{at_least, cidr, named, present};
+use crate::validate::read::{boolean, child, list, map, text};
 use crate::validate::{Errors, Path, embedded_json, format, ratchet, resources, scheduling};
 
 /// Annotations that came before `spec.taints`.
@@ -125,9 +125,8 @@ fn declared_features(features: &[Value], path: &Path<'_>, errors: &mut Errors) {
 
 /// The swap space of a new node. Upstream reports it below `metadata`.
 pub(super) fn swap(node: &Value, errors: &mut Errors) {
-    if let Some(bytes) = int(&node["status"]["nodeInfo"]["swap"], "capacity").filter(|bytes| *bytes <= 0) {
-        errors.invalid(&Path::ROOT.field("metadata.nodeSwapStatus.capacity"), bytes, "must be greater than zero");
-    }
+    let path = Path::ROOT.field("metadata.nodeSwapStatus");
+    at_least(&node["status"]["nodeInfo"]["swap"], "capacity", 1, "must be greater than zero", &path, errors);
 }
 
 fn addresses(addresses: &[Value], errors: &mut Errors) {

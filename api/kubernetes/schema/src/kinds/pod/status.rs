@@ -6,7 +6,7 @@ use kelson_common::cidr;
 use serde_json::Value;
 
 use crate::features::{Feature, enabled};
-use crate::validate::check::{if_set, ip, named, problems};
+use crate::validate::check::{among, at_least, if_set, ip, named, problems};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::network::warn_ip;
 use crate::validate::pod_spec::{linux_user, profiles};
@@ -72,9 +72,7 @@ pub(super) fn warn(pod: &Value, _old: &Value, warnings: &mut Warnings) {
 }
 
 fn observed_generation(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
-    if let Some(generation) = int(parent, "observedGeneration").filter(|generation| *generation < 0) {
-        errors.invalid(&path.field("observedGeneration"), generation, "must be a non-negative integer");
-    }
+    at_least(parent, "observedGeneration", 0, "must be a non-negative integer", path, errors);
 }
 
 /// The users of containers, and the health of their devices.
@@ -145,9 +143,7 @@ fn device_health(devices: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (at, device) in devices.iter().enumerate() {
         let path = path.index(at);
-        if !STATES.contains(&text(device, "health")) {
-            errors.not_supported(&path.field("health"), text(device, "health"), &STATES);
-        }
+        among(device, "health", &STATES, &path, errors);
         match device["message"].as_str().map(str::len) {
             Some(0) => errors.required(&path.field("message"), "must be non-empty if specified"),
             Some(length) if length > MAX_MESSAGE => errors.too_long(&path.field("message"), MAX_MESSAGE),

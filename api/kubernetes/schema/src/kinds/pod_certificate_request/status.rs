@@ -7,6 +7,7 @@ use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
 use crate::custom::formats::is_email;
+use crate::validate::check::among;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, conditions, signers};
 
@@ -58,9 +59,7 @@ fn single_outcome(status: &Value, errors: &mut Errors) {
             let detail = "There may be at most one condition with type \"Issued\", \"Denied\", or \"Failed\"";
             errors.invalid(&path.field("type"), kind, detail);
         }
-        if condition["status"] != "True" {
-            errors.not_supported(&path.field("status"), text(condition, "status"), &["True"]);
-        }
+        among(condition, "status", &["True"], &path, errors);
     }
 }
 

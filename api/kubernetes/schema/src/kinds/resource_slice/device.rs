@@ -3,8 +3,8 @@
 use serde_json::{Map, Value};
 
 use super::capacity;
-use crate::validate::check::{maybe, named, one_of};
-use crate::validate::devices::{TAINT_EFFECTS, binding_conditions, fits, keyed_list, label, property_name};
+use crate::validate::check::{formatted, maybe, named, one_of};
+use crate::validate::devices::{TAINT_EFFECTS, binding_conditions, fits, keyed_list, property_name};
 use crate::validate::meta::label_name;
 use crate::validate::read::{boolean, list, map, text};
 use crate::validate::{Errors, Path, check, format, scheduling};
@@ -20,7 +20,7 @@ const MAX_COUNTERS: usize = 32;
 
 /// `selects_nodes`: whether the slice leaves it to each device to name its nodes.
 pub(super) fn validate(device: &Value, selects_nodes: bool, path: &Path<'_>, errors: &mut Errors) {
-    label(device, "name", path, errors);
+    formatted(device, "name", format::dns_label, path, errors);
     properties(device, path, errors);
     let (taints, taints_path) = (list(device, "taints"), path.field("taints"));
     if fits(taints, MAX_TAINTS, &taints_path, errors) {

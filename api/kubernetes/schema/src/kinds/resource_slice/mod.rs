@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use crate::defaults::edit::{count_change, items_mut, map_text};
 use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::{Column, Table};
+use crate::validate::check::at_least;
 use crate::validate::devices::{keyed_list, pool_name};
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::read::{boolean, child, int, list, map, text};
@@ -96,9 +97,7 @@ fn pool(pool: &Value, path: &Path<'_>, errors: &mut Errors) {
     if number("resourceSliceCount") <= 0 {
         errors.invalid(&path.field("resourceSliceCount"), number("resourceSliceCount"), "must be greater than zero");
     }
-    if number("generation") < 0 {
-        errors.invalid(&path.field("generation"), number("generation"), "must be greater than or equal to zero");
-    }
+    at_least(pool, "generation", 0, "must be greater than or equal to zero", path, errors);
 }
 
 /// Which nodes reach the devices: exactly one way to say it.

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use kelson_common::cidr::parse_ip_sloppy;
 use serde_json::Value;
 
 use super::spec::{family_of, is_external, is_headless, needs_health_port, texts};
@@ -11,6 +10,7 @@ use crate::validate::check::{
     PROTOCOLS, cidr, endpoint_ip, if_set, ip, maybe, one_of, port_number, port_or_name, problems, supported,
 };
 use crate::validate::meta::labels;
+use crate::validate::network::not_an_ip;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, Reason, format};
 
@@ -284,8 +284,6 @@ pub(super) fn status(object: &Value, old: &Value, errors: &mut Errors) {
             _ => supported(entry, "ipMode", &["Proxy", "VIP"], &path, errors),
         }
         maybe(entry, "hostname", format::dns_subdomain, &path, errors);
-        if parse_ip_sloppy(hostname).is_some() {
-            errors.invalid(&path.field("hostname"), hostname, "must be a DNS name, not an IP address");
-        }
+        not_an_ip(hostname, &path.field("hostname"), errors);
     }
 }

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{environment, mounts, security};
 use crate::validate::check::{
-    PROTOCOLS, at_most, named, non_negative, one_of, port_number, port_or_name, present, problems, supported,
+    PROTOCOLS, among, at_least, at_most, named, non_negative, one_of, port_number, port_or_name, present, problems,
+    supported,
 };
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
@@ -180,11 +181,7 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
     let rules_path = path.field("restartPolicyRules");
     for (at, rule) in rules.iter().enumerate() {
         let path = rules_path.index(at);
-        let action = text(rule, "action");
-        let actions = ["Restart", "RestartAllContainers"];
-        if !actions.contains(&action) {
-            errors.not_supported(&path.field("action"), action, &actions);
-        }
+        among(rule, "action", &["Restart", "RestartAllContainers"], &path, errors);
         let codes = child(rule, "exitCodes");
         let path = path.field("exitCodes");
         if codes.is_null() {
@@ -253,9 +250,7 @@ fn running(container: &Value, around: &Surroundings<'_>, path: &Path<'_>, errors
         let counts = ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"];
         non_negative(probe, &counts, &path, errors);
         let grace = int(probe, "terminationGracePeriodSeconds");
-        if let Some(seconds) = grace.filter(|seconds| *seconds <= 0) {
-            errors.invalid(&path.field("terminationGracePeriodSeconds"), seconds, "must be greater than 0");
-        }
+        at_least(probe, "terminationGracePeriodSeconds", 1, "must be greater than 0", &path, errors);
         if name == "readinessProbe" {
             if let Some(seconds) = grace {
                 let detail = "must not be set for readinessProbes";
@@ -283,10 +278,7 @@ fn handler(parent: &Value, around: &Surroundings<'_>, path: &Path<'_>, errors: &
             "httpGet" => {
                 present(action, "path", &path, errors);
                 port_or_name(action.get("port"), &path.field("port"), errors);
-                let scheme = text(action, "scheme");
-                if !["HTTP", "HTTPS"].contains(&scheme) {
-                    errors.not_supported(&path.field("scheme"), scheme, &["HTTP", "HTTPS"]);
-                }
+                among(action, "scheme", &["HTTP", "HTTPS"], &path, errors);
                 for header in list(action, "httpHeaders") {
                     let name = text(header, "name");
                     problems(format::http_header(name), name, &path.field("httpHeaders"), errors);

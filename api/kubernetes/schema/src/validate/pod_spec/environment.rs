@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use crate::validate::check::{maybe, named, no_backsteps, present, problems};
+use crate::validate::check::{formatted, maybe, named, no_backsteps, present, problems};
 use crate::validate::error::Errors;
 use crate::validate::format;
 use crate::validate::path::Path;
@@ -42,8 +42,7 @@ pub(super) fn variables(container: &Value, volumes: &HashMap<&str, &Value>, path
                 "resourceFieldRef" => resource_field(reference, false, &path, errors),
                 "fileKeyRef" => file_key(reference, volumes, &path, errors),
                 _ => {
-                    let name = text(reference, "name");
-                    problems(format::dns_subdomain(name), name, &path.field("name"), errors);
+                    formatted(reference, "name", format::dns_subdomain, &path, errors);
                     named(reference, "key", format::config_key, &path, errors);
                 }
             }

@@ -8,7 +8,7 @@ use crate::defaults::edit::drop_unused_in_spec;
 use crate::strategy::{Generation, Strategy};
 use crate::table::view::or;
 use crate::table::{Column, Table};
-use crate::validate::check::{at_least, supported};
+use crate::validate::check::{at_least, supported, token_life};
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::warnings::Warnings;
@@ -30,11 +30,6 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// The fields of the feature VolumeLimitScaling, which is off.
 const DISABLED: [&str; 1] = ["preventPodSchedulingIfMissing"];
-
-/// Bounds of a token's life, in seconds.
-const MIN_TOKEN_LIFE: i64 = 600;
-
-const MAX_TOKEN_LIFE: i64 = 1 << 32;
 
 /// Unlike other kinds, a driver has no generation until its first change.
 fn prepare_create(driver: &mut Map<String, Value>) {
@@ -78,17 +73,8 @@ fn token_requests(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         let audience = text(request, "audience");
         if !audiences.insert(audience) {
             errors.duplicate(&path.field("audience"), audience);
-            continue;
-        }
-        let path = path.field("expirationSeconds");
-        match int(request, "expirationSeconds") {
-            Some(life) if life < MIN_TOKEN_LIFE => {
-                errors.invalid(&path, life, "may not specify a duration less than 10 minutes");
-            }
-            Some(life) if life > MAX_TOKEN_LIFE => {
-                errors.invalid(&path, life, "may not specify a duration larger than 2^32 seconds");
-            }
-            _ => {}
+        } else if let Some(seconds) = int(request, "expirationSeconds") {
+            token_life(seconds, &path.field("expirationSeconds"), errors);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::defaults::edit::copy_field;
+use crate::defaults::edit::copy_metadata;
 use crate::strategy::{Generation, Strategy};
 use crate::table::view::{self, Meta, View, format_selector, layout};
 use crate::table::workload::WorkloadSpec;
@@ -20,7 +20,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     pod_template: workload::POD_SPEC,
     generation: Generation::SpecOrAnnotations,
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
-    prepare_status,
+    // The controller writes annotations with the status, and no labels.
+    prepare_status: |deployment, old| copy_metadata(deployment, old, &["labels"]),
     validate,
     validate_update: workload::keeps_selector,
     validate_status_update: workload::validate_counters,
@@ -31,13 +32,6 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     table: Table::borrowed(COLUMNS, |text, now| view::read::<DeploymentView<'_>>(text, now)),
     ..Strategy::new("apps/v1", "Deployment")
 };
-
-/// The controller writes annotations with the status, and no labels.
-fn prepare_status(deployment: &mut Value, old: &Value) {
-    if let Some(Value::Object(metadata)) = deployment.get_mut("metadata") {
-        copy_field(metadata, &old["metadata"], "labels");
-    }
-}
 
 /// A change of annotations alone is a new generation, too.
 fn warn_update(object: &Value, old: &Value, warnings: &mut Warnings) {

@@ -6,7 +6,7 @@ use super::ingress::typed_reference;
 use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{if_set, problems};
+use crate::validate::check::{domain_path, if_set, max_bytes};
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta};
 
@@ -24,7 +24,8 @@ const MAX_CONTROLLER: usize = 250;
 /// The rules of an IngressClass.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    controller(text(spec, "controller"), &path.field("controller"), errors);
+    max_bytes(spec, "controller", MAX_CONTROLLER, &path, errors);
+    domain_path(text(spec, "controller"), &path.field("controller"), errors);
     let (Some(parameters), path) = (spec.get("parameters"), path.field("parameters")) else { return };
     typed_reference(parameters, &path, errors);
     match (text(parameters, "scope"), parameters.get("namespace")) {
@@ -33,24 +34,6 @@ fn validate(object: &Value, errors: &mut Errors) {
         ("Namespace", None) => errors.required(&path.field("namespace"), "`parameters.scope` is set to 'Namespace'"),
         ("Namespace", Some(_)) => if_set(parameters, "namespace", format::dns_label, &path, errors),
         (scope, _) => errors.not_supported(&path.field("scope"), scope, &["Cluster", "Namespace"]),
-    }
-}
-
-/// A domain with a path.
-fn controller(name: &str, path: &Path<'_>, errors: &mut Errors) {
-    const PATH_RULE: &str = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-    if name.len() > MAX_CONTROLLER {
-        errors.too_long(path, MAX_CONTROLLER);
-    }
-    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
-        None if name.is_empty() => errors.required(path, ""),
-        None => errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        Some((domain, rest)) => {
-            problems(format::dns_subdomain(domain), domain, path, errors);
-            if !rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte)) {
-                errors.invalid(path, rest, PATH_RULE);
-            }
-        }
     }
 }
 

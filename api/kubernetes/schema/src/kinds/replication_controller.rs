@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     orphans: true,
     defaults: &[("ReplicationController", default_labels)],
     pod_template: workload::POD_SPEC,
-    name_rule,
+    name_rule: format::subdomain_in_bytes,
     validate,
     validate_status_update: workload::validate_counters,
     warn: workload::warn_template,
@@ -36,11 +36,6 @@ fn default_labels(controller: &mut Map<String, Value>) {
     if let Some(metadata) = child_mut(controller, "metadata") {
         set_default(metadata, "labels", labels);
     }
-}
-
-/// A DNS subdomain, whose length the message gives in bytes.
-fn name_rule(name: &str) -> format::Problems {
-    format::dns_subdomain(name).iter().map(|problem| problem.replace("253 characters", "253 bytes")).collect()
 }
 
 /// The rules of a ReplicationController.

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
 use crate::strategy::Strategy;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{at_most, formatted, one_of, present};
+use crate::validate::check::{at_most, formatted, max_bytes, one_of, present};
 use crate::validate::devices::{self, claim_spec, fits, keyed_list, pool_name, reference, request_names};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, list, text};
@@ -159,11 +159,8 @@ fn identity(device: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn network_data(data: &Value, path: &Path<'_>, errors: &mut Errors) {
-    for (name, most) in [("interfaceName", 256), ("hardwareAddress", 128)] {
-        if text(data, name).len() > most {
-            errors.too_long(&path.field(name), most);
-        }
-    }
+    max_bytes(data, "interfaceName", 256, path, errors);
+    max_bytes(data, "hardwareAddress", 128, path, errors);
     let addresses = list(data, "ips");
     let path = path.field("ips");
     if fits(addresses, MAX_ADDRESSES, &path, errors) {

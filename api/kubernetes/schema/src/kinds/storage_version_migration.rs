@@ -7,7 +7,7 @@ use crate::features::Feature;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Row, Table};
 use crate::validate::check::joined;
-use crate::validate::read::{child, list, text};
+use crate::validate::read::{child, has_condition, text};
 use crate::validate::{Errors, Path, conditions, format, meta};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -61,7 +61,7 @@ fn validate_status_update(object: &Value, old: &Value, errors: &mut Errors) {
 }
 
 fn is_true(status: &Value, kind: &str) -> bool {
-    list(status, "conditions").iter().any(|condition| condition["type"] == kind && condition["status"] == "True")
+    has_condition(status, kind, "True")
 }
 
 const COLUMNS: &[Column] = &[

@@ -101,6 +101,13 @@ pub(crate) fn at_most(parent: &Value, name: &str, most: usize, path: &Path<'_>, 
     }
 }
 
+/// A text that has at most so many bytes.
+pub(crate) fn max_bytes(parent: &Value, name: &str, most: usize, path: &Path<'_>, errors: &mut Errors) {
+    if text(parent, name).len() > most {
+        errors.too_long(&path.field(name), most);
+    }
+}
+
 /// A field that must be set to anything.
 pub(crate) fn present(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     if text(parent, name).is_empty() {
@@ -249,6 +256,31 @@ pub(crate) fn no_backsteps(value: &str, path: &Path<'_>, errors: &mut Errors) {
 pub(crate) fn file_mode(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     if let Some(mode) = parent.get(name).and_then(Value::as_i64).filter(|mode| !(0..=0o777).contains(mode)) {
         errors.invalid(&path.field(name), mode, "must be a number between 0 and 0777 (octal), both inclusive");
+    }
+}
+
+/// The name of a controller: a domain and a path.
+pub(crate) fn domain_path(name: &str, path: &Path<'_>, errors: &mut Errors) {
+    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
+        None if name.is_empty() => errors.required(path, ""),
+        None => errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
+        Some((domain, rest)) => {
+            problems(format::dns_subdomain(domain), domain, path, errors);
+            if !rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte)) {
+                let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
+                errors.invalid(path, rest, detail);
+            }
+        }
+    }
+}
+
+/// The lifetime of a service account's token.
+pub(crate) fn token_life(seconds: i64, path: &Path<'_>, errors: &mut Errors) {
+    if seconds < 600 {
+        errors.invalid(path, seconds, "may not specify a duration less than 10 minutes");
+    }
+    if seconds > 1 << 32 {
+        errors.invalid(path, seconds, "may not specify a duration larger than 2^32 seconds");
     }
 }
 

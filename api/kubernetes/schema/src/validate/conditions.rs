@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::check::{at_least, present, supported};
+use super::check::{at_least, max_bytes, present, supported};
 use super::error::Errors;
 use super::meta::label_name;
 use super::path::Path;
@@ -33,11 +33,8 @@ pub(crate) fn validate(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
         if !reason.is_empty() && !is_reason(reason) {
             errors.invalid(&path.field("reason"), reason, REASON_RULE);
         }
-        for (name, most) in [("reason", MAX_REASON), ("message", MAX_MESSAGE)] {
-            if text(condition, name).len() > most {
-                errors.too_long(&path.field(name), most);
-            }
-        }
+        max_bytes(condition, "reason", MAX_REASON, path, errors);
+        max_bytes(condition, "message", MAX_MESSAGE, path, errors);
     });
 }
 

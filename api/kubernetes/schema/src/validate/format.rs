@@ -126,6 +126,11 @@ pub fn path_segment(value: &str) -> Problems {
         .collect()
 }
 
+/// A DNS subdomain, for the kinds whose messages count its length in bytes.
+pub(crate) fn subdomain_in_bytes(name: &str) -> Problems {
+    dns_subdomain(name).iter().map(|problem| problem.replace("253 characters", "253 bytes")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -31,3 +31,8 @@ pub(crate) fn map<'a>(value: &'a Value, name: &str) -> Option<&'a Map<String, Va
 pub(crate) fn child<'a>(value: &'a Value, name: &str) -> &'a Value {
     value.get(name).unwrap_or(&Value::Null)
 }
+
+/// Whether a status has a condition of this type and value.
+pub(crate) fn has_condition(status: &Value, kind: &str, value: &str) -> bool {
+    list(status, "conditions").iter().any(|condition| condition["type"] == kind && condition["status"] == value)
+}

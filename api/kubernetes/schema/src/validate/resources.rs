@@ -47,7 +47,7 @@ fn is_native(name: &str) -> bool {
 }
 
 /// A resource that only the cluster's owner knows: its name has a domain other than Kubernetes' own.
-fn is_extended(name: &str) -> bool {
+pub(crate) fn is_extended(name: &str) -> bool {
     !is_native(name) && !name.starts_with("requests.") && format::qualified_name(&format!("requests.{name}")).is_empty()
 }
 

@@ -19,6 +19,15 @@ pub(crate) fn label_selector(selector: &Value, path: &Path<'_>, errors: &mut Err
 }
 
 fn label_requirement(requirement: &Value, path: &Path<'_>, errors: &mut Errors) {
+    set_operator(requirement, path, errors);
+    label_name(text(requirement, "key"), &path.field("key"), errors);
+    for (at, value) in list(requirement, "values").iter().filter_map(Value::as_str).enumerate() {
+        problems(format::label_value(value), value, &path.field("values").index(at), errors);
+    }
+}
+
+/// An operator that all selectors have, and whether it takes values.
+fn set_operator(requirement: &Value, path: &Path<'_>, errors: &mut Errors) {
     let values = list(requirement, "values");
     match text(requirement, "operator") {
         "In" | "NotIn" if values.is_empty() => {
@@ -30,11 +39,6 @@ fn label_requirement(requirement: &Value, path: &Path<'_>, errors: &mut Errors) 
         }
         "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
         operator => errors.invalid(&path.field("operator"), operator, "not a valid selector operator"),
-    }
-    label_name(text(requirement, "key"), &path.field("key"), errors);
-    let values_path = path.field("values");
-    for (at, value) in values.iter().filter_map(Value::as_str).enumerate() {
-        problems(format::label_value(value), value, &values_path.index(at), errors);
     }
 }
 
@@ -59,18 +63,11 @@ pub(crate) fn node_requirement(requirement: &Value, fields: bool, path: &Path<'_
         return;
     }
     match operator {
-        "In" | "NotIn" if values.is_empty() => {
-            errors.required(&path.field("values"), "must be specified when `operator` is 'In' or 'NotIn'");
-        }
-        "Exists" | "DoesNotExist" if !values.is_empty() => {
-            let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-            errors.forbidden(&path.field("values"), detail);
-        }
         "Gt" | "Lt" if values.len() != 1 => {
             errors.required(&path.field("values"), "must be specified single value when `operator` is 'Lt' or 'Gt'");
         }
-        "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-        _ => errors.invalid(&path.field("operator"), operator, "not a valid selector operator"),
+        "Gt" | "Lt" => {}
+        _ => set_operator(requirement, path, errors),
     }
     label_name(key, &path.field("key"), errors);
 }

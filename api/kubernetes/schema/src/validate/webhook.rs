@@ -62,16 +62,19 @@ fn webhook(hook: &Value, path: &Path<'_>, errors: &mut Errors) {
     client_config(child(hook, "clientConfig"), &path.field("clientConfig"), errors);
     let variables = Variables { has_params: false, has_authorizer: true, own: Default::default() };
     conditions(hook, &variables, path, errors);
-    review_versions(hook, &path.field("admissionReviewVersions"), errors);
+    review_versions(hook, "admissionReviewVersions", "must specify one of v1, v1beta1", path, errors);
 }
 
-fn review_versions(hook: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let versions: Vec<&str> = elements(hook, "admissionReviewVersions").collect();
+/// The versions of reviews that a webhook accepts. `missing` is the message if there is none.
+pub(crate) fn review_versions(hook: &Value, name: &str, missing: &str, path: &Path<'_>, errors: &mut Errors) {
+    let versions: Vec<&str> = elements(hook, name).collect();
+    let path = &path.field(name);
     if versions.is_empty() {
-        return errors.required(path, "must specify one of v1, v1beta1");
+        return errors.required(path, missing);
     }
+    let mut seen = std::collections::HashSet::new();
     for (at, version) in versions.iter().enumerate() {
-        if versions[..at].contains(version) {
+        if !seen.insert(*version) {
             errors.invalid(&path.index(at), *version, "duplicate version");
         } else {
             problems(format::dns_1035_label(version), version, &path.index(at), errors);

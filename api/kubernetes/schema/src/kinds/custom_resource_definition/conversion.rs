@@ -5,12 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use kelson_common::tls::Verifier;
 use serde_json::Value;
 
-use crate::validate::check::{one_of, problems};
-use crate::validate::read::{boolean, child, list, text};
-use crate::validate::{Errors, Path, format, webhook};
-
-/// Versions of `ConversionReview` that this server writes.
-const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
+use crate::validate::check::one_of;
+use crate::validate::read::{boolean, child, has_condition, list, text};
+use crate::validate::{Errors, Path, webhook};
 
 fn bundle(spec: &Value) -> &str {
     spec.pointer("/conversion/webhook/clientConfig/caBundle").and_then(Value::as_str).unwrap_or_default()
@@ -47,16 +44,13 @@ pub fn check(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Er
             None => errors.required(&client_path, "required when strategy is set to Webhook"),
         }
         // Installers put a placeholder there first. A resource that is served must not lose its bundle.
-        let is_served = |old: &Value| {
-            let is_established = |one: &Value| one["type"] == "Established" && one["status"] == "True";
-            list(child(old, "status"), "conditions").iter().any(is_established)
-        };
+        let is_served = |old: &Value| has_condition(child(old, "status"), "Established", "True");
         if old.is_some_and(|old| is_served(old) && bundle_problem(child(old, "spec")).is_none())
             && let Some(problem) = bundle_problem(spec)
         {
             errors.invalid(&client_path.field("caBundle"), bundle(spec), problem);
         }
-        return review_versions(list(webhook, "conversionReviewVersions"), &versions_path, errors);
+        return webhook::review_versions(webhook, "conversionReviewVersions", "", path, errors);
     }
     let detail = "should not be set when strategy is not set to Webhook";
     if client.is_some() {
@@ -64,24 +58,5 @@ pub fn check(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Er
     }
     if !list(webhook, "conversionReviewVersions").is_empty() {
         errors.forbidden(&versions_path, detail);
-    }
-}
-
-fn review_versions(versions: &[Value], path: &Path<'_>, errors: &mut Errors) {
-    if versions.is_empty() {
-        return errors.required(path, "");
-    }
-    let mut seen = std::collections::HashSet::new();
-    for (at, version) in versions.iter().enumerate() {
-        let name = version.as_str().unwrap_or_default();
-        if !seen.insert(name) {
-            errors.invalid(&path.index(at), name, "duplicate version");
-            continue;
-        }
-        problems(format::dns_1035_label(name), name, &path.index(at), errors);
-    }
-    if !versions.iter().any(|version| REVIEW_VERSIONS.iter().any(|known| version == known)) {
-        let detail = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
-        errors.invalid(path, versions.to_vec(), detail);
     }
 }

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::validate::read::{child, list, map, text};
+use crate::validate::read::{boolean, child, list, map, text};
 use crate::validate::{Errors, Path};
 
 /// Where a schema stands, which decides what it may leave out.
@@ -17,10 +17,6 @@ enum Level {
 /// The combination that every schema for integers and texts may have.
 fn is_int_or_string(combination: Option<&Value>) -> bool {
     combination == Some(&json!([{"type": "integer"}, {"type": "string"}]))
-}
-
-fn is_set(schema: &Value, name: &str) -> bool {
-    schema.get(name) == Some(&Value::Bool(true))
 }
 
 /// The schemas directly inside a schema.
@@ -72,24 +68,25 @@ pub fn is_structural(schema: &Value) -> bool {
 pub fn check(schema: &Value, path: &Path<'_>, errors: &mut Errors) {
     let mut found = Errors::default();
     invariants(schema, Level::Root, path, &mut found);
-    for (name, restriction) in restrictions(schema) {
-        let of_name = path.field(name);
-        match restriction {
-            Value::Array(list) => {
-                for (at, one) in list.iter().enumerate() {
-                    complete(one, Some(schema), path, &of_name.index(at), &mut found);
-                }
-            }
-            one => complete(one, Some(schema), path, &of_name, &mut found),
-        }
-    }
+    complete_restrictions(schema, schema, path, path, &mut found);
     found.0.sort_by_cached_key(ToString::to_string);
     errors.0.append(&mut found.0);
 }
 
-/// The restrictions of a schema that are made of other schemas.
-fn restrictions(schema: &Value) -> impl Iterator<Item = (&'static str, &Value)> {
-    ["not", "allOf", "anyOf", "oneOf"].into_iter().filter_map(|name| Some((name, schema.get(name)?)))
+/// Applies [`complete`] to the schemas in the logical operators of `one`.
+fn complete_restrictions(one: &Value, schema: &Value, at: &Path<'_>, path: &Path<'_>, errors: &mut Errors) {
+    for name in ["not", "allOf", "anyOf", "oneOf"] {
+        let path = path.field(name);
+        match one.get(name) {
+            Some(Value::Array(all)) => {
+                for (index, one) in all.iter().enumerate() {
+                    complete(one, Some(schema), at, &path.index(index), errors);
+                }
+            }
+            Some(one) => complete(one, Some(schema), at, &path, errors),
+            None => {}
+        }
+    }
 }
 
 /// Fields that the root's restrictions name must be specified outside of them.
@@ -97,17 +94,7 @@ fn complete(one: &Value, schema: Option<&Value>, at: &Path<'_>, path: &Path<'_>,
     let Some(schema) = schema else {
         return errors.required(at, format!("because it is defined in {path}"));
     };
-    for (name, restriction) in restrictions(one) {
-        let of_name = path.field(name);
-        match restriction {
-            Value::Array(list) => {
-                list.iter().enumerate().for_each(|(index, one)| {
-                    complete(one, Some(schema), at, &of_name.index(index), errors);
-                });
-            }
-            one => complete(one, Some(schema), at, &of_name, errors),
-        }
-    }
+    complete_restrictions(one, schema, at, path, errors);
     if let Some(items) = one.get("items") {
         complete(items, schema.get("items"), &at.field("items"), &path.field("items"), errors);
     }
@@ -129,7 +116,7 @@ fn invariants(schema: &Value, level: Level, path: &Path<'_>, errors: &mut Errors
     for (name, property) in map(schema, "properties").into_iter().flatten() {
         invariants(property, Level::Field, &properties.entry(name), errors);
     }
-    let is_embedded = is_set(schema, "x-kubernetes-embedded-resource");
+    let is_embedded = boolean(schema, "x-kubernetes-embedded-resource");
     if let Some(additional) = schema.get("additionalProperties").filter(|values| !values.is_null()) {
         let path = path.field("additionalProperties");
         if level == Level::Root {
@@ -143,7 +130,7 @@ fn invariants(schema: &Value, level: Level, path: &Path<'_>, errors: &mut Errors
         }
     }
     for name in ["x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"] {
-        if is_set(schema, "x-kubernetes-int-or-string") && is_set(schema, name) {
+        if boolean(schema, "x-kubernetes-int-or-string") && boolean(schema, name) {
             errors.invalid(&path.field(name), true, "must be false if x-kubernetes-int-or-string is true");
         }
     }
@@ -162,7 +149,7 @@ fn invariants(schema: &Value, level: Level, path: &Path<'_>, errors: &mut Errors
     if let Some(metadata) = map(schema, "properties").and_then(|all| all.get("metadata")) {
         self::metadata(metadata, level, is_embedded, &properties.entry("metadata"), errors);
     }
-    let is_open = is_set(schema, "x-kubernetes-preserve-unknown-fields");
+    let is_open = boolean(schema, "x-kubernetes-preserve-unknown-fields");
     if is_embedded && !is_open && map(schema, "properties").is_none_or(|all| all.is_empty()) {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
                       x-kubernetes-preserve-unknown-fields";
@@ -173,8 +160,8 @@ fn invariants(schema: &Value, level: Level, path: &Path<'_>, errors: &mut Errors
 fn types(schema: &Value, kind: &str, level: Level, path: &Path<'_>, errors: &mut Errors) {
     let path = path.field("type");
     let may_be_empty =
-        is_set(schema, "x-kubernetes-int-or-string") || is_set(schema, "x-kubernetes-preserve-unknown-fields");
-    if is_set(schema, "x-kubernetes-embedded-resource") && kind != "object" {
+        boolean(schema, "x-kubernetes-int-or-string") || boolean(schema, "x-kubernetes-preserve-unknown-fields");
+    if boolean(schema, "x-kubernetes-embedded-resource") && kind != "object" {
         let detail = "must be object if x-kubernetes-embedded-resource is true";
         if kind.is_empty() {
             errors.required(&path, detail);

@@ -12,7 +12,7 @@ use super::version::{self, Common, Owner, Part};
 use super::{approval, conversion, structure};
 use crate::patterns;
 use crate::validate::check::{joined, one_of};
-use crate::validate::read::{boolean, child, list, text};
+use crate::validate::read::{boolean, child, has_condition, list, text};
 use crate::validate::{Errors, Path, format};
 
 /// Bytes of the compiled patterns of a definition at most: 100 of the largest ones, or 30,000 usual ones.
@@ -53,9 +53,7 @@ pub fn update(definition: &Value, old: &Value, errors: &mut Errors) {
         found.0.retain(|error| !(is_tolerated(&error.detail) && was_there(&error.detail)));
     }
     errors.0.append(&mut found.0);
-    let conditions = list(child(old, "status"), "conditions");
-    let is_established =
-        conditions.iter().any(|condition| condition["type"] == "Established" && condition["status"] == "True");
+    let is_established = has_condition(child(old, "status"), "Established", "True");
     let path = Path::ROOT.field("spec");
     let names = path.field("names");
     let fields = [

@@ -16,10 +16,10 @@ use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::view::{self, Condition, Meta, Text, View, is_true};
 use crate::table::workload::WorkloadSpec;
 use crate::table::{Cells, Column, Table, duration};
-use crate::validate::check::{at_most, non_negative, problems, supported};
+use crate::validate::check::{at_most, domain_path, max_bytes, non_negative, problems, supported};
 use crate::validate::error::quote;
 use crate::validate::meta::{IMMUTABLE, immutable};
-use crate::validate::read::{boolean, child, int, list, text};
+use crate::validate::read::{boolean, child, has_condition, int, list, text};
 use crate::validate::scheduling::same_pod_affinity;
 use crate::validate::selector::{self, label_selector};
 use crate::validate::warnings::Warnings;
@@ -45,6 +45,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// Most rules of a policy, and most patterns of a rule.
 const MAX_RULES: usize = 20;
+/// Longest name of a controller, in bytes.
+const MAX_MANAGED_BY: usize = 63;
 
 /// Most pods at once, and most failed indexes, of an indexed Job. Its status lists indexes, and has to stay small.
 const MAX_INDEXES: i64 = 100_000;
@@ -177,7 +179,8 @@ fn job_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.required(&path.field("backoffLimitPerIndex"), "when maxFailedIndexes is specified");
     }
     if let Some(name) = spec["managedBy"].as_str() {
-        controller_name(name, &path.field("managedBy"), errors);
+        domain_path(name, &path.field("managedBy"), errors);
+        max_bytes(spec, "managedBy", MAX_MANAGED_BY, path, errors);
     }
     supported(spec, "completionMode", &["NonIndexed", "Indexed"], path, errors);
     if is_indexed(spec) {
@@ -210,25 +213,6 @@ fn job_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         "OnFailure" | "Never" => {}
         policy => errors.not_supported(&restart_path, policy, &["OnFailure", "Never"]),
-    }
-}
-
-/// `managedBy`: a domain and a path.
-fn controller_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
-    const MAX_BYTES: usize = 63;
-    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
-        None if name.is_empty() => errors.required(path, ""),
-        None => errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        Some((domain, rest)) => {
-            problems(format::dns_subdomain(domain), domain, path, errors);
-            if !rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte)) {
-                let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                errors.invalid(path, rest, detail);
-            }
-        }
-    }
-    if name.len() > MAX_BYTES {
-        errors.too_long(path, MAX_BYTES);
     }
 }
 
@@ -343,10 +327,8 @@ fn success_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         let path = rules_path.index(at);
         let mut bounds = vec![(completions, "specified completions")];
         if let Some(indexes) = rule["succeededIndexes"].as_str() {
+            max_bytes(rule, "succeededIndexes", MAX_BYTES, &path, errors);
             let path = path.field("succeededIndexes");
-            if indexes.len() > MAX_BYTES {
-                errors.too_long(&path, MAX_BYTES);
-            }
             let count = self::indexes::count(indexes, completions).unwrap_or_else(|why| {
                 errors.invalid(&path, indexes, format!("error parsing succeededIndexes: {why}"));
                 0
@@ -416,7 +398,7 @@ fn template_update(template: &Value, old: &Value, path: &Path<'_>, errors: &mut 
     let old_status = child(old, "status");
     let is_suspended = boolean(child(old, "spec"), "suspend");
     let is_new = is_suspended && old_status.get("startTime").is_none();
-    let is_stopped = is_new || is_suspended && status::has_condition(old_status, "Suspended", "True");
+    let is_stopped = is_new || is_suspended && has_condition(old_status, "Suspended", "True");
     let is_idle = is_stopped && int(old_status, "active").unwrap_or_default() == 0;
     let may_move = if enabled(Feature::MutableSchedulingDirectivesForSuspendedJobs) { is_idle } else { is_new };
     let may_resize = is_idle && enabled(Feature::MutablePodResourcesForSuspendedJobs);

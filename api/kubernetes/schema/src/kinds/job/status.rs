@@ -9,18 +9,13 @@ use serde_json::Value;
 use super::{indexes, is_indexed};
 use crate::validate::check::non_negative;
 use crate::validate::meta::IMMUTABLE;
-use crate::validate::read::{boolean, child, int, list, text};
+use crate::validate::read::{boolean, child, has_condition, int, list, text};
 use crate::validate::{Errors, Path};
 
 const COMPLETE: &str = "Complete";
 const FAILED: &str = "Failed";
 const FAILURE_TARGET: &str = "FailureTarget";
 const SUCCESS: &str = "SuccessCriteriaMet";
-
-/// Whether a status has a condition with the value `True` or `False`.
-pub(super) fn has_condition(status: &Value, kind: &str, value: &str) -> bool {
-    list(status, "conditions").iter().any(|condition| condition["type"] == kind && condition["status"] == value)
-}
 
 fn is_finished(status: &Value) -> bool {
     has_condition(status, COMPLETE, "True") || has_condition(status, FAILED, "True")

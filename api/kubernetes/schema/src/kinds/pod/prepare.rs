@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::qos::class_of_spec;
 use crate::defaults::disabled;
-use crate::defaults::edit::{child_mut, copy_field, items_mut, map_text, status_of};
+use crate::defaults::edit::{child_mut, copy_field, copy_metadata, items_mut, map_text, status_of};
 use crate::validate::pod_spec::profiles::{APP_ARMOR, app_armor_field};
 use crate::validate::read::{list, text};
 
@@ -40,10 +40,7 @@ pub(super) fn update(pod: &mut Map<String, Value>, old: &Value) {
 
 /// A written status changes no owners. It may leave out the fields that older kubelets do not know.
 pub(super) fn status(pod: &mut Value, old: &Value) {
-    if let Some(Value::Object(metadata)) = pod.get_mut("metadata") {
-        copy_field(metadata, &old["metadata"], "deletionTimestamp");
-        copy_field(metadata, &old["metadata"], "ownerReferences");
-    }
+    copy_metadata(pod, old, &["deletionTimestamp", "ownerReferences"]);
     let (Some(status), old) = (status_of(pod), &old["status"]) else { return };
     for name in ["qosClass", OBSERVED] {
         if !status.contains_key(name) {

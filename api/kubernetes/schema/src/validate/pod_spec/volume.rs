@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::environment;
 use super::volume_source::{self, LONG_INTERFACE, has_long_interface};
 use crate::kinds::persistent_volume_claim;
-use crate::validate::check::{descending_path, file_mode, named, one_of, present};
+use crate::validate::check::{descending_path, file_mode, named, one_of, present, token_life};
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
 use crate::validate::read::{child, int, list, text};
@@ -185,7 +185,8 @@ fn projected(projection: &Value, path: &Path<'_>, errors: &mut Errors) {
             match kind {
                 "downwardAPI" => downward_files(part, &part_path, errors),
                 "serviceAccountToken" => {
-                    token_life(part, &part_path.field("expirationSeconds"), errors);
+                    let seconds = int(part, "expirationSeconds").unwrap_or_default();
+                    token_life(seconds, &part_path.field("expirationSeconds"), errors);
                     file(part, path, errors);
                 }
                 "clusterTrustBundle" => {
@@ -216,16 +217,6 @@ fn projected(projection: &Value, path: &Path<'_>, errors: &mut Errors) {
         if count > 1 {
             errors.forbidden(&source_path, "may not specify more than 1 volume type per source");
         }
-    }
-}
-
-fn token_life(token: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let seconds = int(token, "expirationSeconds").unwrap_or_default();
-    if seconds < 600 {
-        errors.invalid(path, seconds, "may not specify a duration less than 10 minutes");
-    }
-    if seconds > 1 << 32 {
-        errors.invalid(path, seconds, "may not specify a duration larger than 2^32 seconds");
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::visit::each_container;
 use super::{overlaps, profiles};
 use crate::schema::quantity::Amount;
 use crate::validate::format;
@@ -72,15 +73,11 @@ impl Warnings {
         profiles::warn_seccomp(pod, &annotations_path, self);
         let mut ports: BTreeMap<(i64, &str), Vec<SeenPort<'_>>> = BTreeMap::new();
         let mut names: BTreeMap<&str, String> = BTreeMap::new();
-        for field in ["initContainers", "containers", "ephemeralContainers"] {
-            let containers = spec_path.field(field);
-            for (at, container) in list(spec, field).iter().enumerate() {
-                let path = containers.index(at);
-                self.container(container, &path);
-                self.ports(container, &path, &mut ports);
-                self.port_names(container, &path, &mut names);
-            }
-        }
+        each_container(spec, &spec_path, |container, path| {
+            self.container(container, path);
+            self.ports(container, path, &mut ports);
+            self.port_names(container, path, &mut names);
+        });
         if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0) {
             let detail = "must be >= 0; negative values are invalid and will be treated as 1";
             self.add(&spec_path.field("terminationGracePeriodSeconds"), detail);

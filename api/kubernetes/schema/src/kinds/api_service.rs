@@ -101,9 +101,8 @@ fn validate(object: &Value, errors: &mut Errors) {
 }
 
 fn validate_status(object: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("status.conditions");
-    for (at, condition) in list(child(object, "status"), "conditions").iter().enumerate() {
-        supported(condition, "status", &["True", "False", "Unknown"], &path.index(at), errors);
+    for (condition, path) in Path::ROOT.field("status.conditions").items(list(child(object, "status"), "conditions")) {
+        supported(condition, "status", &["True", "False", "Unknown"], &path, errors);
     }
 }
 

@@ -187,9 +187,8 @@ fn written_status(object: &Value, old: &Value, decides: bool, errors: &mut Error
 fn conditions(status: &Value, errors: &mut Errors) {
     let list_path = Path::ROOT.field("status.conditions");
     let mut seen = HashSet::new();
-    for (at, condition) in list(status, "conditions").iter().enumerate() {
+    for (condition, path) in list_path.items(list(status, "conditions")) {
         let kind = text(condition, "type");
-        let path = list_path.index(at);
         present(condition, "type", &path, errors);
         let values: &[&str] = if FINAL.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
         one_of(condition, "status", values, &path, errors);

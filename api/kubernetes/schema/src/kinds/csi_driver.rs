@@ -68,8 +68,7 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 fn token_requests(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let mut audiences = HashSet::new();
-    for (at, request) in list(spec, "tokenRequests").iter().enumerate() {
-        let path = path.index(at);
+    for (request, path) in path.items(list(spec, "tokenRequests")) {
         let audience = text(request, "audience");
         if !audiences.insert(audience) {
             errors.duplicate(&path.field("audience"), audience);

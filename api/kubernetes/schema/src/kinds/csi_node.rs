@@ -27,10 +27,8 @@ const MAX_NODE_ID: usize = 256;
 /// The rules of a CSINode.
 fn validate(object: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
-    let path = path.field("drivers");
     let mut names = HashSet::new();
-    for (at, driver) in list(child(object, "spec"), "drivers").iter().enumerate() {
-        let path = path.index(at);
+    for (driver, path) in path.field("drivers").items(list(child(object, "spec"), "drivers")) {
         let name = text(driver, "name");
         driver_name(name, &path.field("name"), errors);
         match text(driver, "nodeID") {

@@ -65,8 +65,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         errors.too_many(&ports_path, ports.len(), PORTS);
     } else {
         let mut names = HashSet::new();
-        for (at, port) in ports.iter().enumerate() {
-            let path = ports_path.index(at);
+        for (port, path) in ports_path.items(ports) {
             maybe(port, "name", format::dns_label, &path, errors);
             if !names.insert(text(port, "name")) {
                 errors.duplicate(&path.field("name"), text(port, "name"));
@@ -79,8 +78,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     if endpoints.len() > ENDPOINTS {
         return errors.too_many(&endpoints_path, endpoints.len(), ENDPOINTS);
     }
-    for (at, endpoint) in endpoints.iter().enumerate() {
-        let path = endpoints_path.index(at);
+    for (endpoint, path) in endpoints_path.items(endpoints) {
         let (addresses, addresses_path) = (list(endpoint, "addresses"), path.field("addresses"));
         if addresses.is_empty() {
             errors.required(&addresses_path, "must contain at least 1 address");
@@ -155,9 +153,7 @@ fn warn_addresses(slice: &Value, warnings: &mut Warnings) {
     if matches!(manager, "endpointslice-controller.k8s.io" | "endpointslicemirroring-controller.k8s.io") {
         return;
     }
-    let path = Path::ROOT.field("endpoints");
-    for (at, endpoint) in list(slice, "endpoints").iter().enumerate() {
-        let path = path.index(at);
+    for (endpoint, path) in Path::ROOT.field("endpoints").items(list(slice, "endpoints")) {
         for (at, address) in list(endpoint, "addresses").iter().filter_map(Value::as_str).enumerate() {
             network::warn_ip(address, &path.field("addresses").index(at), warnings);
         }

@@ -28,16 +28,12 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// The rules of an Endpoints object.
 fn validate(object: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("subsets");
-    for (at, subset) in list(object, "subsets").iter().enumerate() {
-        let path = path.index(at);
+    for (subset, path) in Path::ROOT.field("subsets").items(list(object, "subsets")) {
         if list(subset, "addresses").is_empty() && list(subset, "notReadyAddresses").is_empty() {
             errors.required(&path, "must specify `addresses` or `notReadyAddresses`");
         }
         for name in ["addresses", "notReadyAddresses"] {
-            let list_path = path.field(name);
-            for (at, address) in list(subset, name).iter().enumerate() {
-                let path = list_path.index(at);
+            for (address, path) in path.field(name).items(list(subset, name)) {
                 let value = text(address, "ip");
                 ip(value, &path.field("ip"), errors);
                 maybe(address, "hostname", format::dns_label, &path, errors);
@@ -46,8 +42,7 @@ fn validate(object: &Value, errors: &mut Errors) {
             }
         }
         let (ports, ports_path) = (list(subset, "ports"), path.field("ports"));
-        for (at, port) in ports.iter().enumerate() {
-            let path = ports_path.index(at);
+        for (port, path) in ports_path.items(ports) {
             if ports.len() > 1 {
                 named(port, "name", format::dns_label, &path, errors);
             } else {
@@ -64,9 +59,7 @@ fn warn(endpoints: &Value, warnings: &mut Warnings) {
     if endpoints["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"] == "endpoint-controller" {
         return;
     }
-    let path = Path::ROOT.field("subsets");
-    for (at, subset) in list(endpoints, "subsets").iter().enumerate() {
-        let path = path.index(at);
+    for (subset, path) in Path::ROOT.field("subsets").items(list(endpoints, "subsets")) {
         for name in ["addresses", "notReadyAddresses"] {
             for (at, address) in list(subset, name).iter().enumerate() {
                 network::warn_ip(text(address, "ip"), &path.field(name).index(at).field("ip"), warnings);

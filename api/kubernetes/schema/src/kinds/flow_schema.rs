@@ -49,9 +49,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         "" => errors.required(&at.field("name"), "must reference a priority level"),
         name => problems(format::dns_subdomain(name), name, &at.field("name"), errors),
     }
-    let rules = path.field("rules");
-    for (at, rule) in list(spec, "rules").iter().enumerate() {
-        self::rule(rule, &rules.index(at), errors);
+    for (rule, path) in path.field("rules").items(list(spec, "rules")) {
+        self::rule(rule, &path, errors);
     }
     let name = text(child(object, "metadata"), "name");
     if mandatory_spec(name).is_some_and(|fixed| fixed != *spec) {
@@ -94,13 +93,11 @@ fn rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
     if resources.is_empty() && others.is_empty() {
         errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
     }
-    let resources_path = path.field("resourceRules");
-    let others_path = path.field("nonResourceRules");
-    for (at, rule) in resources.iter().enumerate() {
-        resource_rule(rule, &resources_path.index(at), errors);
+    for (rule, path) in path.field("resourceRules").items(resources) {
+        resource_rule(rule, &path, errors);
     }
-    for (at, rule) in others.iter().enumerate() {
-        other_rule(rule, &others_path.index(at), errors);
+    for (rule, path) in path.field("nonResourceRules").items(others) {
+        other_rule(rule, &path, errors);
     }
 }
 

@@ -41,9 +41,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     for (at, entry) in list(spec, "tls").iter().enumerate() {
         tls(entry, &path.field("tls").index(at), errors);
     }
-    let rules_path = path.field("rules");
-    for (at, rule) in rules.iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in path.field("rules").items(rules) {
         let host = text(rule, "host");
         if !host.is_empty() {
             network::not_an_ip(host, &path.field("host"), errors);
@@ -52,9 +50,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         let Some(http) = rule.get("http") else { continue };
         let path = path.field("http");
         non_empty(http, "paths", &path, errors);
-        let paths_path = path.field("paths");
-        for (at, entry) in list(http, "paths").iter().enumerate() {
-            http_path(entry, &paths_path.index(at), errors);
+        for (entry, path) in path.field("paths").items(list(http, "paths")) {
+            http_path(entry, &path, errors);
         }
     }
 }
@@ -127,8 +124,7 @@ fn validate_create(ingress: &Value, errors: &mut Errors) {
 
 fn validate_status(ingress: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("status.loadBalancer.ingress");
-    for (at, entry) in list(&ingress["status"]["loadBalancer"], "ingress").iter().enumerate() {
-        let path = path.index(at);
+    for (entry, path) in path.items(list(&ingress["status"]["loadBalancer"], "ingress")) {
         if !text(entry, "ip").is_empty() {
             ip(text(entry, "ip"), &path.field("ip"), errors);
         }

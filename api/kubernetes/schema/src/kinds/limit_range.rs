@@ -36,10 +36,8 @@ fn default_item(item: &mut Map<String, Value>) {
 
 /// The rules of a LimitRange.
 fn validate(object: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("spec.limits");
     let mut kinds = HashSet::new();
-    for (at, item) in list(child(object, "spec"), "limits").iter().enumerate() {
-        let path = path.index(at);
+    for (item, path) in Path::ROOT.field("spec.limits").items(list(child(object, "spec"), "limits")) {
         let kind = text(item, "type");
         let mut found = format::qualified_name(kind);
         if found.is_empty() && !kind.contains('/') && !["Container", "PersistentVolumeClaim", "Pod"].contains(&kind) {

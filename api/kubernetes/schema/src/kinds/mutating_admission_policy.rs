@@ -37,8 +37,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     if mutations.is_empty() {
         errors.required(&list_path, "mutations must contain at least one item");
     }
-    for (at, mutation) in mutations.iter().enumerate() {
-        let path = list_path.index(at);
+    for (mutation, path) in list_path.items(mutations) {
         let (field, other, wanted) = match text(mutation, "patchType") {
             "ApplyConfiguration" => ("applyConfiguration", "jsonPatch", Type::Named("Object".into())),
             "JSONPatch" => ("jsonPatch", "applyConfiguration", Type::Named("JSONPatch".into()).list()),

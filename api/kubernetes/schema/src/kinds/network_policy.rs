@@ -35,16 +35,12 @@ fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
     label_selector(child(spec, "podSelector"), &path.field("podSelector"), errors);
     for (name, peers) in [("ingress", "from"), ("egress", "to")] {
-        let rules_path = path.field(name);
-        for (at, rule) in list(spec, name).iter().enumerate() {
-            let path = rules_path.index(at);
-            let ports_path = path.field("ports");
-            for (at, port) in list(rule, "ports").iter().enumerate() {
-                network_port(port, &ports_path.index(at), errors);
+        for (rule, path) in path.field(name).items(list(spec, name)) {
+            for (port, path) in path.field("ports").items(list(rule, "ports")) {
+                network_port(port, &path, errors);
             }
-            let peers_path = path.field(peers);
-            for (at, peer) in list(rule, peers).iter().enumerate() {
-                network_peer(peer, &peers_path.index(at), errors);
+            for (peer, path) in path.field(peers).items(list(rule, peers)) {
+                network_peer(peer, &path, errors);
             }
         }
     }

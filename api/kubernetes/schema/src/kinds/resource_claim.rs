@@ -118,9 +118,8 @@ fn consumers(status: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn reports(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
     let known: HashSet<[&str; 4]> = allocated(claim).iter().map(device_key).collect();
     let mut seen = HashSet::new();
-    for (at, report) in list(child(claim, "status"), "devices").iter().enumerate() {
+    for (report, path) in path.items(list(child(claim, "status"), "devices")) {
         let key = device_key(report);
-        let path = path.index(at);
         let shown = || {
             let [driver, pool, device, share] = key.map(Value::from);
             format!(r#"{{"Driver":{driver},"Pool":{pool},"Device":{device},"ShareID":{share}}}"#)
@@ -177,8 +176,7 @@ fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut E
     let requests = request_names(&claim["spec"]["devices"]);
     let results_path = path.field("devices.results");
     if fits(allocated(claim), MAX_RESULTS, &results_path, errors) {
-        for (at, result) in allocated(claim).iter().enumerate() {
-            let path = results_path.index(at);
+        for (result, path) in results_path.items(allocated(claim)) {
             reference(text(result, "request"), &requests, &path.field("request"), errors);
             identity(result, &path, errors);
             devices::binding_conditions(result, &path, errors);

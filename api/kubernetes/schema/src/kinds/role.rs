@@ -20,9 +20,7 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
     if let Some(rule) = object.get("aggregationRule") {
         aggregation(list(rule, "clusterRoleSelectors"), errors);
     }
-    let rules_path = Path::ROOT.field("rules");
-    for (at, rule) in list(object, "rules").iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in Path::ROOT.field("rules").items(list(object, "rules")) {
         if list(rule, "verbs").is_empty() {
             errors.required(&path.field("verbs"), "verbs must contain at least one value");
         }

@@ -37,9 +37,7 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
     let kinds: &[&str] = if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] };
     among(role, "kind", kinds, &path, errors);
     named(role, "name", format::path_segment, &path, errors);
-    let subjects_path = Path::ROOT.field("subjects");
-    for (at, subject) in list(object, "subjects").iter().enumerate() {
-        let path = subjects_path.index(at);
+    for (subject, path) in Path::ROOT.field("subjects").items(list(object, "subjects")) {
         present(subject, "name", &path, errors);
         match text(subject, "kind") {
             "ServiceAccount" => {

@@ -70,8 +70,7 @@ fn drop_max_unavailable(set: &mut Map<String, Value>, old: &Value) {
 /// `claim_field` follows the index of a claim in the paths of an update's warnings.
 fn warn_spec(set: &Value, claim_field: Option<&str>, warnings: &mut Warnings) {
     let (spec, path) = (child(set, "spec"), Path::ROOT.field("spec.volumeClaimTemplates"));
-    for (at, claim) in list(spec, "volumeClaimTemplates").iter().enumerate() {
-        let path = path.index(at);
+    for (claim, path) in path.items(list(spec, "volumeClaimTemplates")) {
         warnings.claim_spec(child(claim, "spec"), &claim_field.map_or(path, |name| path.field(name)));
     }
     if int(spec, "revisionHistoryLimit").is_some_and(i64::is_negative) {

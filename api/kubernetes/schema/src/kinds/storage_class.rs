@@ -35,11 +35,9 @@ fn validate(object: &Value, errors: &mut Errors) {
         supported(object, "reclaimPolicy", &["Delete", "Retain"], &root, errors);
     }
     supported(object, "volumeBindingMode", &["Immediate", "WaitForFirstConsumer"], &root, errors);
-    let topologies_path = root.field("allowedTopologies");
     // A topology without requirements counts as a repetition.
     let mut seen = HashSet::from([BTreeMap::new()]);
-    for (at, term) in list(object, "allowedTopologies").iter().enumerate() {
-        let path = topologies_path.index(at);
+    for (term, path) in root.field("allowedTopologies").items(list(object, "allowedTopologies")) {
         let path = path.field("matchLabelExpressions");
         if !seen.insert(topology(list(term, "matchLabelExpressions"), &path, errors)) {
             errors.duplicate(&path, "");
@@ -54,9 +52,8 @@ fn topology<'a>(
     errors: &mut Errors,
 ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
     let mut labels = BTreeMap::new();
-    for (at, requirement) in requirements.iter().enumerate() {
+    for (requirement, path) in path.items(requirements) {
         let key = text(requirement, "key");
-        let path = path.index(at);
         non_empty(requirement, "values", &path, errors);
         let mut values = BTreeSet::new();
         for (at, value) in list(requirement, "values").iter().filter_map(Value::as_str).enumerate() {

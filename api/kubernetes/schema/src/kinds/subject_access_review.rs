@@ -16,11 +16,9 @@ pub(crate) const STRATEGY: Strategy =
 pub fn selector_requirements(selector: &Value, is_of_labels: bool, field: &str) -> Vec<FieldError> {
     let mut errors = Errors::default();
     let path = Path::ROOT.field(field);
-    let path = path.field("requirements");
-    for (at, requirement) in list(selector, "requirements").iter().enumerate() {
+    for (requirement, path) in path.field("requirements").items(list(selector, "requirements")) {
         let key = text(requirement, "key");
         let values = list(requirement, "values");
-        let path = path.index(at);
         if !is_of_labels && key.is_empty() {
             errors.required(&path.field("key"), "must be specified");
         }

@@ -48,9 +48,7 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors.required(&path.field(name), "validations or auditAnnotations must contain at least one item");
         }
     }
-    let list_path = path.field("validations");
-    for (at, validation) in validations.iter().enumerate() {
-        let path = list_path.index(at);
+    for (validation, path) in path.field("validations").items(validations) {
         if is_blank(validation, "expression") {
             errors.required(&path.field("expression"), "expression is not specified");
         } else {
@@ -93,8 +91,7 @@ fn audit_annotations(
         );
     }
     let mut keys = BTreeSet::new();
-    for (at, annotation) in annotations.iter().enumerate() {
-        let path = path.index(at);
+    for (annotation, path) in path.items(annotations) {
         let key = text(annotation, "key");
         match text(child(object, "metadata"), "name") {
             "" => errors.invalid(&path.field("key"), key, "requires metadata.name be non-empty"),

@@ -27,9 +27,7 @@ fn match_resources(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Err
         }
     }
     for name in ["resourceRules", "excludeResourceRules"] {
-        let rules_path = path.field(name);
-        for (at, one) in list(constraints, name).iter().enumerate() {
-            let path = rules_path.index(at);
+        for (one, path) in path.field(name).items(list(constraints, name)) {
             let names: Vec<&str> = elements(one, "resourceNames").collect();
             let names_path = path.field("resourceNames");
             for (at, name) in names.iter().enumerate() {
@@ -59,9 +57,7 @@ pub(crate) fn policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) -> Vari
     let has_params = spec.get("paramKind").is_some();
     let mut variables = Variables { has_params, has_authorizer: true, own: PolicyVariables::default() };
     conditions(spec, &variables, path, errors);
-    let list_path = path.field("variables");
-    for (at, variable) in list(spec, "variables").iter().enumerate() {
-        let path = list_path.index(at);
+    for (variable, path) in path.field("variables").items(list(spec, "variables")) {
         let name = text(variable, "name");
         if name.trim().is_empty() {
             errors.required(&path.field("name"), "name is not specified");

@@ -46,13 +46,12 @@ pub(crate) fn distinct_types(object: &Value, errors: &mut Errors) {
 }
 
 fn each_once(parent: &Value, path: &Path<'_>, errors: &mut Errors, check: fn(&Value, &Path<'_>, &mut Errors)) {
-    let path = path.field("conditions");
     let mut seen = HashSet::new();
-    for (at, condition) in list(parent, "conditions").iter().enumerate() {
+    for (condition, path) in path.field("conditions").items(list(parent, "conditions")) {
         if !seen.insert(text(condition, "type")) {
-            errors.duplicate(&path.index(at).field("type"), text(condition, "type"));
+            errors.duplicate(&path.field("type"), text(condition, "type"));
         }
-        check(condition, &path.index(at), errors);
+        check(condition, &path, errors);
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde_json::Value;
+
 /// One step of a path.
 #[derive(Clone, Copy, Debug)]
 pub enum Segment<'a> {
@@ -52,6 +54,11 @@ impl<'a> Path<'a> {
     /// An element of the list at this path.
     pub fn index(&self, at: usize) -> Path<'_> {
         self.push(Segment::Index(at))
+    }
+
+    /// The elements of the list at this path, each with its own path.
+    pub(crate) fn items<'b, 'v>(&'b self, list: &'v [Value]) -> impl Iterator<Item = (&'v Value, Path<'b>)> {
+        list.iter().enumerate().map(move |(at, item)| (item, self.index(at)))
     }
 
     /// An entry of the map at this path, written `[key]`.

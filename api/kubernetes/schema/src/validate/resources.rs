@@ -163,10 +163,9 @@ fn used_claims(used: &[Value], claims: &BTreeSet<&str>, path: &Path<'_>, errors:
     const SHOWN: usize = 32;
     let mut names = HashSet::new();
     let mut pairs = HashSet::new();
-    for (at, claim) in used.iter().enumerate() {
+    for (claim, path) in path.items(used) {
         let name = text(claim, "name");
         let request = text(claim, "request");
-        let path = path.index(at);
         if name.is_empty() {
             errors.required(&path, "");
             continue;

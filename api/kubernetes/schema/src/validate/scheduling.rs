@@ -16,8 +16,7 @@ const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
 /// `spec.tolerations`.
 pub(crate) fn tolerations(tolerations: &[Value], path: &Path<'_>, errors: &mut Errors) {
-    for (at, toleration) in tolerations.iter().enumerate() {
-        let path = path.index(at);
+    for (toleration, path) in path.items(tolerations) {
         let key = text(toleration, "key");
         let operator = text(toleration, "operator");
         let value = text(toleration, "value");
@@ -69,8 +68,7 @@ pub(crate) fn only_added_tolerations(new: &[Value], old: &[Value], path: &Path<'
 /// `spec.taints` of a node; Kubernetes reports them below `metadata`.
 pub(crate) fn taints(taints: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut seen = HashSet::new();
-    for (at, taint) in taints.iter().enumerate() {
-        let path = path.index(at);
+    for (taint, path) in path.items(taints) {
         let key = text(taint, "key");
         let value = text(taint, "value");
         let effect = text(taint, "effect");
@@ -96,22 +94,17 @@ pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
     if let Some(required) = node.get(REQUIRED) {
         required_nodes(required, &node_path.field(REQUIRED), errors);
     }
-    let preferred_path = node_path.field(PREFERRED);
-    for (at, term) in list(node, PREFERRED).iter().enumerate() {
-        let path = preferred_path.index(at);
+    for (term, path) in node_path.field(PREFERRED).items(list(node, PREFERRED)) {
         weight(term, &path, errors);
         node_term(child(term, "preference"), false, &path.field("preference"), errors);
     }
     for kind in ["podAffinity", "podAntiAffinity"] {
         let pod = child(affinity, kind);
         let pod_path = path.field(kind);
-        let required_path = pod_path.field(REQUIRED);
-        for (at, term) in list(pod, REQUIRED).iter().enumerate() {
-            pod_term(term, &required_path.index(at), errors);
+        for (term, path) in pod_path.field(REQUIRED).items(list(pod, REQUIRED)) {
+            pod_term(term, &path, errors);
         }
-        let preferred_path = pod_path.field(PREFERRED);
-        for (at, term) in list(pod, PREFERRED).iter().enumerate() {
-            let path = preferred_path.index(at);
+        for (term, path) in pod_path.field(PREFERRED).items(list(pod, PREFERRED)) {
             weight(term, &path, errors);
             pod_term(child(term, "podAffinityTerm"), &path.field("podAffinityTerm"), errors);
         }
@@ -163,9 +156,7 @@ fn weight(term: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 fn node_term(term: &Value, is_required: bool, path: &Path<'_>, errors: &mut Errors) {
     for (name, fields) in [("matchExpressions", false), ("matchFields", true)] {
-        let list_path = path.field(name);
-        for (at, requirement) in list(term, name).iter().enumerate() {
-            let path = list_path.index(at);
+        for (requirement, path) in path.field(name).items(list(term, name)) {
             node_requirement(requirement, fields, &path, errors);
             let check: NameRule = match (fields, text(requirement, "key")) {
                 (true, "metadata.name") => format::dns_subdomain,

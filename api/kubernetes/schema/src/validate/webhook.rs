@@ -41,9 +41,8 @@ fn webhook(hook: &Value, path: &Path<'_>, errors: &mut Errors) {
     } else if name.split('.').count() < 3 {
         errors.invalid(&name_path, name, "should be a domain with at least three segments separated by dots");
     }
-    let rules_path = path.field("rules");
-    for (at, one) in list(hook, "rules").iter().enumerate() {
-        rule(one, &rules_path.index(at), errors);
+    for (one, path) in path.field("rules").items(list(hook, "rules")) {
+        rule(one, &path, errors);
     }
     supported(hook, "failurePolicy", &FAILURE_POLICIES, path, errors);
     supported(hook, "matchPolicy", &MATCH_POLICIES, path, errors);

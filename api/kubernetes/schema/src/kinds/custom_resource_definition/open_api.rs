@@ -181,9 +181,8 @@ impl Checker<'_> {
             self.node(not, None, &outer, &path.field("not"));
         }
         for name in ["allOf", "oneOf", "anyOf"] {
-            let list_path = path.field(name);
-            for (at, one) in list(schema, name).iter().enumerate() {
-                self.node(one, None, &outer, &list_path.index(at));
+            for (one, path) in path.field(name).items(list(schema, name)) {
+                self.node(one, None, &outer, &path);
             }
         }
         if let Some(items) = schema.get("items").filter(|items| items.is_object()) {

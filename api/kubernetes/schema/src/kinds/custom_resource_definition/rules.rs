@@ -25,8 +25,7 @@ const REASONS: [&str; 4] = ["FieldValueDuplicate", "FieldValueForbidden", "Field
 pub fn check_texts(rules: &[Value], schema: &Value, path: &Path<'_>, errors: &mut Errors) {
     let has_breaks = |text: &str| text.contains(['\n', '\r']);
     let parsed = std::cell::LazyCell::new(|| Schema::parse(schema));
-    for (at, rule) in rules.iter().enumerate() {
-        let path = path.index(at);
+    for (rule, path) in path.items(rules) {
         let source = text(rule, "rule").trim();
         let message = text(rule, "message");
         let message_path = path.field("message");
@@ -156,11 +155,10 @@ impl<'s> RuleScope<'s> {
         let value = cel::type_of_schema(self.schema, "selfType", self.is_object, None);
         let (Some(value), Some(sizes)) = (value, Sizes::of(self.schema, self.is_object)) else { return };
         let count = self.count.unwrap_or_else(|| sizes.most_in_request());
-        for (at, rule) in rules.iter().enumerate() {
+        for (rule, path) in path.items(rules) {
             if errors.is_full() {
                 return;
             }
-            let path = path.index(at);
             let is_old_optional = rule.get("optionalOldSelf") == Some(&Value::Bool(true));
             let compile = |source: &str, what: &str, wanted: Type, refusal: &str| {
                 let accept = |ty: &Type| if ty.is(&wanted) { Ok(()) } else { Err(refusal.to_string()) };

@@ -145,9 +145,7 @@ pub fn accepted_names(definition: &Value, errors: &mut Errors) {
 /// Each version needs a schema, unless one had none before.
 fn required_schemas(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     let was_complete = old.is_none_or(|old| version::schemas(old).count() == list(old, "versions").len());
-    let list_path = path.field("versions");
-    for (at, version) in list(spec, "versions").iter().enumerate() {
-        let path = list_path.index(at);
+    for (version, path) in path.field("versions").items(list(spec, "versions")) {
         let path = path.field("schema.openAPIV3Schema");
         match child(version, "schema").get("openAPIV3Schema") {
             None if was_complete => errors.required(&path, ""),
@@ -177,8 +175,7 @@ fn versions(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Err
         |name: &str, path: &Path<'_>, errors: &mut Errors| joined(format::dns_1035_label(name), name, path, errors);
     let own_parts: Vec<Part> = Part::ALL.into_iter().filter(|part| !part.is_shared(spec)).collect();
     let common = Common::of(spec, old);
-    for (at, version) in versions.iter().enumerate() {
-        let path = list_path.index(at);
+    for (version, path) in list_path.items(versions) {
         label(text(version, "name"), &path.field("name"), errors);
         version::deprecation(version, &path.field("deprecationWarning"), errors);
         let owner = Owner::one(version, common);

@@ -229,8 +229,7 @@ fn selectable_fields(owner: &Owner<'_>, is_known: bool, path: &Path<'_>, errors:
     };
     let schema = Schema::parse(schema);
     let mut seen = std::collections::HashSet::new();
-    for (at, field) in list(owner.version, "selectableFields").iter().enumerate() {
-        let path = path.index(at);
+    for (field, path) in path.items(list(owner.version, "selectableFields")) {
         let value = text(field, "jsonPath");
         let path = path.field("jsonPath");
         if value.is_empty() {

@@ -260,9 +260,7 @@ fn failure_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let containers =
         ["containers", "initContainers"].into_iter().flat_map(|name| list(&spec["template"]["spec"], name));
     let containers: HashSet<&str> = containers.map(|container| text(container, "name")).collect();
-    let rules_path = path.field("rules");
-    for (at, rule) in list(policy, "rules").iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in path.field("rules").items(list(policy, "rules")) {
         listed(rule, "action", &["Count", "FailIndex", "FailJob", "Ignore"], &path, errors);
         if rule["action"] == "FailIndex" && spec.get("backoffLimitPerIndex").is_none() {
             errors.invalid(&path.field("action"), "FailIndex", "requires the backoffLimitPerIndex to be set");
@@ -272,10 +270,8 @@ fn failure_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         at_most(rule, "onPodConditions", MAX_RULES, &path, errors);
         let patterns = list(rule, "onPodConditions");
-        let patterns_path = path.field("onPodConditions");
-        for (at, pattern) in patterns.iter().enumerate() {
+        for (pattern, path) in path.field("onPodConditions").items(patterns) {
             let kind = text(pattern, "type");
-            let path = patterns_path.index(at);
             problems(format::qualified_name(kind), kind, &path.field("type"), errors);
             listed(pattern, "status", &["False", "True", "Unknown"], &path, errors);
         }
@@ -323,8 +319,7 @@ fn success_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.required(&rules_path, "at least one rules must be specified when the successPolicy is specified");
     }
     at_most(policy, "rules", MAX_RULES, path, errors);
-    for (at, rule) in rules.iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in rules_path.items(rules) {
         let mut bounds = vec![(completions, "specified completions")];
         if let Some(indexes) = rule["succeededIndexes"].as_str() {
             max_bytes(rule, "succeededIndexes", MAX_BYTES, &path, errors);

@@ -86,10 +86,8 @@ fn annotations(annotations: &Value, path: &Path<'_>, errors: &mut Errors) {
         Ok(avoided) => avoided,
         Err(why) => return errors.invalid(&path.field("AvoidPods"), AVOID_PODS, why),
     };
-    let path = path.field(AVOID_PODS);
-    for (at, entry) in list(&avoided, "preferAvoidPods").iter().enumerate() {
+    for (entry, path) in path.field(AVOID_PODS).items(list(&avoided, "preferAvoidPods")) {
         let controller = &entry["podSignature"]["podController"];
-        let path = path.index(at);
         if controller.is_null() {
             errors.required(&path.field("PodSignature"), "");
         } else if !boolean(controller, "controller") {

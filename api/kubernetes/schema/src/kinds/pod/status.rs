@@ -22,10 +22,8 @@ pub(super) fn validate(pod: &Value, old: &Value, errors: &mut Errors) {
     const SYSTEM: [&str; 3] = ["Initialized", "PodScheduled", "Ready"];
 
     let (status, before, path) = (child(pod, "status"), child(old, "status"), Path::ROOT.field("status"));
-    let conditions = path.field("conditions");
-    for (at, condition) in list(status, "conditions").iter().enumerate() {
+    for (condition, path) in path.field("conditions").items(list(status, "conditions")) {
         let kind = text(condition, "type");
-        let path = conditions.index(at);
         observed_generation(condition, &path, errors);
         if !SYSTEM.contains(&kind) {
             problems(format::qualified_name(kind), kind, &path.field("Type"), errors);
@@ -84,10 +82,8 @@ fn containers(status: &Value, spec: &Value, errors: &mut Errors) {
     ];
     let path = Path::ROOT.field("status");
     for (statuses, field) in lists {
-        let path = path.field(statuses);
         let mut by_name = None::<HashMap<&str, &Value>>;
-        for (at, one) in list(status, statuses).iter().enumerate() {
-            let path = path.index(at);
+        for (one, path) in path.field(statuses).items(list(status, statuses)) {
             match one["user"].get("linux") {
                 Some(_) if profiles::is_windows(spec) => {
                     errors.forbidden(&path.field("user.linux"), "cannot be set for a windows pod");
@@ -118,9 +114,8 @@ fn allocated_resources(resources: &[Value], container: Option<&Value>, path: &Pa
             request => format!("{}/{request}", text(claim, "name")),
         })
         .collect();
-    for (at, resource) in resources.iter().enumerate() {
+    for (resource, path) in path.items(resources) {
         let name = text(resource, "name");
-        let path = path.index(at);
         match (container, name.strip_prefix("claim:")) {
             (Some(_), Some(claim)) if !claims.contains(claim) => {
                 let detail = "must match one of the container's resource claims in a format \
@@ -141,8 +136,7 @@ fn device_health(devices: &[Value], path: &Path<'_>, errors: &mut Errors) {
     /// Longest message, in bytes.
     const MAX_MESSAGE: usize = 1024;
     let mut seen = HashSet::new();
-    for (at, device) in devices.iter().enumerate() {
-        let path = path.index(at);
+    for (device, path) in path.items(devices) {
         among(device, "health", &STATES, &path, errors);
         match device["message"].as_str().map(str::len) {
             Some(0) => errors.required(&path.field("message"), "must be non-empty if specified"),
@@ -187,12 +181,10 @@ fn restarts_after(spec: &Value, field: &str, name: &str, code: i64) -> bool {
 
 /// The claims that were made for a pod. Its node gets access to those that the status names.
 fn claims(status: &Value, spec: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("status.resourceClaimStatuses");
     let known: HashSet<&str> = list(spec, "resourceClaims").iter().map(|claim| text(claim, "name")).collect();
     let mut seen = HashSet::new();
-    for (at, claim) in list(status, "resourceClaimStatuses").iter().enumerate() {
+    for (claim, path) in Path::ROOT.field("status.resourceClaimStatuses").items(list(status, "resourceClaimStatuses")) {
         let name = text(claim, "name");
-        let path = path.index(at);
         if !known.contains(name) {
             errors.invalid(&path.field("name"), name, "must match the name of an entry in `spec.resourceClaims`");
         }

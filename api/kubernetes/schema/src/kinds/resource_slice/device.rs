@@ -24,8 +24,7 @@ pub(super) fn validate(device: &Value, selects_nodes: bool, path: &Path<'_>, err
     properties(device, path, errors);
     let (taints, taints_path) = (list(device, "taints"), path.field("taints"));
     if fits(taints, MAX_TAINTS, &taints_path, errors) {
-        for (at, taint) in taints.iter().enumerate() {
-            let path = taints_path.index(at);
+        for (taint, path) in taints_path.items(taints) {
             label_name(text(taint, "key"), &path.field("key"), errors);
             maybe(taint, "value", format::label_value, &path, errors);
             one_of(taint, "effect", &TAINT_EFFECTS, &path, errors);

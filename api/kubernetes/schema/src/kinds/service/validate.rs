@@ -111,8 +111,7 @@ fn source_ranges(object: &Value, old: &Value, errors: &mut Errors) {
 fn each_port(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let ports = list(spec, "ports");
     let mut names = HashSet::new();
-    for (at, port) in ports.iter().enumerate() {
-        let path = path.index(at);
+    for (port, path) in path.items(ports) {
         let name = text(port, "name");
         if ports.len() > 1 && name.is_empty() {
             errors.required(&path.field("name"), "");
@@ -271,8 +270,7 @@ pub(super) fn status(object: &Value, old: &Value, errors: &mut Errors) {
         return errors.forbidden(&path, "may only be used when `spec.type` is 'LoadBalancer'");
     }
     let known: HashSet<_> = list(&old["status"]["loadBalancer"], "ingress").iter().map(|old| text(old, "ip")).collect();
-    for (at, entry) in entries.iter().enumerate() {
-        let path = path.index(at);
+    for (entry, path) in path.items(entries) {
         let address = text(entry, "ip");
         let hostname = text(entry, "hostname");
         if !address.is_empty() && !known.contains(address) {

@@ -36,8 +36,7 @@ pub(super) fn containers(containers: &[Value], around: &Surroundings<'_>, path: 
         errors.required(path, "");
     }
     let mut names = HashSet::new();
-    for (at, container) in containers.iter().enumerate() {
-        let path = path.index(at);
+    for (container, path) in path.items(containers) {
         common(container, around, &path, errors);
         let name = text(container, "name");
         if !names.insert(name) {
@@ -58,8 +57,7 @@ pub(super) fn init_containers(
     errors: &mut Errors,
 ) {
     let mut names: HashSet<&str> = regular.iter().map(|container| text(container, "name")).collect();
-    for (at, container) in inits.iter().enumerate() {
-        let one_path = path.index(at);
+    for (container, one_path) in path.items(inits) {
         common(container, around, &one_path, errors);
         restart_rules(container, true, &one_path, errors);
         host_ports(std::slice::from_ref(container), path, errors);
@@ -97,8 +95,7 @@ pub(super) fn ephemeral_containers(around: &Surroundings<'_>, path: &Path<'_>, e
     let others = ["containers", "initContainers"].into_iter().flat_map(|name| list(around.spec, name));
     let others: HashSet<&str> = others.map(|container| text(container, "name")).collect();
     let mut names = others.clone();
-    for (at, container) in ephemeral.iter().enumerate() {
-        let path = path.index(at);
+    for (container, path) in path.items(ephemeral) {
         common(container, around, &path, errors);
         let name = text(container, "name");
         let target = text(container, "targetContainerName");
@@ -178,9 +175,7 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
     }
     supported(container, "restartPolicy", &["Always", "Never", "OnFailure"], path, errors);
     at_most(container, "restartPolicyRules", 20, path, errors);
-    let rules_path = path.field("restartPolicyRules");
-    for (at, rule) in rules.iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in path.field("restartPolicyRules").items(rules) {
         among(rule, "action", &["Restart", "RestartAllContainers"], &path, errors);
         let codes = child(rule, "exitCodes");
         let path = path.field("exitCodes");
@@ -195,8 +190,7 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
 
 fn ports(ports: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut names = HashSet::new();
-    for (at, port) in ports.iter().enumerate() {
-        let path = path.index(at);
+    for (port, path) in path.items(ports) {
         let name = text(port, "name");
         if !name.is_empty() {
             let found = format::port_name(name);
@@ -220,14 +214,12 @@ fn ports(ports: &[Value], path: &Path<'_>, errors: &mut Errors) {
 /// A port of the host can be taken once.
 fn host_ports(containers: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut taken = HashSet::new();
-    for (at, container) in containers.iter().enumerate() {
-        let container_path = path.index(at);
-        let ports_path = container_path.field("ports");
-        for (at, port) in list(container, "ports").iter().enumerate() {
+    for (container, container_path) in path.items(containers) {
+        for (port, path) in container_path.field("ports").items(list(container, "ports")) {
             let Some(number) = int(port, "hostPort").filter(|number| *number != 0) else { continue };
             let name = format!("{}/{}/{number}", text(port, "protocol"), text(port, "hostIP"));
             if taken.contains(&name) {
-                errors.duplicate(&ports_path.index(at).field("hostPort"), name);
+                errors.duplicate(&path.field("hostPort"), name);
             } else {
                 taken.insert(name);
             }

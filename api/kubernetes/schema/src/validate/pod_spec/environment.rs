@@ -29,9 +29,7 @@ const OTHER_FIELDS: [&str; 5] =
 
 /// `env` of a container. `volumes`: the valid volumes of the pod.
 pub(super) fn variables(container: &Value, volumes: &HashMap<&str, &Value>, path: &Path<'_>, errors: &mut Errors) {
-    let path = path.field("env");
-    for (at, variable) in list(container, "env").iter().enumerate() {
-        let path = path.index(at);
+    for (variable, path) in path.field("env").items(list(container, "env")) {
         named(variable, "name", format::env_name, &path, errors);
         let Some(Value::Object(source)) = variable.get("valueFrom") else { continue };
         let source_path = path.field("valueFrom");
@@ -137,8 +135,7 @@ pub(super) fn resource_field(reference: &Value, is_volume: bool, path: &Path<'_>
 /// `envFrom` of a container.
 pub(super) fn sources(container: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.field("envFrom");
-    for (at, source) in list(container, "envFrom").iter().enumerate() {
-        let one_path = path.index(at);
+    for (source, one_path) in path.items(list(container, "envFrom")) {
         maybe(source, "prefix", format::env_name, &one_path, errors);
         let mut count = 0;
         for name in ["configMapRef", "secretRef"] {

@@ -20,8 +20,7 @@ pub(super) fn mounts(container: &Value, volumes: &HashMap<&str, &Value>, path: &
     let device_names = texts(devices, "name");
     let device_places = texts(devices, "devicePath");
     let mut places = HashSet::new();
-    for (at, mount) in list(container, "volumeMounts").iter().enumerate() {
-        let one_path = path.index(at);
+    for (mount, one_path) in path.items(list(container, "volumeMounts")) {
         let name = text(mount, "name");
         let place = text(mount, "mountPath");
         present(mount, "name", &one_path, errors);
@@ -76,7 +75,6 @@ fn propagation(mount: &Value, container: &Value, path: &Path<'_>, errors: &mut E
 /// `volumeDevices`.
 pub(super) fn devices(container: &Value, volumes: &HashMap<&str, &Value>, path: &Path<'_>, errors: &mut Errors) {
     let devices = list(container, "volumeDevices");
-    let path = path.field("volumeDevices");
     if devices.is_empty() {
         return;
     }
@@ -85,8 +83,7 @@ pub(super) fn devices(container: &Value, volumes: &HashMap<&str, &Value>, path: 
     let mount_places = texts(mounts, "mountPath");
     let mut names = HashSet::new();
     let mut places = HashSet::new();
-    for (at, device) in devices.iter().enumerate() {
-        let path = path.index(at);
+    for (device, path) in path.field("volumeDevices").items(devices) {
         let (name, name_path) = (text(device, "name"), path.field("name"));
         let place = text(device, "devicePath");
         let place_path = path.field("devicePath");

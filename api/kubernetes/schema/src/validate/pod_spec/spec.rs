@@ -125,9 +125,8 @@ fn resource_claims<'a>(
 ) -> BTreeSet<&'a str> {
     const FIELDS: [&str; 3] = ["name", "resourceClaimName", "resourceClaimTemplateName"];
     let mut names = BTreeSet::new();
-    for (at, claim) in list(spec, "resourceClaims").iter().enumerate() {
+    for (claim, path) in path.items(list(spec, "resourceClaims")) {
         let name = text(claim, "name");
-        let path = path.index(at);
         if metadata.is_some_and(|metadata| metadata["annotations"].get(MIRROR).is_some()) {
             errors.forbidden(&Path::ROOT.entry(""), "static pods do not support resource claims");
             names.insert(name);
@@ -170,9 +169,7 @@ fn host_names(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         problems(format::dns_subdomain(name), name, &path, errors);
     }
-    let aliases_path = path.field("hostAliases");
-    for (at, alias) in list(spec, "hostAliases").iter().enumerate() {
-        let path = aliases_path.index(at);
+    for (alias, path) in path.field("hostAliases").items(list(spec, "hostAliases")) {
         ip(text(alias, "ip"), &path.field("ip"), errors);
         let names_path = path.field("hostnames");
         for (at, name) in list(alias, "hostnames").iter().filter_map(Value::as_str).enumerate() {
@@ -185,15 +182,12 @@ fn host_network(spec: &Value, is_pod: bool, path: &Path<'_>, errors: &mut Errors
     if !boolean(spec, "hostNetwork") {
         return;
     }
-    let containers_path = path.field("containers");
-    for (at, container) in list(spec, "containers").iter().enumerate() {
-        let container_path = containers_path.index(at);
-        let ports_path = container_path.field("ports");
-        for (at, port) in list(container, "ports").iter().enumerate() {
+    for (container, container_path) in path.field("containers").items(list(spec, "containers")) {
+        for (port, path) in container_path.field("ports").items(list(container, "ports")) {
             let host = int(port, "hostPort").unwrap_or_default();
             if (is_pod || host != 0) && Some(host) != int(port, "containerPort") {
                 let detail = "must match `containerPort` when `hostNetwork` is true";
-                errors.invalid(&ports_path.index(at).field("hostPort"), host, detail);
+                errors.invalid(&path.field("hostPort"), host, detail);
             }
         }
     }
@@ -248,18 +242,16 @@ fn search_domains(domains: &[Value], path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn gates(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let readiness_path = path.field("readinessGates");
-    for (at, gate) in list(spec, "readinessGates").iter().enumerate() {
+    for (gate, path) in path.field("readinessGates").items(list(spec, "readinessGates")) {
         let kind = text(gate, "conditionType");
-        problems(format::qualified_name(kind), kind, &readiness_path.index(at).field("conditionType"), errors);
+        problems(format::qualified_name(kind), kind, &path.field("conditionType"), errors);
     }
-    let scheduling_path = path.field("schedulingGates");
     let mut seen = HashSet::new();
-    for (at, gate) in list(spec, "schedulingGates").iter().enumerate() {
+    for (gate, path) in path.field("schedulingGates").items(list(spec, "schedulingGates")) {
         let name = text(gate, "name");
-        problems(format::qualified_name(name), name, &scheduling_path.index(at), errors);
+        problems(format::qualified_name(name), name, &path, errors);
         if !seen.insert(name) {
-            errors.duplicate(&scheduling_path.index(at), name);
+            errors.duplicate(&path, name);
         }
     }
 }

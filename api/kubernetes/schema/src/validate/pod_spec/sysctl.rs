@@ -53,11 +53,9 @@ fn with_dots(name: &str) -> String {
 /// change the node.
 pub(super) fn sysctls(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.field("securityContext");
-    let path = path.field("sysctls");
     let mut names = HashSet::new();
-    for (at, sysctl) in list(child(spec, "securityContext"), "sysctls").iter().enumerate() {
+    for (sysctl, path) in path.field("sysctls").items(list(child(spec, "securityContext"), "sysctls")) {
         let name = text(sysctl, "name");
-        let path = path.index(at);
         let path = path.field("name");
         if name.is_empty() {
             errors.required(&path, "");

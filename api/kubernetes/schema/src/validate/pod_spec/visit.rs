@@ -8,9 +8,8 @@ use crate::validate::read::list;
 /// Visits the containers of all three kinds in a pod's spec, each with its path.
 pub(super) fn each_container<'a>(spec: &'a Value, path: &Path<'_>, mut visit: impl FnMut(&'a Value, &Path<'_>)) {
     for name in ["initContainers", "containers", "ephemeralContainers"] {
-        let path = path.field(name);
-        for (at, container) in list(spec, name).iter().enumerate() {
-            visit(container, &path.index(at));
+        for (container, path) in path.field(name).items(list(spec, name)) {
+            visit(container, &path);
         }
     }
 }

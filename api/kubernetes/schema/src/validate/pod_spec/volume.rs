@@ -60,8 +60,7 @@ pub(super) fn volumes<'a>(
     };
     let own_claims: HashSet<String> = volumes.iter().filter_map(own_claim).collect();
     let mut valid = HashMap::new();
-    for (at, volume) in volumes.iter().enumerate() {
-        let path = path.index(at);
+    for (volume, path) in path.items(volumes) {
         let name = text(volume, "name");
         let before = errors.0.len();
         volume_source::exactly_one(volume, &TYPES, &path, errors, |kind, source, path, errors| {
@@ -125,9 +124,7 @@ fn claim_template(source: &Value, path: &Path<'_>, errors: &mut Errors) {
 /// The keys of a config map or secret that become files. `name`: the field that names the object.
 fn keys(source: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     present(source, name, path, errors);
-    let items_path = path.field("items");
-    for (at, item) in list(source, "items").iter().enumerate() {
-        let path = items_path.index(at);
+    for (item, path) in path.field("items").items(list(source, "items")) {
         present(item, "key", &path, errors);
         file(item, &path, errors);
     }
@@ -174,10 +171,8 @@ fn file_name(value: &str, path: &Path<'_>, errors: &mut Errors) {
 fn projected(projection: &Value, path: &Path<'_>, errors: &mut Errors) {
     const KINDS: [&str; 6] =
         ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle", "podCertificate"];
-    let sources_path = path.field("sources");
     let mut files = HashSet::new();
-    for (at, source) in list(projection, "sources").iter().enumerate() {
-        let source_path = sources_path.index(at);
+    for (source, source_path) in path.field("sources").items(list(projection, "sources")) {
         let mut count = 0;
         for (kind, part) in KINDS.iter().filter_map(|kind| Some((*kind, source.get(*kind)?))) {
             count += 1;

@@ -102,10 +102,9 @@ impl Warnings {
         let (affinity, affinity_path) = (child(child(spec, "affinity"), "nodeAffinity"), path.field("affinity"));
         let affinity_path = affinity_path.field("nodeAffinity");
         let required = affinity_path.field("requiredDuringSchedulingIgnoredDuringExecution");
-        let required = required.field("nodeSelectorTerms");
         let terms = child(affinity, "requiredDuringSchedulingIgnoredDuringExecution");
-        for (at, term) in list(terms, "nodeSelectorTerms").iter().enumerate() {
-            warn_term(term, &required.index(at), self);
+        for (term, path) in required.field("nodeSelectorTerms").items(list(terms, "nodeSelectorTerms")) {
+            warn_term(term, &path, self);
         }
         let preferred = affinity_path.field("preferredDuringSchedulingIgnoredDuringExecution");
         for (at, term) in list(affinity, "preferredDuringSchedulingIgnoredDuringExecution").iter().enumerate() {
@@ -126,20 +125,18 @@ impl Warnings {
     /// Values that no label can have are accepted in a preference.
     fn preference(&mut self, term: &Value, path: &Path<'_>) {
         warn_term(term, path, self);
-        let expressions = path.field("matchExpressions");
-        for (at, expression) in list(term, "matchExpressions").iter().enumerate() {
+        for (expression, path) in path.field("matchExpressions").items(list(term, "matchExpressions")) {
             for (position, value) in list(expression, "values").iter().filter_map(Value::as_str).enumerate() {
                 for problem in format::label_value(value) {
                     let detail = format!("{value} is invalid, {problem}");
-                    self.add(&expressions.index(at).field("values").index(position), detail);
+                    self.add(&path.field("values").index(position), detail);
                 }
             }
         }
     }
 
     fn volumes(&mut self, volumes: &[Value], path: &Path<'_>) {
-        for (at, volume) in volumes.iter().enumerate() {
-            let path = path.index(at);
+        for (volume, path) in path.items(volumes) {
             for (kind, detail) in DEPRECATED_VOLUMES.iter().filter(|(kind, _)| volume.get(*kind).is_some()) {
                 self.add(&path.field(if *kind == "storageos" { "storageOS" } else { kind }), detail);
             }
@@ -167,11 +164,10 @@ impl Warnings {
 
     fn duplicates(&mut self, spec: &Value, field: &str, (key, called): (&str, &str), path: &Path<'_>) {
         let mut seen = BTreeSet::new();
-        let list_path = path.field(field);
-        for (at, element) in list(spec, field).iter().enumerate() {
+        for (element, path) in path.field(field).items(list(spec, field)) {
             let value = text(element, key);
             if !seen.insert(value) {
-                self.add(&list_path.index(at).field(key), format!("duplicate {called} {value:?}"));
+                self.add(&path.field(key), format!("duplicate {called} {value:?}"));
             }
         }
     }
@@ -194,8 +190,7 @@ impl Warnings {
             self.fractions(child(resources, field), &BYTES, &resources_path.field(field));
         }
         let mut seen = BTreeSet::new();
-        let variables = path.field("env");
-        for (at, variable) in list(container, "env").iter().enumerate() {
+        for (variable, path) in path.field("env").items(list(container, "env")) {
             let name = text(variable, "name");
             let value = text(variable, "value");
             // A value that refers to the earlier one extends it.
@@ -203,7 +198,7 @@ impl Warnings {
             let hides = variable.get("valueFrom").is_some() || value == reference || !value.contains(&reference);
             if !seen.insert(name) && hides {
                 let detail = format!("hides previous definition of {name:?}, which may be dropped when using apply");
-                self.add(&variables.index(at), detail);
+                self.add(&path, detail);
             }
         }
     }
@@ -215,9 +210,7 @@ impl Warnings {
         all: &mut BTreeMap<(i64, &'a str), Vec<SeenPort<'a>>>,
     ) {
         let number = |port: &Value, field: &str| port.get(field).and_then(Value::as_i64).unwrap_or(0);
-        let ports_path = path.field("ports");
-        for (at, port) in list(container, "ports").iter().enumerate() {
-            let path = ports_path.index(at);
+        for (port, path) in path.field("ports").items(list(container, "ports")) {
             let others = all.entry((number(port, "containerPort"), text(port, "protocol"))).or_default();
             let ip = text(port, "hostIP");
             let host = number(port, "hostPort");
@@ -247,10 +240,8 @@ impl Warnings {
     }
 
     fn port_names<'a>(&mut self, container: &'a Value, path: &Path<'_>, names: &mut BTreeMap<&'a str, String>) {
-        let ports_path = path.field("ports");
-        for (at, port) in list(container, "ports").iter().enumerate() {
+        for (port, path) in path.field("ports").items(list(container, "ports")) {
             let name = text(port, "name");
-            let path = ports_path.index(at);
             if name.is_empty() {
                 continue;
             }

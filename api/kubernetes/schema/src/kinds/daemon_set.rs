@@ -3,13 +3,12 @@
 use std::num::IntErrorKind;
 use std::time::SystemTime;
 
-use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::defaults::edit::{child_mut, map_text, set_default};
 use crate::strategy::{Generation, Strategy};
-use crate::table::view::{self, Meta, View, format_labels};
-use crate::table::workload::WorkloadSpec;
+use crate::table::view::format_labels;
+use crate::table::workload::{WorkloadView, read_workload};
 use crate::table::{Cells, Column, Table};
 use crate::validate::check::{at_most_all, count_of, count_or_percent, non_negative};
 use crate::validate::error::quote;
@@ -32,7 +31,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_status_update: workload::validate_counters,
     warn_create: workload::warn_template,
     warn_update,
-    table: Table::borrowed(COLUMNS, |text, now| view::read::<DaemonSetView<'_>>(text, now)),
+    table: Table::borrowed(COLUMNS, |text, now| read_workload(text, now, cells)),
     ..Strategy::new("apps/v1", "DaemonSet")
 };
 
@@ -151,38 +150,18 @@ const COLUMNS: &[Column] = &[
     Column::string("Selector").wide(),
 ];
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, bound = "'de: 'a")]
-struct DaemonSetView<'a> {
-    metadata: Meta<'a>,
-    spec: WorkloadSpec<'a>,
-    status: DaemonSetStatus,
-}
-
-impl<'a> View<'a> for DaemonSetView<'a> {
-    fn cells(&self, now: SystemTime) -> Cells {
-        let status = &self.status;
-        let mut cells = vec![
-            (&self.metadata.name).into(),
-            status.desired_number_scheduled.into(),
-            status.current_number_scheduled.into(),
-            status.number_ready.into(),
-            status.updated_number_scheduled.into(),
-            status.number_available.into(),
-            format_labels(&self.spec.template.spec.node_selector).into(),
-            self.metadata.age(now).into(),
-        ];
-        self.spec.wide(&mut cells);
-        cells
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct DaemonSetStatus {
-    desired_number_scheduled: i64,
-    current_number_scheduled: i64,
-    number_ready: i64,
-    updated_number_scheduled: i64,
-    number_available: i64,
+fn cells(set: &WorkloadView<'_>, now: SystemTime) -> Cells {
+    let status = &set.status;
+    let mut cells = vec![
+        (&set.metadata.name).into(),
+        status.desired_number_scheduled.into(),
+        status.current_number_scheduled.into(),
+        status.number_ready.into(),
+        status.updated_number_scheduled.into(),
+        status.number_available.into(),
+        format_labels(&set.spec.template.spec.node_selector).into(),
+        set.metadata.age(now).into(),
+    ];
+    set.spec.wide(&mut cells);
+    cells
 }

@@ -2,13 +2,12 @@
 
 use std::time::SystemTime;
 
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::defaults::edit::copy_metadata;
 use crate::strategy::{Generation, Strategy};
-use crate::table::view::{self, Meta, View, format_selector, layout};
-use crate::table::workload::WorkloadSpec;
+use crate::table::view::{format_selector, layout};
+use crate::table::workload::{WorkloadView, read_workload};
 use crate::table::{Cells, Column, Table};
 use crate::validate::check::{at_most_all, count_of, count_or_percent, non_negative};
 use crate::validate::read::{child, int, text};
@@ -29,7 +28,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     warn: workload::warn_template,
     warn_create: workload::warn_name,
     warn_update,
-    table: Table::borrowed(COLUMNS, |text, now| view::read::<DeploymentView<'_>>(text, now)),
+    table: Table::borrowed(COLUMNS, |text, now| read_workload(text, now, cells)),
     ..Strategy::new("apps/v1", "Deployment")
 };
 
@@ -94,33 +93,15 @@ const COLUMNS: &[Column] = &[
     Column::string("Selector").wide(),
 ];
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, bound = "'de: 'a")]
-struct DeploymentView<'a> {
-    metadata: Meta<'a>,
-    spec: WorkloadSpec<'a>,
-    status: DeploymentStatus,
-}
-
-impl<'a> View<'a> for DeploymentView<'a> {
-    fn cells(&self, now: SystemTime) -> Cells {
-        let mut cells = vec![
-            (&self.metadata.name).into(),
-            format!("{}/{}", self.status.ready_replicas, self.spec.replicas.unwrap_or_default()).into(),
-            self.status.updated_replicas.into(),
-            self.status.available_replicas.into(),
-            self.metadata.age(now).into(),
-        ];
-        cells.extend(layout(&self.spec.template.spec.containers));
-        cells.push(format_selector(self.spec.selector.as_ref()).into());
-        cells
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct DeploymentStatus {
-    ready_replicas: i64,
-    updated_replicas: i64,
-    available_replicas: i64,
+fn cells(deployment: &WorkloadView<'_>, now: SystemTime) -> Cells {
+    let mut cells = vec![
+        (&deployment.metadata.name).into(),
+        format!("{}/{}", deployment.status.ready_replicas, deployment.spec.replicas.unwrap_or_default()).into(),
+        deployment.status.updated_replicas.into(),
+        deployment.status.available_replicas.into(),
+        deployment.metadata.age(now).into(),
+    ];
+    cells.extend(layout(&deployment.spec.template.spec.containers));
+    cells.push(format_selector(deployment.spec.selector.as_ref()).into());
+    cells
 }

@@ -2,12 +2,10 @@
 
 use std::time::SystemTime;
 
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::strategy::{Generation, SelectableField, Strategy};
-use crate::table::view::{self, Meta, View};
-use crate::table::workload::WorkloadSpec;
+use crate::table::workload::{WorkloadView, read_workload};
 use crate::table::{Cells, Column, Table};
 use crate::validate::read::child;
 use crate::validate::workload::{self, replicated};
@@ -23,7 +21,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     status_inputs: Some(&[]),
     warn: workload::warn_template,
     warn_create: workload::warn_name,
-    table: Table::borrowed(COLUMNS, |text, now| view::read::<ReplicaSetView<'_>>(text, now)),
+    table: Table::borrowed(COLUMNS, |text, now| read_workload(text, now, cells)),
     ..Strategy::new("apps/v1", "ReplicaSet")
 };
 
@@ -43,31 +41,14 @@ const COLUMNS: &[Column] = &[
     Column::string("Selector").wide(),
 ];
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, bound = "'de: 'a")]
-struct ReplicaSetView<'a> {
-    metadata: Meta<'a>,
-    spec: WorkloadSpec<'a>,
-    status: ReplicaSetStatus,
-}
-
-impl<'a> View<'a> for ReplicaSetView<'a> {
-    fn cells(&self, now: SystemTime) -> Cells {
-        let mut cells = vec![
-            (&self.metadata.name).into(),
-            self.spec.replicas.unwrap_or_default().into(),
-            self.status.replicas.into(),
-            self.status.ready_replicas.into(),
-            self.metadata.age(now).into(),
-        ];
-        self.spec.wide(&mut cells);
-        cells
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct ReplicaSetStatus {
-    replicas: i64,
-    ready_replicas: i64,
+fn cells(set: &WorkloadView<'_>, now: SystemTime) -> Cells {
+    let mut cells = vec![
+        (&set.metadata.name).into(),
+        set.spec.replicas.unwrap_or_default().into(),
+        set.status.replicas.into(),
+        set.status.ready_replicas.into(),
+        set.metadata.age(now).into(),
+    ];
+    set.spec.wide(&mut cells);
+    cells
 }

@@ -1,9 +1,11 @@
 //! The parts of views that workloads share.
 
+use std::time::SystemTime;
+
 use kelson_wire::kube::meta::null_default;
 use serde::Deserialize;
 
-use super::view::{Cells, Container, Labels, Selector, format_selector, layout, or};
+use super::view::{Cells, Container, Labels, Meta, Selector, ViewedRow, format_selector, layout, or};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]
@@ -45,4 +47,36 @@ impl WorkloadSpec<'_> {
         cells.extend(layout(&self.template.spec.containers));
         cells.push(or(&format_selector(self.selector.as_ref()), "<none>").into());
     }
+}
+
+/// A DaemonSet, Deployment or ReplicaSet.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, bound = "'de: 'a")]
+pub(crate) struct WorkloadView<'a> {
+    pub metadata: Meta<'a>,
+    pub spec: WorkloadSpec<'a>,
+    pub status: WorkloadStatus,
+}
+
+/// The counters of the three kinds. Each has some of them.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct WorkloadStatus {
+    pub replicas: i64,
+    pub ready_replicas: i64,
+    pub updated_replicas: i64,
+    pub available_replicas: i64,
+    pub desired_number_scheduled: i64,
+    pub current_number_scheduled: i64,
+    pub number_ready: i64,
+    pub updated_number_scheduled: i64,
+    pub number_available: i64,
+}
+
+type WorkloadCells = fn(&WorkloadView<'_>, SystemTime) -> Cells;
+
+/// The row of a workload; `None` if the object does not fit its kind.
+pub(crate) fn read_workload(text: &[u8], now: SystemTime, cells: WorkloadCells) -> Option<ViewedRow> {
+    let view: WorkloadView<'_> = serde_json::from_slice(text).ok()?;
+    Some(ViewedRow { cells: cells(&view, now), completion: None })
 }

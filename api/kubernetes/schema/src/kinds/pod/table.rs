@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use kelson_wire::kube::meta::null_default;
 use serde::Deserialize;
 
+use crate::table::network::AddressView;
 use crate::table::view::{self, Condition, Container, Meta, Text, View, is_true, or};
 use crate::table::{Cells, Column, Table, duration};
 
@@ -189,13 +190,7 @@ struct PodStatus<'a> {
     #[serde(rename = "podIP")]
     pod_ip: Text<'a>,
     #[serde(rename = "podIPs", deserialize_with = "null_default")]
-    pod_ips: Vec<PodIp<'a>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, bound = "'de: 'a")]
-struct PodIp<'a> {
-    ip: Text<'a>,
+    pod_ips: Vec<AddressView<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -124,18 +124,16 @@ impl BootstrapTokens {
             tokens: context.watch(Gvr::SECRETS, params),
             queue: WorkQueue::new(Duration::ZERO),
         });
-        let that = this.clone();
-        this.tokens.on_change(move |delta| {
+        this.on_change(&this.tokens, move |this, delta| {
             let meta = &delta.latest().metadata;
             if &*meta.namespace == NAMESPACE {
-                that.queue.add(if duty == TokenDuty::Sign { cluster_info() } else { meta.key().into() });
+                this.queue.add(if duty == TokenDuty::Sign { cluster_info() } else { meta.key().into() });
             }
         });
-        let that = this.clone();
-        context.config_maps.on_change(move |delta| {
+        this.on_change(&context.config_maps, move |this, delta| {
             let meta = &delta.latest().metadata;
             if duty == TokenDuty::Sign && (&*meta.namespace, &*meta.name) == CLUSTER_INFO && delta.new.is_some() {
-                that.queue.add(cluster_info());
+                this.queue.add(cluster_info());
             }
         });
         this

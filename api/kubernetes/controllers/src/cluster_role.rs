@@ -24,11 +24,10 @@ impl RoleAggregation {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<RoleAggregation> {
         let this = Arc::new(RoleAggregation { context: context.clone(), queue: WorkQueue::new(Duration::ZERO) });
-        let that = this.clone();
-        context.cluster_roles.on_change(move |delta| {
-            that.queue.add(delta.latest().metadata.name.clone());
-            for role in that.context.cluster_roles.all().iter().filter(|role| role.aggregation_rule.is_some()) {
-                that.queue.add(role.metadata.name.clone());
+        this.on_change(&context.cluster_roles, |this, delta| {
+            this.queue.add(delta.latest().metadata.name.clone());
+            for role in this.context.cluster_roles.all().iter().filter(|role| role.aggregation_rule.is_some()) {
+                this.queue.add(role.metadata.name.clone());
             }
         });
         this

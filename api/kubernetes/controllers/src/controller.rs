@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
+use kelson_wire::kube::{Delta, Keyed};
 use kelson_wire::panics;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -24,6 +26,16 @@ pub(crate) trait Controller: Send + Sync + 'static {
     /// Reconciles the object with this key. Returns a delay after which to run again even if nothing changes. Failures
     /// and panics are retried with backoff.
     fn sync(&self, key: &Key) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
+
+    /// Calls `handler` with this controller for each change of an informer.
+    fn on_change<T: Keyed>(
+        self: &Arc<Self>,
+        informer: &Informer<T>,
+        handler: impl Fn(&Self, &Delta<T>) + Send + Sync + 'static,
+    ) {
+        let this = self.clone();
+        informer.on_change(move |delta| handler(&this, delta));
+    }
 }
 
 /// The object-safe form of [`Controller`], so that workers and their tasks are compiled once.

@@ -103,19 +103,16 @@ impl DeviceTaintEviction {
         let claims_by_pool = this
             .claims
             .index_many(|claim| claim.devices().iter().map(|device| join(&device.driver, &device.pool)).collect());
-        let that = this.clone();
-        this.claims.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
-        let that = this.clone();
-        slices.on_change(move |delta| {
+        this.on_change(&this.claims, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&slices, move |this, delta| {
             let spec = &delta.latest().spec;
             for claim in claims_by_pool.get(&join(&spec.driver, &spec.pool.name)) {
-                that.queue.add(claim.metadata.key().into());
+                this.queue.add(claim.metadata.key().into());
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             let Some(pod) = delta.new.as_ref().filter(|pod| !pod.node.is_empty()) else { return };
-            pod.resource_claims.iter().for_each(|name| that.queue.add(join(&pod.metadata.namespace, name)));
+            pod.resource_claims.iter().for_each(|name| this.queue.add(join(&pod.metadata.namespace, name)));
         });
         this
     }

@@ -81,12 +81,11 @@ impl LegacyTokenCleaner {
         let queue = WorkQueue::new(Duration::ZERO);
         let period = config.legacy_token_clean_up_period;
         let this = Arc::new(LegacyTokenCleaner { context: context.clone(), queue, period });
-        let that = this.clone();
-        context.config_maps.on_change(move |delta| {
+        this.on_change(&context.config_maps, |this, delta| {
             let meta = &delta.latest().metadata;
             let tracking = ObjectKey::parse(TRACKING);
             if *meta.name == *tracking.name && *meta.namespace == *tracking.namespace {
-                that.queue.add(TRACKING.into());
+                this.queue.add(TRACKING.into());
             }
         });
         this

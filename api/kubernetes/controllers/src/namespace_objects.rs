@@ -39,13 +39,11 @@ impl DefaultAccounts {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<DefaultAccounts> {
         let this = Arc::new(DefaultAccounts { context: context.clone(), queue: WorkQueue::new(Duration::ZERO) });
-        let that = this.clone();
-        context.namespaces.on_change(move |delta| that.queue.add(delta.latest().metadata.name.clone()));
-        let that = this.clone();
-        context.service_accounts.on_change(move |delta| {
+        this.on_change(&context.namespaces, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
+        this.on_change(&context.service_accounts, |this, delta| {
             let account = &delta.latest().metadata;
             if delta.new.is_none() && &*account.name == DEFAULT_ACCOUNT {
-                that.queue.add(account.namespace.clone());
+                this.queue.add(account.namespace.clone());
             }
         });
         this
@@ -83,13 +81,11 @@ impl RootCaPublisher {
         data.insert("ca.crt".to_string(), root_ca_pem.to_string());
         let queue = WorkQueue::new(Duration::ZERO);
         let this = Arc::new(RootCaPublisher { context: context.clone(), queue, digest: digest(&data), data });
-        let that = this.clone();
-        context.namespaces.on_change(move |delta| that.queue.add(delta.latest().metadata.name.clone()));
-        let that = this.clone();
-        context.config_maps.on_change(move |delta| {
+        this.on_change(&context.namespaces, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
+        this.on_change(&context.config_maps, |this, delta| {
             let map = delta.latest();
-            if &*map.metadata.name == ROOT_CA && (delta.new.is_none() || map.digest != that.digest) {
-                that.queue.add(map.metadata.namespace.clone());
+            if &*map.metadata.name == ROOT_CA && (delta.new.is_none() || map.digest != this.digest) {
+                this.queue.add(map.metadata.namespace.clone());
             }
         });
         this

@@ -183,13 +183,12 @@ impl NodeIpam {
             events: Events::new(&context.client, "cidrAllocator"),
             ranges: Mutex::new(ranges),
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, |this, delta| {
             let name = &delta.latest().metadata.name;
             match &delta.new {
-                None => that.ranges.lock().release(name),
-                Some(node) if !node.spec.pod_cidrs.is_empty() => that.ranges.lock().occupy(name, &node.spec.pod_cidrs),
-                Some(_) => that.queue.add(name.clone()),
+                None => this.ranges.lock().release(name),
+                Some(node) if !node.spec.pod_cidrs.is_empty() => this.ranges.lock().occupy(name, &node.spec.pod_cidrs),
+                Some(_) => this.queue.add(name.clone()),
             }
         });
         Ok(Some(this))

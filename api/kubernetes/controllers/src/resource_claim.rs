@@ -145,33 +145,31 @@ impl ResourceClaims {
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "resource_claim"),
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             let pod = delta.latest();
             if !pod.has_resource_claims {
                 return;
             }
             if !pod.node.is_empty() {
-                claim_keys(pod).iter().for_each(|key| that.queue.add(format!("{CLAIM_KEY}{key}").into()));
+                claim_keys(pod).iter().for_each(|key| this.queue.add(format!("{CLAIM_KEY}{key}").into()));
             }
             if delta.new.is_none() || is_done(pod) {
                 let uid = &pod.metadata.uid;
-                for claim in that.by_owner.get(uid).into_iter().chain(that.by_consumer.get(uid)) {
-                    that.queue.add(claim_key(&claim.metadata));
+                for claim in this.by_owner.get(uid).into_iter().chain(this.by_consumer.get(uid)) {
+                    this.queue.add(claim_key(&claim.metadata));
                 }
             } else if delta.old.is_none() {
-                that.queue.add(pod.metadata.key().into());
+                this.queue.add(pod.metadata.key().into());
             }
         });
-        let that = this.clone();
-        this.claims.on_change(move |delta| {
+        this.on_change(&this.claims, |this, delta| {
             let meta = &delta.latest().metadata;
             match &delta.new {
-                Some(_) => that.queue.add(claim_key(meta)),
+                Some(_) => this.queue.add(claim_key(meta)),
                 None => {
                     // A deleted claim of a running pod is created again.
                     if let Some(owner) = meta.controller().filter(|owner| owner.kind == "Pod") {
-                        that.queue.add(join(&meta.namespace, &owner.name));
+                        this.queue.add(join(&meta.namespace, &owner.name));
                     }
                 }
             }

@@ -147,17 +147,15 @@ impl ResourceQuotas {
             queue: WorkQueue::new(INTERVAL),
             resync: config.resource_quota_sync_period,
         });
-        let that = this.clone();
-        this.quotas.on_change(move |delta| {
+        this.on_change(&this.quotas, |this, delta| {
             let spec = |quota: &Arc<ResourceQuota>| quota.spec.clone();
             if delta.old.as_ref().map(spec) != delta.new.as_ref().map(spec) {
-                that.queue.add(delta.latest().metadata.key().into());
+                this.queue.add(delta.latest().metadata.key().into());
             }
         });
         let that = this.clone();
         context.on_removal(move |gvr, meta| that.recount(gvr, &meta.namespace));
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             // A resize or a new deadline changes the generation. A pod that shrinks frees resources when that is done.
             let state = |pod: &Pod| {
                 (pod.is_finished(), pod.metadata.generation, pod.metadata.generation > Some(1) && pod.is_changing)
@@ -165,20 +163,18 @@ impl ResourceQuotas {
             if let (Some(old), Some(new)) = (&delta.old, &delta.new)
                 && state(old) != state(new)
             {
-                that.recount(&Gvr::PODS, &new.metadata.namespace);
+                this.recount(&Gvr::PODS, &new.metadata.namespace);
             }
         });
-        let that = this.clone();
-        context.services.on_change(move |delta| {
+        this.on_change(&context.services, |this, delta| {
             if delta.old.is_some() {
-                that.recount(&Gvr::SERVICES, &delta.latest().metadata.namespace);
+                this.recount(&Gvr::SERVICES, &delta.latest().metadata.namespace);
             }
         });
-        let that = this.clone();
-        context.volume_claims.on_change(move |delta| {
+        this.on_change(&context.volume_claims, |this, delta| {
             // The size and the attributes classes, which select quotas, are in both spec and status.
             if let (Some(_), Some(new)) = (&delta.old, &delta.new) {
-                that.recount(&VOLUME_CLAIMS, &new.metadata.namespace);
+                this.recount(&VOLUME_CLAIMS, &new.metadata.namespace);
             }
         });
         this

@@ -136,21 +136,19 @@ impl ServiceAccountTokens {
             authority: BASE64_STANDARD.encode(&config.root_ca_pem),
             secrets,
         });
-        let that = this.clone();
-        this.secrets.on_change(move |delta| {
+        this.on_change(&this.secrets, |this, delta| {
             let secret = delta.latest();
-            that.queue.add(match delta.new {
+            this.queue.add(match delta.new {
                 Some(_) => secret.metadata.key().into(),
                 None => format!("{} {} {}", secret.metadata.key(), secret.account(), secret.account_uid()).into(),
             });
         });
-        let that = this.clone();
-        context.service_accounts.on_change(move |delta| {
+        this.on_change(&context.service_accounts, |this, delta| {
             if delta.old.is_some() && delta.new.is_some() {
                 return;
             }
-            for secret in that.by_account.get(&*delta.latest().metadata.key()) {
-                that.queue.add(secret.metadata.key().into());
+            for secret in this.by_account.get(&*delta.latest().metadata.key()) {
+                this.queue.add(secret.metadata.key().into());
             }
         });
         Ok(this)

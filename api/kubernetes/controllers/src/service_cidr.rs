@@ -73,8 +73,7 @@ impl ServiceCidrs {
             cidrs: context.watch(SERVICE_CIDRS, ListParams::default()),
             queue: WorkQueue::new(Duration::ZERO),
         });
-        let that = this.clone();
-        this.cidrs.on_change(move |delta| that.queue.add(delta.latest().metadata.name.clone()));
+        this.on_change(&this.cidrs, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
         this
     }
 

@@ -125,8 +125,7 @@ impl StorageMigrator {
         let migrations = context.watch(STORAGE_MIGRATIONS, ListParams::default());
         let this =
             Arc::new(StorageMigrator { context: context.clone(), migrations, queue: WorkQueue::new(Duration::ZERO) });
-        let that = this.clone();
-        this.migrations.on_change(move |delta| that.queue.add(delta.latest().resource().into()));
+        this.on_change(&this.migrations, |this, delta| this.queue.add(delta.latest().resource().into()));
         this
     }
 

@@ -159,16 +159,15 @@ impl Autoscalers {
             histories: Mutex::default(),
             selectors: Mutex::default(),
         });
-        let that = this.clone();
-        this.autoscalers.on_change(move |delta| {
+        this.on_change(&this.autoscalers, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             match (&delta.old, &delta.new) {
                 // Changes of the status are those of this controller.
                 (Some(old), Some(new)) if old.spec == new.spec => {}
-                (_, Some(_)) => that.queue.add(key),
+                (_, Some(_)) => this.queue.add(key),
                 (_, None) => {
-                    that.histories.lock().remove(&key);
-                    that.selectors.lock().remove(&key);
+                    this.histories.lock().remove(&key);
+                    this.selectors.lock().remove(&key);
                 }
             }
         });

@@ -85,8 +85,7 @@ impl Certificates {
             own_issuers,
             approves_serving: duties.approves && config.approve_kubelet_serving,
         });
-        let that = this.clone();
-        this.requests.on_change(move |delta| that.queue.add(delta.latest().metadata.name.clone()));
+        this.on_change(&this.requests, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
         Ok(this)
     }
 

@@ -27,8 +27,7 @@ impl PodRequestCleaner {
         let requests = context.watch(POD_CERTIFICATE_REQUESTS, ListParams::default());
         let queue = WorkQueue::new(Duration::ZERO);
         let this = Arc::new(PodRequestCleaner { context: context.clone(), requests, queue, lifetime });
-        let that = this.clone();
-        this.requests.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&this.requests, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
         this
     }
 }

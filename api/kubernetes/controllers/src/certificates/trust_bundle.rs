@@ -56,10 +56,9 @@ impl TrustBundlePublisher {
         for byte in &digest(&SHA256, authority_pem.as_bytes()).as_ref()[..NAME_HASH] {
             let _ = write!(name, "{byte:02x}");
         }
-        let that = this.clone();
         let key = Key::from(name);
         this.queue.add(key.clone());
-        this.bundles.on_change(move |_| that.queue.add(key.clone()));
+        this.on_change(&this.bundles, move |this, _| this.queue.add(key.clone()));
         this
     }
 }

@@ -38,13 +38,11 @@ impl CronJobs {
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "cronjob-controller"),
         });
-        let that = this.clone();
-        context.cron_jobs.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
-        let that = this.clone();
-        context.jobs.on_change(move |delta| {
+        this.on_change(&context.cron_jobs, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&context.jobs, |this, delta| {
             let meta = &delta.latest().metadata;
             let Some(owner) = meta.controller().filter(|owner| owner.kind == CRON_JOBS.kind) else { return };
-            that.queue.add(join(&meta.namespace, &owner.name));
+            this.queue.add(join(&meta.namespace, &owner.name));
         });
         this
     }

@@ -67,40 +67,36 @@ impl DaemonSets {
             expectations: Expectations::default(),
             failures: Mutex::default(),
         });
-        let that = this.clone();
-        context.daemon_sets.on_change(move |delta| {
+        this.on_change(&context.daemon_sets, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             if delta.new.is_none() {
-                that.expectations.forget(&key);
+                this.expectations.forget(&key);
             }
-            that.queue.add(key);
+            this.queue.add(key);
         });
-        let that = this.clone();
-        context.revisions.on_change(move |delta| {
+        this.on_change(&context.revisions, |this, delta| {
             let meta = &delta.latest().metadata;
             if let Some(key) = controller_key(meta, Gvr::DAEMON_SETS.kind) {
-                that.queue.add(key);
+                this.queue.add(key);
             } else if meta.controller().is_none() {
-                let sets = that.context.daemon_sets_by_namespace.get(&meta.namespace);
+                let sets = this.context.daemon_sets_by_namespace.get(&meta.namespace);
                 for set in sets.iter().filter(|set| set.spec.selector.matches(&meta.labels)) {
-                    that.queue.add(set.metadata.key().into());
+                    this.queue.add(set.metadata.key().into());
                 }
             }
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, |this, delta| {
             // Heartbeats do not affect where daemon pods run.
             let same = |old: &Arc<Node>, new: &Arc<Node>| {
                 old.metadata.labels == new.metadata.labels && old.spec.taints == new.spec.taints
             };
             if !matches!((&delta.old, &delta.new), (Some(old), Some(new)) if same(old, new)) {
-                for set in that.context.daemon_sets.all() {
-                    that.queue.add(set.metadata.key().into());
+                for set in this.context.daemon_sets.all() {
+                    this.queue.add(set.metadata.key().into());
                 }
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
+        this.on_change(&context.pods, Self::pod_changed);
         this
     }
 

@@ -60,23 +60,20 @@ impl Deployments {
             set_writes: UnobservedWrites::default(),
             events: Events::new(&context.client, "deployment-controller"),
         });
-        let that = this.clone();
-        context.deployments.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
-        let that = this.clone();
-        context.replica_sets.on_change(move |delta| that.set_changed(delta));
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.deployments, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&context.replica_sets, Self::set_changed);
+        this.on_change(&context.pods, |this, delta| {
             // Only the strategy `Recreate` depends on pods. All others depend on the ReplicaSets.
             let pod = delta.latest();
             if delta.new.as_ref().is_none_or(|new| new.is_finished()) {
                 let Some(owner) = pod.controller().filter(|owner| owner.kind == Gvr::REPLICA_SETS.kind) else { return };
-                let set = that.context.replica_sets.get(&join(&pod.metadata.namespace, &owner.name));
+                let set = this.context.replica_sets.get(&join(&pod.metadata.namespace, &owner.name));
                 let key = set.as_deref().and_then(deployment_key);
-                let deployment = key.as_deref().and_then(|key| that.context.deployments.get(key));
+                let deployment = key.as_deref().and_then(|key| this.context.deployments.get(key));
                 if let (Some(key), Some(deployment)) = (key, deployment)
                     && deployment.recreates()
                 {
-                    that.queue.add(key);
+                    this.queue.add(key);
                 }
             }
         });

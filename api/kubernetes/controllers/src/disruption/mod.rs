@@ -40,17 +40,15 @@ impl Disruptions {
             queue: WorkQueue::new(INTERVAL),
             events: Events::new(&context.client, "controllermanager"),
         });
-        let that = this.clone();
-        context.disruption_budgets.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
-            let budgets = that.context.disruption_budgets_by_namespace.get(&delta.latest().metadata.namespace);
+        this.on_change(&context.disruption_budgets, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&context.pods, |this, delta| {
+            let budgets = this.context.disruption_budgets_by_namespace.get(&delta.latest().metadata.namespace);
             for budget in budgets {
                 let selects = |pod: &Arc<Pod>| {
                     budget.spec.selector.as_ref().is_some_and(|selector| selector.matches(&pod.labels))
                 };
                 if [&delta.old, &delta.new].into_iter().flatten().any(selects) {
-                    that.queue.add(budget.metadata.key().into());
+                    this.queue.add(budget.metadata.key().into());
                 }
             }
         });

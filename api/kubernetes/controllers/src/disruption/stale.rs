@@ -31,10 +31,9 @@ impl StaleDisruptions {
         let queue = WorkQueue::new(Duration::ZERO);
         let timeout = config.stale_pod_disruption_timeout;
         let this = Arc::new(StaleDisruptions { context: context.clone(), queue, timeout });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             if let Some(pod) = delta.new.as_ref().filter(|pod| is_marked(pod)) {
-                that.queue.add(pod.metadata.key().into());
+                this.queue.add(pod.metadata.key().into());
             }
         });
         this

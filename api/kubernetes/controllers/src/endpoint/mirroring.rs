@@ -238,25 +238,22 @@ impl EndpointMirror {
             expectations: Expectations::default(),
             max_addresses: config.mirroring_max_endpoints_per_subset,
         });
-        let that = this.clone();
-        context.services.on_change(move |delta| {
+        this.on_change(&context.services, |this, delta| {
             let has_selector = |service: &Arc<crate::view::Service>| !service.spec.selector.is_empty();
             let old = delta.old.as_ref().map(has_selector);
             let new = delta.new.as_ref().map(has_selector);
             if old != new && (old == Some(false) || new == Some(false)) {
-                that.queue.add(delta.latest().metadata.key().into());
+                this.queue.add(delta.latest().metadata.key().into());
             }
         });
-        let that = this.clone();
-        context.endpoints.on_change(move |delta| {
+        this.on_change(&context.endpoints, |this, delta| {
             let key = delta.latest().metadata.key();
-            let service = that.context.services.get(&key);
+            let service = this.context.services.get(&key);
             if service.is_some_and(|service| service.spec.selector.is_empty()) {
-                that.queue.add(key.into());
+                this.queue.add(key.into());
             }
         });
-        let that = this.clone();
-        context.slices.on_change(move |delta| {
+        this.on_change(&context.slices, |this, delta| {
             let meta = &delta.latest().metadata;
             if meta.labels.get(SLICE_MANAGED_BY).is_none_or(|manager| manager != MANAGER) {
                 return;
@@ -264,9 +261,9 @@ impl EndpointMirror {
             let Some(service) = meta.labels.get(SERVICE_NAME) else { return };
             let key = join(&meta.namespace, service);
             if delta.old.is_none() {
-                that.expectations.created(&key, 1);
+                this.expectations.created(&key, 1);
             }
-            that.queue.add(key);
+            this.queue.add(key);
         });
         this
     }

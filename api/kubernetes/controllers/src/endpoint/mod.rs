@@ -101,64 +101,59 @@ impl EndpointWriter {
             max_endpoints_per_slice: config.max_endpoints_per_slice.max(1),
             expectations: Expectations::default(),
         });
-        let that = this.clone();
-        context.services.on_change(move |delta| {
+        this.on_change(&context.services, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             if delta.new.is_none() {
-                that.expectations.forget(&key);
+                this.expectations.forget(&key);
             }
-            that.queue.add(key);
+            this.queue.add(key);
         });
-        let that = this.clone();
-        context.slices.on_change(move |delta| {
+        this.on_change(&context.slices, |this, delta| {
             let slice = delta.latest();
             let service = slice.metadata.labels.get(SERVICE_NAME);
             let before = delta.old.as_ref().and_then(|old| old.metadata.labels.get(SERVICE_NAME));
             if let Some(before) = before.filter(|before| Some(*before) != service) {
-                that.queue.add(join(&slice.metadata.namespace, before));
+                this.queue.add(join(&slice.metadata.namespace, before));
             }
             let Some(service) = service else { return };
             let key = join(&slice.metadata.namespace, service);
             if delta.old.is_none() {
-                that.expectations.created(&key, 1);
+                this.expectations.created(&key, 1);
             }
             let is_expected = |owner: &OwnerReference| {
                 let digest = slice_digest(&owner.uid, &slice.metadata.labels, &slice.ports, &slice.endpoints);
-                that.own_writes.observe(&key, digest)
+                this.own_writes.observe(&key, digest)
             };
             let is_gone = delta.new.is_none() || slice.metadata.is_terminating();
             if is_gone || !slice.metadata.controller().is_some_and(is_expected) {
-                that.queue.add(key);
+                this.queue.add(key);
             }
         });
-        let that = this.clone();
-        context.endpoints.on_change(move |delta| {
+        this.on_change(&context.endpoints, |this, delta| {
             let meta = &delta.latest().metadata;
             let is_cut = meta.annotations.contains_key(OVER_CAPACITY);
             let digest = endpoints_digest(delta.latest().digest, &meta.labels, is_cut);
-            if delta.new.is_some() && that.own_writes.observe(&meta.key(), digest) {
+            if delta.new.is_some() && this.own_writes.observe(&meta.key(), digest) {
                 return;
             }
             let is_own = meta.labels.get(MANAGED_BY).is_some_and(|manager| manager == MANAGER);
             // A run that did not see the last write yet may have found nothing to change. Without a Service, that was
             // deleted while no controller was running.
-            let needs_run = || delta.old.is_none() || that.context.services.get(&meta.key()).is_some();
+            let needs_run = || delta.old.is_none() || this.context.services.get(&meta.key()).is_some();
             // A user's new object may have made the creation by a run fail.
-            let is_rival = || delta.old.is_none() && that.context.services.get(&meta.key()).is_some();
+            let is_rival = || delta.old.is_none() && this.context.services.get(&meta.key()).is_some();
             if delta.new.is_none() || is_own && needs_run() || is_rival() {
-                that.queue.add(meta.key().into());
+                this.queue.add(meta.key().into());
             }
         });
         let automatic = context.services.index(|service| hints::is_automatic(service).then_some(()));
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, move |this, delta| {
             let [old, new] = [&delta.old, &delta.new].map(|node| node.as_deref().and_then(hints::capacity));
             if old != new {
-                automatic.get(&()).iter().for_each(|service| that.queue.add(service.metadata.key().into()));
+                automatic.get(&()).iter().for_each(|service| this.queue.add(service.metadata.key().into()));
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
+        this.on_change(&context.pods, Self::pod_changed);
         this
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::OwnerReference;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{ApiError, Delta, GroupVersion, Gvr, Keyed, ListParams, ObjectMeta, PatchKind};
+use kelson_wire::kube::{ApiError, GroupVersion, Gvr, Keyed, ListParams, ObjectMeta, PatchKind};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::de::IgnoredAny;
@@ -88,20 +88,18 @@ impl GarbageCollector {
             kinds: RwLock::default(),
             deleted_definitions: Mutex::default(),
         });
-        let that = this.clone();
-        context.definitions.on_change(move |delta| {
+        this.on_change(&context.definitions, |this, delta| {
             let name = &delta.latest().metadata.name;
-            let mut deleted = that.deleted_definitions.lock();
+            let mut deleted = this.deleted_definitions.lock();
             deleted.retain(|each| each != name);
             if delta.new.is_none() {
                 deleted.truncate(MAX_DELETED_DEFINITIONS - 1);
                 deleted.push_front(name.clone());
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             let pod = delta.latest();
-            that.changed(&Gvr::PODS, &pod.metadata, &pod.owners, delta.new.is_none());
+            this.changed(&Gvr::PODS, &pod.metadata, &pod.owners, delta.new.is_none());
         });
         this.listen(&context.definitions, &CUSTOM_RESOURCE_DEFINITIONS);
         this.listen(&context.api_services, &API_SERVICES);
@@ -122,10 +120,9 @@ impl GarbageCollector {
     }
 
     fn listen<T: Keyed>(self: &Arc<Self>, informer: &Informer<T>, gvr: &'static Gvr) {
-        let that = self.clone();
-        informer.on_change(move |delta: &Delta<T>| {
+        self.on_change(informer, move |this, delta| {
             let meta = delta.latest().meta();
-            that.changed(gvr, meta, &owners_of(meta), delta.new.is_none());
+            this.changed(gvr, meta, &owners_of(meta), delta.new.is_none());
         });
     }
 

@@ -81,28 +81,26 @@ impl Jobs {
             reads_managed_by: config.job_managed_by,
             reads_replacement_policy: config.job_pod_replacement_policy,
         });
-        let that = this.clone();
-        context.jobs.on_change(move |delta| {
+        this.on_change(&context.jobs, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             if delta.new.is_none() {
                 let uid = &delta.latest().metadata.uid;
-                that.expectations.forget(&key);
-                that.backoffs.lock().remove(uid);
-                let mut deleted = that.deleted.lock();
+                this.expectations.forget(&key);
+                this.backoffs.lock().remove(uid);
+                let mut deleted = this.deleted.lock();
                 deleted.truncate(MAX_DELETED - 1);
                 deleted.push_front(uid.clone());
                 drop(deleted);
-                that.context.pods_by_owner.get(uid).iter().for_each(|pod| that.queue_if_abandoned(pod));
+                this.context.pods_by_owner.get(uid).iter().for_each(|pod| this.queue_if_abandoned(pod));
             }
             match (&delta.old, &delta.new) {
                 (Some(old), Some(new)) if old.metadata.generation == new.metadata.generation => {
-                    that.queue.add_after(key, BATCH_PERIOD);
+                    this.queue.add_after(key, BATCH_PERIOD);
                 }
-                _ => that.queue.add(key),
+                _ => this.queue.add(key),
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
+        this.on_change(&context.pods, Self::pod_changed);
         this
     }
 

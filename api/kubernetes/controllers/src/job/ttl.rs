@@ -30,10 +30,9 @@ impl FinishedJobs {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<FinishedJobs> {
         let this = Arc::new(FinishedJobs { context: context.clone(), queue: WorkQueue::new(Duration::ZERO) });
-        let that = this.clone();
-        context.jobs.on_change(move |delta| {
+        this.on_change(&context.jobs, |this, delta| {
             if let Some(job) = delta.new.as_ref().filter(|job| expiry(job).is_some()) {
-                that.queue.add(job.metadata.key().into());
+                this.queue.add(job.metadata.key().into());
             }
         });
         this

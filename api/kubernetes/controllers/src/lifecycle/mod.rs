@@ -90,12 +90,11 @@ impl Nodes {
             known: Mutex::default(),
             started: Instant::now(),
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, |this, delta| {
             let node = delta.latest();
             let name = &node.metadata.name;
             if delta.new.is_none() {
-                let mut known = that.known.lock();
+                let mut known = this.known.lock();
                 known.heartbeats.remove(name);
                 known.allowed.remove(name);
                 known.eviction_queue.leave(&node.zone, name);
@@ -112,7 +111,7 @@ impl Nodes {
                     && health::outdated_labels(node).is_empty()
             });
             if !unchanged {
-                that.queue.add(name.clone());
+                this.queue.add(name.clone());
             }
         });
         this

@@ -50,15 +50,14 @@ impl NodeTtl {
             queue: WorkQueue::new(Duration::ZERO),
             size: Mutex::default(),
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
-            let mut size = that.size.lock();
+        this.on_change(&context.nodes, |this, delta| {
+            let mut size = this.size.lock();
             let nodes =
                 (size.nodes + usize::from(delta.new.is_some())).saturating_sub(usize::from(delta.old.is_some()));
             size.set(nodes);
             // A new time reaches each node with its next change, which spreads the writes.
             if let Some(node) = delta.new.as_ref().filter(|node| node.ttl != Some(size.ttl())) {
-                that.queue.add(node.metadata.name.clone());
+                this.queue.add(node.metadata.name.clone());
             }
         });
         this

@@ -43,19 +43,17 @@ impl TaintEviction {
             events: Events::new(&context.client, "taint-eviction-controller"),
             deadlines: Mutex::default(),
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, |this, delta| {
             if [&delta.old, &delta.new].into_iter().flatten().any(|node| executes(node)) {
-                that.queue.add(delta.latest().metadata.name.clone());
+                this.queue.add(delta.latest().metadata.name.clone());
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             let Some(pod) = delta.new.as_ref().filter(|pod| !pod.node.is_empty() && pod.deleted == 0) else { return };
             let known =
                 delta.old.as_ref().is_some_and(|old| old.node == pod.node && old.tolerations == pod.tolerations);
-            if !known && that.context.nodes.get(&pod.node).is_some_and(|node| executes(&node)) {
-                that.queue.add(pod.node.as_str().into());
+            if !known && this.context.nodes.get(&pod.node).is_some_and(|node| executes(&node)) {
+                this.queue.add(pod.node.as_str().into());
             }
         });
         this

@@ -41,18 +41,16 @@ impl Namespaces {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Namespaces> {
         let this = Arc::new(Namespaces { context: context.clone(), queue: WorkQueue::new(INTERVAL) });
-        let that = this.clone();
-        context.namespaces.on_change(move |delta| {
+        this.on_change(&context.namespaces, |this, delta| {
             if let Some(namespace) = delta.new.as_ref().filter(|namespace| namespace.metadata.is_terminating()) {
-                that.queue.add(namespace.metadata.name.clone());
+                this.queue.add(namespace.metadata.name.clone());
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             // Pods take longest to terminate, so the end of the last one causes a run.
             let namespace = &delta.latest().metadata.namespace;
-            if delta.new.is_none() && !that.context.pods_by_labels.has_namespace(namespace) {
-                that.run_if_terminating(namespace, Duration::ZERO);
+            if delta.new.is_none() && !this.context.pods_by_labels.has_namespace(namespace) {
+                this.run_if_terminating(namespace, Duration::ZERO);
             }
         });
         let that = this.clone();

@@ -89,16 +89,14 @@ impl ReplicaSets {
             events: Events::new(&context.client, component),
             weighs_cost: config.pod_deletion_cost,
         });
-        let that = this.clone();
-        sets.on_change(move |delta| {
+        this.on_change(sets, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             if delta.new.is_none() {
-                that.expectations.forget(&key);
+                this.expectations.forget(&key);
             }
-            that.queue.add(key);
+            this.queue.add(key);
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
+        this.on_change(&context.pods, Self::pod_changed);
         this
     }
 

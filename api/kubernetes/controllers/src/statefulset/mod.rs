@@ -71,23 +71,20 @@ impl StatefulSets {
             expectations: Expectations::default(),
             equal_templates: Mutex::default(),
         });
-        let that = this.clone();
-        context.stateful_sets.on_change(move |delta| {
+        this.on_change(&context.stateful_sets, |this, delta| {
             let meta = &delta.latest().metadata;
             let key: Key = meta.key().into();
             if delta.new.is_none() {
-                that.expectations.forget(&key);
-                that.equal_templates.lock().remove(&meta.uid);
+                this.expectations.forget(&key);
+                this.equal_templates.lock().remove(&meta.uid);
             }
-            that.queue.add(key);
+            this.queue.add(key);
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
-        let that = this.clone();
-        context.revisions.on_change(move |delta| {
+        this.on_change(&context.pods, Self::pod_changed);
+        this.on_change(&context.revisions, |this, delta| {
             let Some(orphan) = delta.new.as_ref().filter(|new| new.metadata.controller().is_none()) else { return };
             if let Some((set, _)) = orphan.metadata.name.rsplit_once('-') {
-                that.queue.add(join(&orphan.metadata.namespace, set));
+                this.queue.add(join(&orphan.metadata.namespace, set));
             }
         });
         this

@@ -141,8 +141,7 @@ impl Attachments {
             forces_detach,
             progress: Mutex::default(),
         });
-        let that = this.clone();
-        storage.context.pods.on_change(move |delta| {
+        this.on_change(&storage.context.pods, |this, delta| {
             let pod = delta.latest();
             if pod.volumes.is_none() || pod.node.is_empty() {
                 return;
@@ -152,41 +151,37 @@ impl Attachments {
                 return;
             }
             for key in pod.claim_keys() {
-                if let Some(claim) = that.storage.claims.get(&key).filter(|claim| !claim.spec.volume_name.is_empty()) {
-                    that.queue.add(claim.spec.volume_name.as_str().into());
+                if let Some(claim) = this.storage.claims.get(&key).filter(|claim| !claim.spec.volume_name.is_empty()) {
+                    this.queue.add(claim.spec.volume_name.as_str().into());
                 }
             }
         });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
+        this.on_change(&storage.claims, |this, delta| {
             let name = &delta.latest().spec.volume_name;
             if !name.is_empty() && delta.old.as_ref().is_none_or(|old| old.spec.volume_name != *name) {
-                that.queue.add(name.as_str().into());
+                this.queue.add(name.as_str().into());
             }
         });
-        let that = this.clone();
-        storage.volumes.on_change(move |delta| {
+        this.on_change(&storage.volumes, |this, delta| {
             if delta.old.is_none() {
-                that.queue.add(delta.latest().metadata.name.clone());
+                this.queue.add(delta.latest().metadata.name.clone());
             }
         });
-        let that = this.clone();
-        storage.attachments.on_change(move |delta| {
+        this.on_change(&storage.attachments, |this, delta| {
             let attachment = delta.latest();
-            that.queue.add(attachment.spec.source.persistent_volume_name.as_str().into());
-            that.queue.add(node_key(&attachment.spec.node_name));
+            this.queue.add(attachment.spec.source.persistent_volume_name.as_str().into());
+            this.queue.add(node_key(&attachment.spec.node_name));
             if let (Some(old), Some(new)) = (&delta.old, &delta.new) {
-                that.announce(old, new);
+                this.announce(old, new);
             }
         });
-        let that = this.clone();
-        storage.context.nodes.on_change(move |delta| {
+        this.on_change(&storage.context.nodes, |this, delta| {
             let is_same = delta.old.as_ref().zip(delta.new.as_ref()).is_some_and(|(old, new)| {
                 (&old.volumes_attached, &old.volumes_in_use, &old.spec.taints)
                     == (&new.volumes_attached, &new.volumes_in_use, &new.spec.taints)
             });
             if !is_same {
-                that.queue.add(node_key(&delta.latest().metadata.name));
+                this.queue.add(node_key(&delta.latest().metadata.name));
             }
         });
         this

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Delta, Keyed, ListParams};
+use kelson_wire::kube::{Keyed, ListParams};
 
 use super::informers::StorageInformers;
 use super::protection::protect;
@@ -52,8 +52,7 @@ impl AttributesClassProtection {
             volumes_by_class: storage.volumes.index_many(classes_of_volume),
             queue: WorkQueue::new(Duration::ZERO),
         });
-        let that = this.clone();
-        this.classes.on_change(move |delta| that.queue.add(delta.latest().metadata.name.clone()));
+        this.on_change(&this.classes, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
         this.follow(&storage.claims, classes_of_claim);
         this.follow(&storage.volumes, classes_of_volume);
         this
@@ -61,9 +60,8 @@ impl AttributesClassProtection {
 
     /// Queues the classes that a changed object may not use any more.
     fn follow<T: Keyed>(self: &Arc<Self>, users: &Informer<T>, classes: fn(&T) -> Vec<Key>) {
-        let that = self.clone();
-        users.on_change(move |delta: &Delta<T>| {
-            delta.old.iter().flat_map(|old| classes(old)).for_each(|class| that.queue.add(class));
+        self.on_change(users, move |this, delta| {
+            delta.old.iter().flat_map(|old| classes(old)).for_each(|class| this.queue.add(class));
         });
     }
 }

@@ -242,27 +242,24 @@ impl VolumeBinder {
             events: Events::new(&storage.context.client, "persistentvolume-controller"),
             provisions,
         });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
-            that.queue.add(delta.latest().metadata.key().into());
+        this.on_change(&storage.claims, |this, delta| {
+            this.queue.add(delta.latest().metadata.key().into());
             for claim in [&delta.old, &delta.new].into_iter().flatten() {
                 if !claim.spec.volume_name.is_empty() {
-                    that.queue.add(claim.spec.volume_name.as_str().into());
+                    this.queue.add(claim.spec.volume_name.as_str().into());
                 }
             }
         });
-        let that = this.clone();
-        storage.volumes.on_change(move |delta| {
+        this.on_change(&storage.volumes, |this, delta| {
             let volume = delta.latest();
-            that.queue.add(volume.metadata.name.clone());
+            this.queue.add(volume.metadata.name.clone());
             if let Some(claim) = volume.claim_key() {
-                that.queue.add(claim.into());
+                this.queue.add(claim.into());
             } else if volume.status.phase == "Available" {
-                that.sync_unbound();
+                this.sync_unbound();
             }
         });
-        let that = this.clone();
-        storage.classes.on_change(move |_| that.sync_unbound());
+        this.on_change(&storage.classes, |this, _| this.sync_unbound());
         this
     }
 

@@ -31,21 +31,19 @@ impl EphemeralVolumes {
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&storage.context.client, "ephemeral_volume"),
         });
-        let that = this.clone();
-        storage.context.pods.on_change(move |delta| {
+        this.on_change(&storage.context.pods, |this, delta| {
             let has_some = |pod: &&Arc<crate::view::Pod>| {
                 pod.deleted == 0 && pod.volumes.as_ref().is_some_and(|volumes| !volumes.ephemeral.is_empty())
             };
             if let Some(pod) = delta.new.as_ref().filter(|_| delta.old.is_none()).filter(has_some) {
-                that.queue.add(pod.metadata.key().into());
+                this.queue.add(pod.metadata.key().into());
             }
         });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
+        this.on_change(&storage.claims, |this, delta| {
             // A deleted claim of a pod is created again.
             let claim = &delta.latest().metadata;
             if let Some(pod) = claim.controller().filter(|owner| delta.new.is_none() && owner.kind == "Pod") {
-                that.queue.add(join(&claim.namespace, &pod.name));
+                this.queue.add(join(&claim.namespace, &pod.name));
             }
         });
         this

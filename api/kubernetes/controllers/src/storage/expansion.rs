@@ -32,11 +32,10 @@ impl Expansion {
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&storage.context.client, "volume_expand"),
         });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
+        this.on_change(&storage.claims, |this, delta| {
             let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return };
             if new.requested() > old.requested() && wants_more(new) {
-                that.queue.add(new.metadata.key().into());
+                this.queue.add(new.metadata.key().into());
             }
         });
         this

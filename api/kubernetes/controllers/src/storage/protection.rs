@@ -73,18 +73,16 @@ pub(super) struct ClaimProtection {
 impl ClaimProtection {
     pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<ClaimProtection> {
         let this = Arc::new(ClaimProtection { storage: storage.clone(), queue: WorkQueue::new(Duration::ZERO) });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
+        this.on_change(&storage.claims, |this, delta| {
             if let Some(claim) =
                 delta.new.as_ref().filter(|new| plan(&new.metadata, CLAIM_FINALIZER, false) != Change::Keep)
             {
-                that.queue.add(claim.metadata.key().into());
+                this.queue.add(claim.metadata.key().into());
             }
         });
-        let that = this.clone();
-        storage.context.pods.on_change(move |delta| {
+        this.on_change(&storage.context.pods, |this, delta| {
             if delta.new.as_ref().is_none_or(|pod| is_shut_down(pod)) {
-                delta.latest().claim_keys().into_iter().for_each(|key| that.queue.add(key));
+                delta.latest().claim_keys().into_iter().for_each(|key| this.queue.add(key));
             }
         });
         this
@@ -125,12 +123,11 @@ pub(super) struct VolumeProtection {
 impl VolumeProtection {
     pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<VolumeProtection> {
         let this = Arc::new(VolumeProtection { storage: storage.clone(), queue: WorkQueue::new(Duration::ZERO) });
-        let that = this.clone();
-        storage.volumes.on_change(move |delta| {
+        this.on_change(&storage.volumes, |this, delta| {
             if let Some(volume) =
                 delta.new.as_ref().filter(|new| plan(&new.metadata, VOLUME_FINALIZER, false) != Change::Keep)
             {
-                that.queue.add(volume.metadata.name.clone());
+                this.queue.add(volume.metadata.name.clone());
             }
         });
         this

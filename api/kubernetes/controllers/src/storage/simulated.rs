@@ -92,31 +92,28 @@ impl SimulatedDriver {
             events: Events::new(&storage.context.client, DRIVER),
             aliases,
         });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
+        this.on_change(&storage.claims, |this, delta| {
             // At the start the classes may be unknown yet. The run looks at them.
             if let Some(claim) = &delta.new
                 && (claim.spec.volume_name.is_empty() || wants_more(claim))
             {
-                that.queue.add(claim.metadata.key().into());
+                this.queue.add(claim.metadata.key().into());
             }
         });
-        let that = this.clone();
-        storage.volumes.on_change(move |delta| {
+        this.on_change(&storage.volumes, |this, delta| {
             if let Some(volume) = delta.new.as_ref().filter(|volume| is_own(volume)) {
-                that.queue.add(volume.metadata.name.clone());
+                this.queue.add(volume.metadata.name.clone());
             }
         });
-        let that = this.clone();
-        storage.attachments.on_change(move |delta| {
+        this.on_change(&storage.attachments, |this, delta| {
             let attachment = delta.latest();
             if attachment.spec.attacher != DRIVER {
                 return;
             }
             if delta.new.is_none() {
-                that.queue.add(attachment.spec.source.persistent_volume_name.as_str().into());
+                this.queue.add(attachment.spec.source.persistent_volume_name.as_str().into());
             } else if !attachment.status.attached {
-                that.queue.add(format!("{ATTACHMENT_KEY}{}", attachment.metadata.name).into());
+                this.queue.add(format!("{ATTACHMENT_KEY}{}", attachment.metadata.name).into());
             }
         });
         this

@@ -14,7 +14,7 @@ use kelson_objects::{Map, Object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta, timestamp};
+use kelson_wire::kube::{Gvr, ListParams, ObjectMeta, timestamp};
 use ring::hmac;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ use crate::context::ControllerContext;
 use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
-use crate::view::{Seconds, since_epoch};
+use crate::view::{Seconds, keyed, since_epoch};
 
 const TYPE: &str = "type=bootstrap.kubernetes.io/token";
 /// Namespace of the tokens.
@@ -44,11 +44,7 @@ pub(crate) struct BootstrapToken {
     data: StringMap,
 }
 
-impl Keyed for BootstrapToken {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(BootstrapToken);
 
 impl BootstrapToken {
     fn get(&self, key: &str) -> String {

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta};
+use kelson_wire::kube::{Gvr, ListParams, ObjectMeta};
 use serde::Deserialize;
 
 use crate::context::{ControllerContext, join};
@@ -15,7 +15,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::{RESOURCE_CLAIMS, RESOURCE_SLICES};
-use crate::view::{AllocatedDevice, ResourceClaim, Seconds, Taint, seconds, since_epoch};
+use crate::view::{AllocatedDevice, ResourceClaim, Seconds, Taint, keyed, seconds, since_epoch};
 
 /// A ResourceSlice with its tainted devices.
 #[derive(Debug, Default, Deserialize)]
@@ -54,11 +54,7 @@ fn tainted<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Devi
     Ok(devices.into_iter().filter(|device| !device.taints.is_empty()).collect())
 }
 
-impl Keyed for TaintedSlice {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(TaintedSlice);
 
 /// Returns the time from which the pods of a device are evicted. `slices` are those of its pool, of which only the
 /// latest generation counts.

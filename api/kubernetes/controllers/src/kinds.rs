@@ -26,13 +26,8 @@ pub(crate) const VOLUMES: Gvr = cluster_scoped("", "persistentvolumes", "Persist
 pub(crate) const STORAGE_CLASSES: Gvr = cluster_scoped("storage.k8s.io", "storageclasses", "StorageClass");
 pub(crate) const CSI_DRIVERS: Gvr = cluster_scoped("storage.k8s.io", "csidrivers", "CSIDriver");
 pub(crate) const VOLUME_ATTACHMENTS: Gvr = cluster_scoped("storage.k8s.io", "volumeattachments", "VolumeAttachment");
-pub(crate) const AUTOSCALERS: Gvr = Gvr {
-    group: "autoscaling",
-    version: "v2",
-    resource: "horizontalpodautoscalers",
-    kind: "HorizontalPodAutoscaler",
-    namespaced: true,
-};
+pub(crate) const AUTOSCALERS: Gvr =
+    Gvr { version: "v2", ..namespaced("autoscaling", "horizontalpodautoscalers", "HorizontalPodAutoscaler") };
 pub(crate) const RESOURCE_CLAIMS: Gvr = namespaced("resource.k8s.io", "resourceclaims", "ResourceClaim");
 pub(crate) const RESOURCE_CLAIM_TEMPLATES: Gvr =
     namespaced("resource.k8s.io", "resourceclaimtemplates", "ResourceClaimTemplate");

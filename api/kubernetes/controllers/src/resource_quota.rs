@@ -10,7 +10,7 @@ use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::quota::{self, Counted, ResourceList};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectKey, ObjectMeta};
+use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -23,7 +23,7 @@ use crate::controller::{self, Controller, spawn_supervised};
 use crate::discovery::ApiResources;
 use crate::error::Error;
 use crate::kinds::{RESOURCE_QUOTAS, VOLUME_CLAIMS};
-use crate::view::Pod;
+use crate::view::{Pod, keyed};
 
 /// Minimum time between two runs for one quota, so that many deletions cause few counts.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -45,11 +45,7 @@ struct Spec {
     hard: StringMap,
 }
 
-impl Keyed for ResourceQuota {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(ResourceQuota);
 
 impl ResourceQuota {
     fn counts(&self, gvr: &Gvr) -> bool {

@@ -11,9 +11,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_objects::core::ServiceAccount;
 use kelson_wire::kube::informer::{Index, Informer};
-use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectKey, ObjectMeta};
+use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -23,7 +22,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::signing_key::SigningKey;
-use crate::view::digest;
+use crate::view::{DataObject, PartialObject, digest, keyed};
 
 const TYPE: &str = "type=kubernetes.io/service-account-token";
 /// Annotations of a Secret with the service account.
@@ -32,7 +31,7 @@ const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
 /// Secret with a token. The token itself is not kept.
 #[derive(Default, Deserialize)]
-#[serde(from = "RawSecret")]
+#[serde(from = "DataObject")]
 pub(crate) struct TokenSecret {
     metadata: ObjectMeta,
     has_token: bool,
@@ -41,16 +40,8 @@ pub(crate) struct TokenSecret {
     authority: u64,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct RawSecret {
-    metadata: ObjectMeta,
-    #[serde(deserialize_with = "null_default")]
-    data: StringMap,
-}
-
-impl From<RawSecret> for TokenSecret {
-    fn from(raw: RawSecret) -> TokenSecret {
+impl From<DataObject> for TokenSecret {
+    fn from(raw: DataObject) -> TokenSecret {
         let has = |key: &str| raw.data.get(key).is_some_and(|value| !value.is_empty());
         TokenSecret {
             has_token: has("token"),
@@ -61,11 +52,7 @@ impl From<RawSecret> for TokenSecret {
     }
 }
 
-impl Keyed for TokenSecret {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(TokenSecret);
 
 impl TokenSecret {
     fn account(&self) -> &str {
@@ -156,10 +143,6 @@ impl ServiceAccountTokens {
 
     /// Returns the service account of a Secret. The API is asked if the cache does not have it.
     async fn account(&self, secret: &TokenSecret) -> Result<Option<ObjectMeta>, Error> {
-        #[derive(Deserialize)]
-        struct Account {
-            metadata: ObjectMeta,
-        }
         let namespace = &secret.metadata.namespace;
         let name = secret.account();
         if name.is_empty() {
@@ -170,11 +153,9 @@ impl ServiceAccountTokens {
         {
             return Ok(Some(account.metadata.clone()));
         }
-        match self.context.client.get::<Account>(&Gvr::SERVICE_ACCOUNTS, namespace, name).await {
-            Ok(account) => Ok(Some(account.metadata)),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let client = &self.context.client;
+        let account = control::get_live::<PartialObject>(client, &Gvr::SERVICE_ACCOUNTS, namespace, name).await?;
+        Ok(account.map(|account| account.metadata))
     }
 
     async fn fill(&self, secret: &TokenSecret, account: &ObjectMeta, step: &Step) -> Result<(), Error> {

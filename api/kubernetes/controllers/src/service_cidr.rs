@@ -8,7 +8,7 @@ use kelson_common::cidr::{IpNet, parse_sloppy};
 use kelson_objects::networking::{ServiceCIDRSpec, ServiceCIDRStatus};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Keyed, ListParams, ObjectMeta, timestamp};
+use kelson_wire::kube::{ListParams, ObjectMeta, timestamp};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::{IP_ADDRESSES, SERVICE_CIDRS};
-use crate::view::{PartialObject, seconds, since_epoch};
+use crate::view::{PartialObject, keyed, seconds, since_epoch};
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// Time after a deletion in which API servers notice it and allocate no more addresses.
@@ -34,11 +34,7 @@ pub(crate) struct ServiceCidr {
     status: ServiceCIDRStatus,
 }
 
-impl Keyed for ServiceCidr {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(ServiceCidr);
 
 fn networks(cidr: &ServiceCidr) -> impl Iterator<Item = IpNet> {
     cidr.spec.cidrs().iter().filter_map(parse_sloppy)

@@ -12,7 +12,7 @@ use kelson_objects::meta::Condition;
 use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{ApiError, ApplyOptions, Gvr, Keyed, ListParams, ObjectMeta, timestamp};
+use kelson_wire::kube::{ApiError, ApplyOptions, Gvr, ListParams, ObjectMeta, timestamp};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::{CUSTOM_RESOURCE_DEFINITIONS, STORAGE_MIGRATIONS};
-use crate::view::PartialObject;
+use crate::view::{PartialObject, keyed};
 
 /// The name of the controller, and of its field manager.
 pub(crate) const MIGRATOR: &str = "storage-version-migrator-controller";
@@ -58,11 +58,7 @@ struct MigrationStatus {
     resource_version: String,
 }
 
-impl Keyed for Migration {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(Migration);
 
 impl Migration {
     /// `PLURAL.GROUP`, which is also the name of a definition.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Keyed, ListParams, ObjectMeta};
+use kelson_wire::kube::{ListParams, ObjectMeta};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -17,6 +17,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::TRUST_BUNDLES;
+use crate::view::keyed;
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 /// Bytes of the hash of the certificates in the name of the bundle.
@@ -29,11 +30,7 @@ struct TrustBundle {
     spec: Value,
 }
 
-impl Keyed for TrustBundle {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(TrustBundle);
 
 /// The controller. Its only key is the name of the bundle.
 pub(crate) struct TrustBundlePublisher {

@@ -6,7 +6,8 @@ use kelson_wire::kube::{LabelSelector, ObjectMeta};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::fields::{Condition, IntOrPercent};
+use super::deployment::Strategy;
+use super::fields::Condition;
 use super::{Canonical, Template};
 
 /// A DaemonSet.
@@ -23,26 +24,9 @@ pub(crate) struct DaemonSet {
 pub(crate) struct DaemonSetSpec {
     pub selector: LabelSelector,
     pub template: Template,
-    pub update_strategy: UpdateStrategy,
+    pub update_strategy: Strategy,
     pub min_ready_seconds: i64,
     pub revision_history_limit: Option<i64>,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct UpdateStrategy {
-    /// `OnDelete`, or `RollingUpdate`, which is the default.
-    #[serde(rename = "type")]
-    pub kind: String,
-    #[serde(deserialize_with = "null_default")]
-    pub rolling_update: RollingDaemon,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct RollingDaemon {
-    pub max_surge: Option<IntOrPercent>,
-    pub max_unavailable: Option<IntOrPercent>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -21,8 +21,6 @@ mod template;
 mod template_hash;
 mod volume;
 
-use kelson_wire::kube::{Keyed, ObjectMeta};
-
 pub(crate) use autoscaler::{
     Autoscaler, AutoscalerStatus, Behavior, MetricIdentifier, MetricSpec, MetricTarget, ResourceMetric, ScalingPolicy,
     ScalingRules,
@@ -35,7 +33,7 @@ pub(crate) use disruption_budget::{ClusterRole, DisruptionBudget, DisruptionBudg
 pub(crate) use fields::{Condition, IntOrPercent, Port, Seconds, condition, rfc3339, seconds, since_epoch};
 pub(crate) use job::{Job, JobStatus, PodFailurePolicyRule, Uncounted};
 pub(crate) use node::{Lease, Node, Taint};
-pub(crate) use partial_object::{AnyObject, ConfigMap, Namespace, PartialObject, digest};
+pub(crate) use partial_object::{AnyObject, ConfigMap, DataObject, Namespace, PartialObject, digest};
 #[cfg(test)]
 pub(crate) use pod::{JobPodFailure, NamedPort};
 pub(crate) use pod::{Owners, Phase, Pod};
@@ -49,15 +47,17 @@ pub(crate) use statefulset::{StatefulSet, StatefulSetStatus};
 pub(crate) use template::{Canonical, TEMPLATE_HASH, Template};
 pub(crate) use volume::{AttachedVolume, CsiDriver, StorageClass, Volume, VolumeAttachment, VolumeClaim};
 
+/// Implements `Keyed` for views that have a field `metadata`.
 macro_rules! keyed {
     ($($view:ty),* $(,)?) => {
-        $(impl Keyed for $view {
-            fn meta(&self) -> &ObjectMeta {
+        $(impl kelson_wire::kube::Keyed for $view {
+            fn meta(&self) -> &kelson_wire::kube::ObjectMeta {
                 &self.metadata
             }
         })*
     };
 }
+pub(crate) use keyed;
 
 keyed!(
     Autoscaler,

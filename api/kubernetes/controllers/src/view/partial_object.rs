@@ -39,23 +39,24 @@ impl From<RawStub> for PartialObject {
 
 /// A ConfigMap with a hash of its data.
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(from = "RawConfigMap")]
+#[serde(from = "DataObject")]
 pub(crate) struct ConfigMap {
     pub metadata: ObjectMeta,
     /// [`digest`] of `data`.
     pub digest: u64,
 }
 
+/// A ConfigMap or Secret with its data.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct RawConfigMap {
-    metadata: ObjectMeta,
+pub(crate) struct DataObject {
+    pub metadata: ObjectMeta,
     #[serde(deserialize_with = "null_default")]
-    data: StringMap,
+    pub data: StringMap,
 }
 
-impl From<RawConfigMap> for ConfigMap {
-    fn from(raw: RawConfigMap) -> ConfigMap {
+impl From<DataObject> for ConfigMap {
+    fn from(raw: DataObject) -> ConfigMap {
         let mut metadata = raw.metadata;
         metadata.labels = StringMap::new();
         metadata.annotations = StringMap::new();

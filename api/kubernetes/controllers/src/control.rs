@@ -66,11 +66,7 @@ pub(crate) fn encode(object: &Value) -> Result<Box<RawValue>, Error> {
 
 /// Deletes an object if it still has the same uid. An object that does not exist any more is not an error.
 pub(crate) async fn delete(client: &Client, gvr: &Gvr, object: &ObjectMeta) -> Result<(), Error> {
-    let options = json!({"preconditions": {"uid": object.uid}});
-    match client.delete(gvr, &object.namespace, &object.name, &options).await {
-        Err(error) if error.is_not_found() => Ok(()),
-        outcome => Ok(outcome?),
-    }
+    delete_with(client, gvr, object, &json!({"preconditions": {"uid": object.uid}})).await
 }
 
 /// Makes `owner` the controller of an object without one.
@@ -103,11 +99,8 @@ pub(crate) async fn release(client: &Client, gvr: &Gvr, object: &ObjectMeta, own
 
 /// Whether an owner may adopt objects. A request to the API checks that it still exists and is not terminating.
 pub(crate) async fn may_adopt(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<bool, Error> {
-    match client.get::<PartialObject>(gvr, &owner.namespace, &owner.name).await {
-        Ok(fresh) => Ok(fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()),
-        Err(error) if error.is_not_found() => Ok(false),
-        Err(error) => Err(error.into()),
-    }
+    let fresh = get_live::<PartialObject>(client, gvr, &owner.namespace, &owner.name).await?;
+    Ok(fresh.is_some_and(|fresh| fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()))
 }
 
 /// Makes the API server store an object again, with defaults that were added since it was written. Returns the object.
@@ -160,10 +153,7 @@ async fn set_finalizers(client: &Client, gvr: &Gvr, object: &ObjectMeta, finaliz
     let patch = json!({"metadata": {
         "uid": object.uid, "resourceVersion": object.resource_version, "finalizers": finalizers,
     }});
-    match self::patch(client, gvr, object, &patch).await {
-        Err(error) if error.is_not_found() => Ok(()),
-        outcome => outcome,
-    }
+    or_absent(self::patch(client, gvr, object, &patch).await)
 }
 
 /// Returns the condition `DisruptionTarget` for a pod that is about to be deleted.
@@ -213,4 +203,14 @@ pub(crate) fn ignore_gone<T>(outcome: Result<T, ApiError>) -> Result<(), Error> 
 /// Whether a creation failed because the namespace is terminating. It must not be retried.
 pub(crate) fn is_namespace_ending(error: &ApiError) -> bool {
     matches!(error, ApiError::Status { code: 403, message, .. } if message.contains("being terminated"))
+}
+
+/// Deletes an object with these `DeleteOptions`. It is no error if the object does not exist.
+pub(crate) async fn delete_with(client: &Client, gvr: &Gvr, object: &ObjectMeta, options: &Value) -> Result<(), Error> {
+    or_absent(client.delete(gvr, &object.namespace, &object.name, options).await.map_err(Error::from))
+}
+
+/// Turns the error for an object that does not exist into an empty result.
+pub(crate) fn or_absent<T: Default>(outcome: Result<T, Error>) -> Result<T, Error> {
+    if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(T::default()) } else { outcome }
 }

@@ -114,10 +114,7 @@ impl CronJobs {
         let client = &self.context.client;
         let meta = &job.metadata;
         let options = json!({"propagationPolicy": "Background", "preconditions": {"uid": meta.uid}});
-        match client.delete(&Gvr::JOBS, &meta.namespace, &meta.name, &options).await {
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            _ => {}
-        }
+        control::delete_with(client, &Gvr::JOBS, meta, &options).await?;
         let message = format!("Deleted job {}", meta.name);
         self.events.normal(&CRON_JOBS, &cron.metadata, "SuccessfulDelete", &message);
         Ok(())

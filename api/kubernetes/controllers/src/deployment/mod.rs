@@ -289,21 +289,13 @@ impl Controller for Deployments {
             return Ok(Some(delay));
         }
         if plan.is_new_template
-            && let Some((current, sets)) = gone(self.with_defaults(&deployment, &sets).await)?
+            && let Some((current, sets)) = control::or_absent(self.with_defaults(&deployment, &sets).await)?
         {
             plan = plan::plan(&current, sets, &has_live_pods, now);
             deployment = current;
         }
-        match self.carry_out(key, &deployment, &mut plan).await {
-            Err(error) if error.is_not_found() => Ok(None),
-            outcome => outcome.map(|()| plan.recheck),
-        }
+        control::or_absent(self.carry_out(key, &deployment, &mut plan).await.map(|()| plan.recheck))
     }
-}
-
-/// Ignores a deleted object. Its deletion causes the next run.
-fn gone<T>(outcome: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
-    if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(None) } else { outcome }
 }
 
 fn is_ours(deployment: &Deployment, set: &ReplicaSet) -> bool {

@@ -280,11 +280,8 @@ impl EndpointMirror {
             return Ok(None);
         }
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        match self.context.client.get::<Source>(&Gvr::ENDPOINTS, namespace, name).await {
-            Ok(source) => Ok((!source.metadata.is_terminating()).then_some(source)),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let source = control::get_live::<Source>(&self.context.client, &Gvr::ENDPOINTS, namespace, name).await?;
+        Ok(source.filter(|source| !source.metadata.is_terminating()))
     }
 
     async fn write(&self, key: &Key, source: &ObjectMeta, slice: &Mirrored) -> Result<(), Error> {

@@ -123,10 +123,7 @@ impl PodGarbageCollector {
             return Ok(());
         }
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": meta.uid}});
-        match client.delete(&Gvr::PODS, &meta.namespace, &meta.name, &options).await {
-            Err(error) if error.is_not_found() => Ok(()),
-            outcome => Ok(outcome?),
-        }
+        control::delete_with(client, &Gvr::PODS, meta, &options).await
     }
 }
 

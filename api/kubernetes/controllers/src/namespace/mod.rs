@@ -181,16 +181,12 @@ impl Controller for Namespaces {
         };
         // A group that cannot be discovered may have objects in the namespace.
         let is_empty = remains.is_empty() && discovery.is_none();
-        gone(self.note(&namespace, &remains, discovery).await)?;
+        control::or_absent(self.note(&namespace, &remains, discovery).await)?;
         if is_empty {
-            return gone(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
+            return control::or_absent(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
         }
         // The interval grows with the time since the deletion.
         let age = since_epoch(SystemTime::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
         Ok(Some(Duration::from_secs(u64::try_from(age / 2).unwrap_or(1).clamp(1, 15))))
     }
-}
-
-fn gone(outcome: Result<(), Error>) -> Result<(), Error> {
-    if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(()) } else { outcome }
 }

@@ -437,11 +437,8 @@ impl VolumeBinder {
         if matches!(volume.status.phase.as_str(), "Released" | "Failed") {
             return Ok(None);
         }
-        match self.client().get(&VOLUME_CLAIMS, &reference.namespace, &reference.name).await {
-            Ok(claim) => Ok(Some(Arc::new(claim))),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let claim = control::get_live(self.client(), &VOLUME_CLAIMS, &reference.namespace, &reference.name).await?;
+        Ok(claim.map(Arc::new))
     }
 
     async fn sync_volume(&self, volume: &Volume) -> Result<(), Error> {
@@ -477,10 +474,7 @@ impl VolumeBinder {
                 None if volume.status.phase == "Released" && host_path_to_delete(volume).is_some() => {
                     // The policy or the claim can have changed since.
                     let options = json!({"preconditions": control::guard(meta)});
-                    match self.storage.context.client.delete(&VOLUMES, "", &meta.name, &options).await {
-                        Err(error) if error.is_not_found() => Ok(()),
-                        outcome => Ok(outcome?),
-                    }
+                    control::delete_with(self.client(), &VOLUMES, meta, &options).await
                 }
                 None => self.set_phase(volume, "Released", "").await,
                 Some(notice) => {

@@ -102,14 +102,7 @@ fn set_condition(status: &mut AutoscalerStatus, kind: &str, value: bool, reason:
         let known = &status.conditions[at];
         known.last_transition_time.clone().filter(|_| known.status == value)
     });
-    let condition = Condition {
-        kind: kind.into(),
-        status: value.into(),
-        last_transition_time: Some(since.unwrap_or(now)),
-        reason: reason.into(),
-        message: message.into(),
-        ..Condition::default()
-    };
+    let condition = Condition::new(kind, value, reason, message.into(), since.unwrap_or(now));
     match at {
         Some(at) => status.conditions[at] = condition,
         None => status.conditions.push(condition),

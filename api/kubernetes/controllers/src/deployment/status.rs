@@ -190,13 +190,6 @@ fn replace(whole: &mut DeploymentStatus, kind: &str, status: &str, reason: &str,
     let before = condition(&whole.conditions, kind).filter(|before| before.status == status);
     let transition = before.and_then(|before| before.last_transition_time.clone()).unwrap_or_else(|| rfc3339(now));
     whole.conditions.retain(|condition| condition.kind != kind);
-    whole.conditions.push(Condition {
-        kind: kind.into(),
-        status: status.into(),
-        last_update_time: Some(rfc3339(now)),
-        last_transition_time: Some(transition),
-        reason: reason.into(),
-        message,
-        ..Condition::default()
-    });
+    let new = Condition::new(kind, status, reason, message, transition);
+    whole.conditions.push(Condition { last_update_time: Some(rfc3339(now)), ..new });
 }

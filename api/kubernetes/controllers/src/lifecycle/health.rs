@@ -70,15 +70,8 @@ pub(super) fn unknown_conditions(node: &Node, now: Seconds) -> Vec<Condition> {
             None => ("NodeStatusNeverUpdated", "Kubelet never posted node status."),
         };
         let heartbeat = before.map_or(&node.metadata.creation_timestamp, |before| &before.last_heartbeat_time);
-        Some(Condition {
-            kind: kind.to_string(),
-            status: "Unknown".into(),
-            last_heartbeat_time: heartbeat.clone(),
-            last_transition_time: Some(rfc3339(now)),
-            reason: reason.into(),
-            message: message.into(),
-            ..Condition::default()
-        })
+        let new = Condition::new(kind, "Unknown", reason, message.into(), rfc3339(now));
+        Some(Condition { last_heartbeat_time: heartbeat.clone(), ..new })
     };
     REPORTED.iter().filter_map(unknown).collect()
 }

@@ -116,16 +116,8 @@ pub(super) fn update(
     for (kind, problem, bad, good, fine) in rows {
         let (status, reason) = if problem.is_some() { ("True", bad) } else { ("False", good) };
         let old = condition(before, kind).filter(|old| old.status == status && old.reason == reason);
-        conditions.push(Condition {
-            kind: kind.into(),
-            status: status.into(),
-            last_transition_time: Some(
-                old.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| rfc3339(now)),
-            ),
-            reason: reason.into(),
-            message: problem.unwrap_or_else(|| fine.to_string()),
-            ..Condition::default()
-        });
+        let since = old.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| rfc3339(now));
+        conditions.push(Condition::new(kind, status, reason, problem.unwrap_or_else(|| fine.to_string()), since));
     }
     conditions
 }

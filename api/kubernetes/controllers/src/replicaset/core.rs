@@ -86,14 +86,7 @@ fn conditions(set: &ReplicaSet, pods: &[Arc<Pod>], failure: Option<&Error>, now:
     match failure {
         Some(error) if crate::view::condition(&conditions, FAILURE).is_none() => {
             let reason = if missing(set, pods) > 0 { "FailedCreate" } else { "FailedDelete" };
-            conditions.push(Condition {
-                kind: FAILURE.into(),
-                status: "True".into(),
-                last_transition_time: Some(timestamp::format(now)),
-                reason: reason.into(),
-                message: error.to_string(),
-                ..Condition::default()
-            });
+            conditions.push(Condition::new(FAILURE, "True", reason, error.to_string(), timestamp::format(now)));
         }
         Some(_) => {}
         // The condition is removed by the first run without missing pods.

@@ -51,6 +51,20 @@ pub(crate) struct Condition {
     pub message: String,
 }
 
+impl Condition {
+    /// Creates a condition that has had its status since a time.
+    pub(crate) fn new(kind: &str, status: &str, reason: &str, message: String, since: String) -> Condition {
+        Condition {
+            kind: kind.into(),
+            status: status.into(),
+            last_transition_time: Some(since),
+            reason: reason.into(),
+            message,
+            ..Condition::default()
+        }
+    }
+}
+
 /// Returns the condition of a type.
 pub(crate) fn condition<'a>(conditions: &'a [Condition], kind: &str) -> Option<&'a Condition> {
     conditions.iter().find(|condition| condition.kind == kind)

@@ -298,16 +298,8 @@ impl Planner<'_> {
     }
 
     fn set(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
-        let at = Some(rfc3339(self.now));
-        let new = Condition {
-            kind: kind.into(),
-            status: status.into(),
-            last_probe_time: at.clone(),
-            last_transition_time: at,
-            reason: reason.into(),
-            message: message.into(),
-            ..Condition::default()
-        };
+        let mut new = Condition::new(kind, status, reason, message.into(), rfc3339(self.now));
+        new.last_probe_time.clone_from(&new.last_transition_time);
         let conditions = &mut self.plan.status.conditions;
         match conditions.iter().position(|condition| condition.kind == kind) {
             Some(at) => conditions[at] = new,

@@ -7,11 +7,12 @@ use kelson_objects::{Object, core, meta};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
 use serde::de::IgnoredAny;
-use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::view::{PartialObject, rfc3339, since_epoch};
+use crate::events::Events;
+use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::view::{PartialObject, Pod, rfc3339, since_epoch};
 
 /// Label of pods with the revision of their template.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
@@ -34,10 +35,10 @@ pub(crate) fn guard(object: &ObjectMeta) -> meta::ObjectMeta {
 }
 
 /// Returns the pod for a template, owned by `owner`. Labels, annotations and finalizers of the template are kept.
-pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta, generate_name: &str) -> Value {
+pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta) -> Value {
     let template = core::PodTemplateSpec::of(template);
     let mut metadata = meta::ObjectMeta::from(json!({
-        "generateName": generate_name,
+        "generateName": format!("{}-", owner.name),
         "namespace": owner.namespace,
         "ownerReferences": [controller_ref(gvr, owner)],
     }));
@@ -51,17 +52,6 @@ pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta, generate_n
         *metadata.finalizers_mut() = finalizers.clone();
     }
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template.spec()})
-}
-
-/// Returns the prefix for generated pod names: the owner's name and a dash.
-pub(crate) fn pod_prefix(owner: &str) -> String {
-    // The API server shortens long prefixes. A dash at the end is valid because characters follow it.
-    format!("{owner}-")
-}
-
-/// Serializes an object that is created many times.
-pub(crate) fn encode(object: &Value) -> Result<Box<RawValue>, Error> {
-    Ok(to_raw_value(object)?)
 }
 
 /// Deletes an object if it still has the same uid. An object that does not exist any more is not an error.
@@ -213,4 +203,31 @@ pub(crate) async fn delete_with(client: &Client, gvr: &Gvr, object: &ObjectMeta,
 /// Turns the error for an object that does not exist into an empty result.
 pub(crate) fn or_absent<T: Default>(outcome: Result<T, Error>) -> Result<T, Error> {
     if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(T::default()) } else { outcome }
+}
+
+/// Deletes pods of a workload, with an event for each.
+pub(crate) async fn delete_pods(
+    client: &Client,
+    events: &Events,
+    gvr: &Gvr,
+    owner: &ObjectMeta,
+    pods: &[Arc<Pod>],
+) -> Result<(), Error> {
+    let (_, outcome) = slow_start(pods.len(), MAX_IN_FLIGHT, async |at| {
+        let pod = &pods[at].metadata;
+        delete(client, &Gvr::PODS, pod).await?;
+        events.normal(gvr, owner, "SuccessfulDelete", &format!("Deleted pod: {}", pod.name));
+        Ok(())
+    })
+    .await;
+    outcome
+}
+
+/// Reports that pods of a workload were not created. That is no error in a namespace that is being deleted.
+pub(crate) fn failed_create(events: &Events, gvr: &Gvr, owner: &ObjectMeta, error: Error) -> Result<(), Error> {
+    if matches!(&error, Error::Api(error) if is_namespace_ending(error)) {
+        return Ok(());
+    }
+    events.warning(gvr, owner, "FailedCreate", &format!("Error creating: {error}"));
+    Err(error)
 }

@@ -24,7 +24,7 @@ use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::ownership;
 use crate::revision::{self, NewRevision};
-use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::slow_start::slow_start;
 use crate::view::{ControllerRevision, DaemonSet, DaemonSetStatus, Node, Phase, Pod, seconds, since_epoch};
 use history::History;
 use node_requirements::NodeRequirements;
@@ -265,26 +265,12 @@ impl DaemonSets {
         })
         .await;
         self.expectations.created(key, plan.create.len() - created);
-        let (_, deleted) = slow_start(plan.delete.len(), MAX_IN_FLIGHT, async |at| {
-            let pod = &plan.delete[at].metadata;
-            control::delete(&self.context.client, &Gvr::PODS, pod).await?;
-            let message = format!("Deleted pod: {}", pod.name);
-            self.events.normal(&Gvr::DAEMON_SETS, meta, "SuccessfulDelete", &message);
-            Ok(())
-        })
-        .await;
+        let deleted =
+            control::delete_pods(&self.context.client, &self.events, &Gvr::DAEMON_SETS, meta, &plan.delete).await;
         if deleted.is_err() {
             self.expectations.forget(key);
         }
-        match outcome {
-            Err(Error::Api(error)) if control::is_namespace_ending(&error) => {}
-            Err(error) => {
-                let message = format!("Error creating: {error}");
-                self.events.warning(&Gvr::DAEMON_SETS, meta, "FailedCreate", &message);
-                return Err(error);
-            }
-            Ok(()) => {}
-        }
+        outcome.or_else(|error| control::failed_create(&self.events, &Gvr::DAEMON_SETS, meta, error))?;
         deleted
     }
 
@@ -349,8 +335,7 @@ impl Controller for DaemonSets {
 /// Returns a daemon pod without a node.
 fn pod_body(set: &DaemonSet, hash: &str) -> core::Pod {
     let template = set.spec.template.value();
-    let prefix = control::pod_prefix(&set.metadata.name);
-    let mut pod = core::Pod::from(control::pod_of(&template, &Gvr::DAEMON_SETS, &set.metadata, &prefix));
+    let mut pod = core::Pod::from(control::pod_of(&template, &Gvr::DAEMON_SETS, &set.metadata));
     let labels = pod.metadata_mut().labels_mut();
     labels.insert(REVISION_LABEL, hash);
     if let Some(generation) = set.metadata.annotations.get(TEMPLATE_GENERATION) {

@@ -138,16 +138,7 @@ impl Jobs {
             return Ok(());
         }
         self.expectations.expect(key, 0, pods.iter().map(|pod| pod.metadata.uid.clone()));
-        let (_, outcome) = slow_start(pods.len(), MAX_IN_FLIGHT, async |at| {
-            let pod = &pods[at].metadata;
-            let deleted = control::delete(&self.context.client, &Gvr::PODS, pod).await;
-            if deleted.is_ok() {
-                let message = format!("Deleted pod: {}", pod.name);
-                self.events.normal(&Gvr::JOBS, &job.metadata, "SuccessfulDelete", &message);
-            }
-            deleted
-        })
-        .await;
+        let outcome = control::delete_pods(&self.context.client, &self.events, &Gvr::JOBS, &job.metadata, pods).await;
         if outcome.is_err() {
             self.expectations.forget(key);
         }
@@ -161,7 +152,7 @@ impl Jobs {
         self.expectations.expect(key, pods.len(), []);
         let meta = &job.metadata;
         let template = pod_template(job);
-        let plain = control::pod_of(&template, &Gvr::JOBS, meta, &control::pod_prefix(&meta.name));
+        let plain = control::pod_of(&template, &Gvr::JOBS, meta);
         let (created, outcome) = slow_start(pods.len(), 1, async |at| {
             let name = match pods[at].index {
                 None => self.context.client.create_named(&Gvr::PODS, &meta.namespace, &plain).await?,
@@ -176,15 +167,7 @@ impl Jobs {
         })
         .await;
         self.expectations.created(key, pods.len() - created);
-        match outcome {
-            Err(Error::Api(error)) if control::is_namespace_ending(&error) => Ok(()),
-            Err(error) => {
-                let message = format!("Error creating: {error}");
-                self.events.warning(&Gvr::JOBS, meta, "FailedCreate", &message);
-                Err(error)
-            }
-            Ok(()) => Ok(()),
-        }
+        outcome.or_else(|error| control::failed_create(&self.events, &Gvr::JOBS, meta, error))
     }
 
     /// Writes the status. The resource version must match, so that each pod is counted exactly once.

@@ -22,7 +22,7 @@ use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::kinds::REPLICATION_CONTROLLERS;
 use crate::ownership::{self, OwnershipChanges};
-use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::slow_start::slow_start;
 use crate::status_delay::{StatusDelay, UnobservedWrites};
 use crate::view::{Pod, ReplicaSet, since_epoch};
 
@@ -147,9 +147,9 @@ impl ReplicaSets {
     async fn create(&self, key: &Key, set: &ReplicaSet, count: usize) -> Result<(), Error> {
         self.expectations.expect(key, count, []);
         let meta = &set.metadata;
-        let prefix = control::pod_prefix(&meta.name);
         let template = set.spec.template.value();
-        let body = control::encode(&control::pod_of(&template, &self.gvr, meta, &prefix))?;
+        // Encoded once for all pods.
+        let body = serde_json::value::to_raw_value(&control::pod_of(&template, &self.gvr, meta))?;
         let skipped = AtomicUsize::new(0);
         let (created, outcome) = slow_start(count, 1, async |_| {
             // A large number of pods takes seconds, and may not be wanted any more.
@@ -164,30 +164,12 @@ impl ReplicaSets {
         })
         .await;
         self.expectations.created(key, count - created + skipped.into_inner());
-        if let Err(Error::Api(error)) = &outcome
-            && control::is_namespace_ending(error)
-        {
-            return Ok(());
-        }
-        if let Err(error) = &outcome {
-            let message = format!("Error creating: {error}");
-            self.events.warning(&self.gvr, meta, "FailedCreate", &message);
-        }
-        outcome
+        outcome.or_else(|error| control::failed_create(&self.events, &self.gvr, meta, error))
     }
 
     async fn delete(&self, key: &Key, set: &ReplicaSet, doomed: &[Arc<Pod>]) -> Result<(), Error> {
         self.expectations.expect(key, 0, doomed.iter().map(|pod| pod.metadata.uid.clone()));
-        let (_, outcome) = slow_start(doomed.len(), MAX_IN_FLIGHT, async |at| {
-            let pod = &doomed[at].metadata;
-            let deleted = control::delete(&self.context.client, &Gvr::PODS, pod).await;
-            if deleted.is_ok() {
-                let message = format!("Deleted pod: {}", pod.name);
-                self.events.normal(&self.gvr, &set.metadata, "SuccessfulDelete", &message);
-            }
-            deleted
-        })
-        .await;
+        let outcome = control::delete_pods(&self.context.client, &self.events, &self.gvr, &set.metadata, doomed).await;
         if let Err(error) = &outcome {
             // Some writes were not attempted, so the next run must not wait for them.
             self.expectations.forget(key);

@@ -399,8 +399,7 @@ impl Controller for StatefulSets {
 /// Returns the pod with an ordinal. Its volumes include the volume claims.
 fn pod_body(set: &StatefulSet, template: &Value, ordinal: i64, revision: &str) -> Value {
     let name = format!("{}-{ordinal}", set.metadata.name);
-    let prefix = control::pod_prefix(&set.metadata.name);
-    let mut pod = core::Pod::from(control::pod_of(template, &STATEFUL_SETS, &set.metadata, &prefix));
+    let mut pod = core::Pod::from(control::pod_of(template, &STATEFUL_SETS, &set.metadata));
     pod.metadata_mut().set_name(&name);
     let labels = pod.metadata_mut().labels_mut();
     labels.insert(POD_NAME, name.as_str());

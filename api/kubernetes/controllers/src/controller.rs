@@ -60,17 +60,7 @@ impl<C: Controller> AnyController for C {
 }
 
 /// Starts the workers of a controller.
-pub(crate) fn start<C: Controller>(
-    controller: &Arc<C>,
-    workers: usize,
-    tasks: &mut JoinSet<()>,
-    shutdown: &CancellationToken,
-) {
-    start_any(controller.clone(), workers, tasks, shutdown);
-}
-
-/// Like [`start`], for any controller.
-pub(crate) fn start_any(
+pub(crate) fn start(
     controller: Arc<dyn AnyController>,
     workers: usize,
     tasks: &mut JoinSet<()>,

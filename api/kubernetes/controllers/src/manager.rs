@@ -248,7 +248,7 @@ async fn start_and_join(controllers: Controllers, shutdown: CancellationToken) -
         // Collection starts when the graph contains all owners that can be listed.
         let complete = async { tokio::join!(context.wait_synced(SYNC_TIMEOUT), graph_ready.cancelled()) };
         if shutdown.run_until_cancelled(complete).await.is_some() {
-            start(&collector, collector_workers, &mut tasks, &shutdown);
+            start(collector, collector_workers, &mut tasks, &shutdown);
         }
     }
     running.spawn(join(tasks));

@@ -179,7 +179,7 @@ impl ResourceQuotas {
     /// Starts the workers, and a task that queues all quotas when the served resources change.
     pub(crate) fn start(self: Arc<Self>, workers: usize, tasks: &mut JoinSet<()>, shutdown: &CancellationToken) {
         let changes = self.context.discovery.subscribe();
-        controller::start(&self, workers, tasks, shutdown);
+        controller::start(self.clone(), workers, tasks, shutdown);
         spawn_supervised(Self::NAME, tasks, shutdown, move || {
             let this = self.clone();
             let mut changes = changes.clone();

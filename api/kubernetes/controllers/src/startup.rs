@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::context::ControllerContext;
-use crate::controller::{AnyController, Controller, start_any};
+use crate::controller::{AnyController, Controller, start};
 use crate::error::Error;
 use crate::names::ControllerName;
 
@@ -98,7 +98,7 @@ impl Startup<'_> {
     /// Adds a controller with a work queue.
     pub(crate) fn add_workers(&mut self, name: &str, informers: Informers, controller: Arc<dyn AnyController>) {
         let workers = self.workers(name, WORKERS);
-        self.add_tasks(informers, move |tasks, shutdown| start_any(controller, workers, tasks, shutdown));
+        self.add_tasks(informers, move |tasks, shutdown| start(controller, workers, tasks, shutdown));
     }
 
     /// Adds the tasks of a controller. They also wait for the informers that it has just requested.

@@ -50,7 +50,7 @@ pub(super) fn plan(
     if deployment.metadata.is_terminating() {
         return planner.finish();
     }
-    planner.note_pause();
+    status::note_pause(&mut planner);
     if deployment.spec.paused || scaling::is_due(&planner) {
         planner.keep_revision();
         scaling::scale(&mut planner);
@@ -125,10 +125,6 @@ impl Planner<'_> {
     /// Whether the rollout is complete.
     pub(super) fn is_complete(&self) -> bool {
         status::is_complete(self.deployment, &self.deployment.status)
-    }
-
-    fn note_pause(&mut self) {
-        status::note_pause(self);
     }
 
     fn finish(mut self) -> Plan {

@@ -47,7 +47,7 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
     if let Some(context) = startup.context("node-lifecycle-controller") {
         let nodes = Nodes::new(&context, &startup.config);
         startup.add_tasks(reads!(shared: pods nodes leases), move |tasks, shutdown| {
-            start(&nodes, WORKERS, tasks, shutdown);
+            start(nodes.clone(), WORKERS, tasks, shutdown);
             spawn_supervised("node monitor", tasks, shutdown, move || nodes.clone().monitor());
         });
     }
@@ -223,11 +223,7 @@ impl Nodes {
         let calls: Vec<_> = ready.map(mark).collect();
         let mut outcomes = stream::iter(calls).buffer_unordered(IN_FLIGHT);
         while let Some(outcome) = outcomes.next().await {
-            if let Err(error) = outcome
-                && !error.is_gone()
-            {
-                return Err(error.into());
-            }
+            control::ignore_gone(outcome)?;
         }
         Ok(())
     }

@@ -179,7 +179,7 @@ fn volume_step(volume: &Volume, claim: Option<&VolumeClaim>) -> VolumeStep {
     let Some(claim) = claim.filter(|claim| *claim.metadata.uid == *reference.uid) else { return VolumeStep::Release };
     let annotations = &volume.metadata.annotations;
     if claim.spec.volume_name.is_empty() {
-        return if matching::modes_match(claim, volume) { VolumeStep::SyncClaim } else { VolumeStep::Mismatch };
+        return if matching::has_same_mode(claim, volume) { VolumeStep::SyncClaim } else { VolumeStep::Mismatch };
     }
     if *claim.spec.volume_name == *volume.metadata.name {
         return VolumeStep::Phase("Bound");
@@ -506,11 +506,6 @@ impl Controller for VolumeBinder {
         }
         Ok(None)
     }
-}
-
-/// Deletes a volume that is not protected any more.
-pub(super) async fn delete_volume(client: &Client, volume: &ObjectMeta) -> Result<(), Error> {
-    control::delete(client, &VOLUMES, volume).await
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::view::{Volume, VolumeClaim};
 /// Mode of claims and volumes without one.
 const DEFAULT_MODE: &str = "Filesystem";
 
-fn has_same_mode(claim: &VolumeClaim, volume: &Volume) -> bool {
+pub(super) fn has_same_mode(claim: &VolumeClaim, volume: &Volume) -> bool {
     let mode = |mode: &Option<String>| mode.as_deref().unwrap_or(DEFAULT_MODE).to_string();
     mode(&claim.spec.volume_mode) == mode(&volume.spec.volume_mode)
 }
@@ -45,11 +45,6 @@ pub(super) fn check(claim: &VolumeClaim, volume: &Volume) -> Result<(), &'static
         return Err("incompatible accessMode");
     }
     Ok(())
-}
-
-/// Whether the modes of claim and volume allow binding them at all.
-pub(super) fn modes_match(claim: &VolumeClaim, volume: &Volume) -> bool {
-    has_same_mode(claim, volume)
 }
 
 /// Returns the best volume for a claim: one that is reserved for it, or else the smallest one that fits, of those with

@@ -50,7 +50,7 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
         let driver = SimulatedDriver::new(&storage, config.simulated_provisioners.clone());
         startup.add_tasks(informers.clone(), move |tasks, shutdown| {
             driver.install();
-            start(&driver, WORKERS, tasks, shutdown);
+            start(driver, WORKERS, tasks, shutdown);
         });
     }
     let mut all = StorageStartup { startup, storage, informers };

@@ -143,14 +143,8 @@ impl Controller for VolumeProtection {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(volume) = self.storage.volumes.get(key) else { return Ok(None) };
-        protect(
-            &self.storage.context.client,
-            &VOLUMES,
-            &volume.metadata,
-            VOLUME_FINALIZER,
-            volume.status.phase == "Bound",
-        )
-        .await
+        let is_used = volume.status.phase == "Bound";
+        protect(&self.storage.context.client, &VOLUMES, &volume.metadata, VOLUME_FINALIZER, is_used).await
     }
 }
 

@@ -11,7 +11,7 @@ use kelson_wire::kube::{Client, Gvr};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::binder::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE, delete_volume};
+use super::binder::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::expansion::wants_more;
 use super::informers::{StorageInformers, is_claim};
 use crate::control::{self, guard};
@@ -202,7 +202,7 @@ impl SimulatedDriver {
         }
         let is_released = volume.status.phase == "Released" && spec.persistent_volume_reclaim_policy == "Delete";
         if is_released && !meta.is_terminating() {
-            return delete_volume(self.client(), meta).await;
+            return control::delete(self.client(), &VOLUMES, meta).await;
         }
         let is_free = volume.status.phase != "Bound" && meta.is_terminating();
         if is_free && meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER) {

@@ -43,7 +43,7 @@ async fn a_panic_in_a_handler_or_a_run_skips_one_object() {
     informer.on_change(|delta| assert_ne!(&*delta.latest().metadata.name, "bad"));
     informer.on_change(move |delta| queued.queue.add(delta.latest().metadata.key().into()));
     let mut tasks = JoinSet::new();
-    start(&controller, 1, &mut tasks, &CancellationToken::new());
+    start(controller.clone(), 1, &mut tasks, &CancellationToken::new());
     tasks.spawn(informer.run(client.clone()));
     for name in ["bad", "good"] {
         create(&client, &Gvr::SECRETS, json!({"metadata": {"name": name}})).await;

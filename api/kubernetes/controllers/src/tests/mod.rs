@@ -166,7 +166,7 @@ impl Cluster {
                 seen.queue.add(pod.metadata.key().into());
             }
         });
-        start(&stand, 16, &mut tasks, &shutdown);
+        start(stand.clone(), 16, &mut tasks, &shutdown);
         tasks.spawn(pods.run(client.clone()));
         let all = client.clone();
         let stop = shutdown.clone();

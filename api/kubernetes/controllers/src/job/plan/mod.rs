@@ -147,10 +147,6 @@ pub(super) fn is_tracked(pod: &Pod) -> bool {
     pod.metadata.finalizers.iter().any(|finalizer| finalizer == TRACKING)
 }
 
-fn is_active(pod: &Pod) -> bool {
-    !pod.is_finished() && pod.deleted == 0
-}
-
 /// Whether terminating pods are replaced only after they have finished.
 fn only_replaces_failed(job: &Job) -> bool {
     job.spec.pod_replacement_policy.as_deref() == Some("Failed") || job.spec.pod_failure_policy.is_some()
@@ -201,7 +197,7 @@ impl Planner<'_> {
         if self.job.spec.backoff_limit_per_index.is_none() || self.is_decided() {
             return;
         }
-        let active: BTreeSet<u32> = pods.iter().filter(|pod| is_active(pod)).filter_map(|pod| index_of(pod)).collect();
+        let active: BTreeSet<u32> = pods.iter().filter(|pod| pod.is_active()).filter_map(|pod| index_of(pod)).collect();
         for pod in tracked() {
             let Some(index) = index_of(pod).filter(|_| self.is_failed(pod)) else { continue };
             let is_done = self.completed.contains(&index) || self.failed_indexes.contains(&index);
@@ -290,7 +286,7 @@ impl Planner<'_> {
     }
 
     fn active(&self) -> Vec<Arc<Pod>> {
-        self.pods.iter().filter(|pod| is_active(pod)).cloned().collect()
+        self.pods.iter().filter(|pod| pod.is_active()).cloned().collect()
     }
 
     fn has(&self, kind: &str) -> bool {

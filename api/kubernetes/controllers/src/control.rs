@@ -37,6 +37,7 @@ pub(crate) fn guard(object: &ObjectMeta) -> meta::ObjectMeta {
 /// Returns the pod for a template, owned by `owner`. Labels, annotations and finalizers of the template are kept.
 pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta) -> Value {
     let template = core::PodTemplateSpec::of(template);
+    // The API server shortens long prefixes. A dash at the end is valid because characters follow it.
     let mut metadata = meta::ObjectMeta::from(json!({
         "generateName": format!("{}-", owner.name),
         "namespace": owner.namespace,

@@ -294,6 +294,7 @@ impl Controller for Deployments {
             plan = plan::plan(&current, sets, &has_live_pods, now);
             deployment = current;
         }
+        // Ignores a deleted object. Its deletion causes the next run.
         control::or_absent(self.carry_out(key, &deployment, &mut plan).await.map(|()| plan.recheck))
     }
 }

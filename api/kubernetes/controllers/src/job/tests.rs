@@ -275,7 +275,7 @@ fn of_two_pods_with_one_index_the_ready_one_stays() {
 #[test]
 fn indexed_pods_know_their_index() {
     let job = job(json!({"completions": 2, "completionMode": "Indexed"}));
-    let plain = control::pod_of(&pod_template(&job), &Gvr::JOBS, &job.metadata, "j-");
+    let plain = control::pod_of(&pod_template(&job), &Gvr::JOBS, &job.metadata);
     let pod = indexed(&plain, "j", 1, Some((2, 0)));
     assert_eq!(pod["metadata"]["annotations"][super::INDEX_FAILURES], "2");
     assert!(pod["metadata"]["annotations"][super::IGNORED_INDEX_FAILURES].is_null());

@@ -7,6 +7,7 @@ use crate::view::{Volume, VolumeClaim};
 /// Mode of claims and volumes without one.
 const DEFAULT_MODE: &str = "Filesystem";
 
+/// Whether the modes of claim and volume allow binding them at all.
 pub(super) fn has_same_mode(claim: &VolumeClaim, volume: &Volume) -> bool {
     let mode = |mode: &Option<String>| mode.as_deref().unwrap_or(DEFAULT_MODE).to_string();
     mode(&claim.spec.volume_mode) == mode(&volume.spec.volume_mode)

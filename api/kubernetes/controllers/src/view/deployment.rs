@@ -35,11 +35,11 @@ fn finite<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<i6
     Ok(Option::<i64>::deserialize(deserializer)?.filter(|seconds| *seconds != i64::from(i32::MAX)))
 }
 
-/// `spec.strategy`.
+/// `spec.strategy` of a Deployment, or `spec.updateStrategy` of a DaemonSet.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Strategy {
-    /// `Recreate`, or `RollingUpdate`, which is the default.
+    /// `Recreate` for a Deployment, `OnDelete` for a DaemonSet, or `RollingUpdate`, which is the default.
     #[serde(rename = "type")]
     pub kind: String,
     #[serde(deserialize_with = "null_default")]

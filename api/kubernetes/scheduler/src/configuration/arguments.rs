@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_common::duration::GoDuration;
-use kelson_sched::{FitStrategy, NodeSelectorTerm, Profile, SpreadConstraint, SpreadDefaults};
-use serde_json::Value;
+use kelson_sched::{FitStrategy, Profile, SpreadConstraint, SpreadDefaults};
 
 use crate::configuration::VERSION;
 use crate::configuration::fields::Fields;
@@ -127,55 +126,33 @@ fn fit(mut fields: Fields<'_>, profile: &mut Profile) {
         }
         "RequestedToCapacityRatio" => FitStrategy::RequestedToCapacityRatio(shape),
         _ => {
-            let path = strategy.at("type");
-            strategy.say(format!(
-                "{path}: Unsupported value: {kind:?}: supported values: \"LeastAllocated\", \"MostAllocated\", \
-                 \"RequestedToCapacityRatio\""
-            ));
+            strategy.unsupported("type", &kind, &["LeastAllocated", "MostAllocated", "RequestedToCapacityRatio"]);
             FitStrategy::LeastAllocated
         }
     };
 }
 
 /// Reads a field with the type of an API object.
-fn part<T: Default + for<'de> serde::Deserialize<'de>>(fields: &mut Fields<'_>, name: &str, value: &Value) -> T {
-    // The views borrow from text, so the value is serialized first.
-    serde_json::from_str(&value.to_string()).unwrap_or_else(|error| {
-        fields.invalid(name, value, &error.to_string());
+fn part<'t, T: Default + serde::Deserialize<'t>>(fields: &mut Fields<'_>, name: &str, text: &'t str) -> T {
+    serde_json::from_str(text).unwrap_or_else(|error| {
+        fields.invalid(name, text, &error.to_string());
         T::default()
     })
-}
-
-#[derive(Default)]
-struct Terms(Vec<NodeSelectorTerm>);
-
-impl<'de> serde::Deserialize<'de> for Terms {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Terms, D::Error> {
-        let raw = raw::NodeSelector::deserialize(deserializer)?;
-        Ok(Terms(raw.node_selector_terms.iter().map(convert::term).collect()))
-    }
-}
-
-#[derive(Default)]
-struct Preferences(Vec<(i32, NodeSelectorTerm)>);
-
-impl<'de> serde::Deserialize<'de> for Preferences {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Preferences, D::Error> {
-        let raw = Vec::<raw::Preferred<'de>>::deserialize(deserializer)?;
-        Ok(Preferences(raw.iter().map(|one| (one.weight, convert::term(&one.preference))).collect()))
-    }
 }
 
 fn node_affinity(mut fields: Fields<'_>, profile: &mut Profile) {
     let required = fields.take("requiredDuringSchedulingIgnoredDuringExecution");
     let preferred = fields.take("preferredDuringSchedulingIgnoredDuringExecution");
     if !required.is_null() {
-        let Terms(terms) = part(&mut fields, "requiredDuringSchedulingIgnoredDuringExecution", &required);
-        profile.added_affinity = Some(terms);
+        // The views borrow from text, so the value is serialized first.
+        let text = required.to_string();
+        let nodes: raw::NodeSelector<'_> = part(&mut fields, "requiredDuringSchedulingIgnoredDuringExecution", &text);
+        profile.added_affinity = Some(nodes.node_selector_terms.iter().map(convert::term).collect());
     }
     if !preferred.is_null() {
-        let Preferences(terms) = part(&mut fields, "preferredDuringSchedulingIgnoredDuringExecution", &preferred);
-        profile.added_preferences = terms;
+        let text = preferred.to_string();
+        let all: Vec<raw::Preferred<'_>> = part(&mut fields, "preferredDuringSchedulingIgnoredDuringExecution", &text);
+        profile.added_preferences = all.iter().map(|one| (one.weight, convert::term(&one.preference))).collect();
     }
 }
 
@@ -194,10 +171,7 @@ fn spread(mut fields: Fields<'_>, profile: &mut Profile) {
         }
         let when = one.text("whenUnsatisfiable").unwrap_or_default();
         if !matches!(when.as_str(), "DoNotSchedule" | "ScheduleAnyway") {
-            let path = one.at("whenUnsatisfiable");
-            one.say(format!(
-                "{path}: Unsupported value: {when:?}: supported values: \"DoNotSchedule\", \"ScheduleAnyway\""
-            ));
+            one.unsupported("whenUnsatisfiable", &when, &["DoNotSchedule", "ScheduleAnyway"]);
         }
         if !one.take("labelSelector").is_null() {
             let path = one.at("labelSelector");
@@ -221,8 +195,7 @@ fn spread(mut fields: Fields<'_>, profile: &mut Profile) {
             SpreadDefaults::System
         }
         _ => {
-            let path = fields.at("defaultingType");
-            fields.say(format!("{path}: Unsupported value: {kind:?}: supported values: \"System\", \"List\""));
+            fields.unsupported("defaultingType", &kind, &["System", "List"]);
             SpreadDefaults::System
         }
     };

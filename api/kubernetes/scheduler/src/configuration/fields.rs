@@ -17,11 +17,6 @@ impl Complaints {
         self.invalid.push(format!("{path}: Invalid value: {value}: {why}"));
     }
 
-    /// Adds an error with a message.
-    pub fn say(&mut self, text: String) {
-        self.invalid.push(text);
-    }
-
     /// Joins all errors to one line, unknown fields first, like kube-scheduler.
     ///
     /// # Errors
@@ -54,7 +49,7 @@ impl<'a> Fields<'a> {
             Value::Object(members) => members,
             Value::Null => Map::new(),
             other => {
-                complaints.say(format!("{path}: Invalid value: {other}: must be an object"));
+                complaints.invalid(&path, other, "must be an object");
                 Map::new()
             }
         };
@@ -111,8 +106,7 @@ impl<'a> Fields<'a> {
     pub fn number_in(&mut self, name: &str, least: i64, most: i64) -> Option<i64> {
         let number = self.number(name)?;
         if number < least || number > most {
-            let path = self.at(name);
-            self.complaints.invalid(&path, number, &format!("not in valid range [{least}-{most}]"));
+            self.invalid(name, number, &format!("not in valid range [{least}-{most}]"));
             return None;
         }
         Some(number)
@@ -132,8 +126,7 @@ impl<'a> Fields<'a> {
         }
         let typed = read(&value);
         if typed.is_none() {
-            let path = self.at(name);
-            self.complaints.invalid(&path, value, why);
+            self.invalid(name, value, why);
         }
         typed
     }
@@ -146,7 +139,13 @@ impl<'a> Fields<'a> {
 
     /// Adds an error with a message.
     pub fn say(&mut self, text: String) {
-        self.complaints.say(text);
+        self.complaints.invalid.push(text);
+    }
+
+    /// Adds an error for a field whose value is none of the supported ones.
+    pub fn unsupported(&mut self, name: &str, value: &str, supported: &[&str]) {
+        let supported = supported.join("\", \"");
+        self.say(format!("{}: Unsupported value: {value:?}: supported values: \"{supported}\"", self.at(name)));
     }
 }
 

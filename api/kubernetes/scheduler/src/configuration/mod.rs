@@ -113,13 +113,10 @@ pub fn read(file: Value, duration: impl Fn(&str) -> Result<Duration, String>) ->
 fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Duration, String>) -> LeaderElection {
     let mut read = |name: &str, default: u64| {
         let Some(text) = fields.text(name) else { return Duration::from_secs(default) };
-        match duration(&text) {
-            Ok(duration) => duration,
-            Err(why) => {
-                fields.invalid(name, format!("{text:?}"), &why);
-                Duration::from_secs(default)
-            }
-        }
+        duration(&text).unwrap_or_else(|why| {
+            fields.invalid(name, format!("{text:?}"), &why);
+            Duration::from_secs(default)
+        })
     };
     let lease_duration = read("leaseDuration", 15);
     let renew_deadline = read("renewDeadline", 10);
@@ -185,9 +182,7 @@ fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
         }
         core.name = name.into();
     }
-    if let Some(percentage) = fields.number("percentageOfNodesToScore").filter(|share| !(0..=100).contains(share)) {
-        fields.invalid("percentageOfNodesToScore", percentage, "not in valid range [0-100]");
-    }
+    fields.number_in("percentageOfNodesToScore", 0, 100);
     let plugins = plugins::read(fields.object("plugins"));
     core.filters = plugins.filters;
     core.weights = plugins.weights;
@@ -200,8 +195,7 @@ fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
         }
         if !plugins::is_known(&name) {
             entry.take("args");
-            let path = entry.at("name");
-            entry.say(format!("{path}: Invalid value: {name:?}: there is no such plugin in this scheduler"));
+            entry.invalid("name", format!("{name:?}"), "there is no such plugin in this scheduler");
             return;
         }
         match name.as_str() {

@@ -133,16 +133,19 @@ pub struct OwnerReference<'a> {
     pub controller: bool,
 }
 
+/// An object of any kind, with the parts of its spec and status that are read.
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct Pod<'a> {
+#[serde(default, bound = "'de: 'a, Spec: Default + Deserialize<'de>, Status: Default + Deserialize<'de>")]
+pub struct Object<'a, Spec, Status = IgnoredAny> {
     #[serde(deserialize_with = "null_default")]
     pub metadata: Meta<'a>,
     #[serde(deserialize_with = "null_default")]
-    pub spec: PodSpec<'a>,
+    pub spec: Spec,
     #[serde(deserialize_with = "null_default")]
-    pub status: PodStatus<'a>,
+    pub status: Status,
 }
+
+pub type Pod<'a> = Object<'a, PodSpec<'a>, PodStatus<'a>>;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
@@ -294,16 +297,7 @@ pub struct Toleration<'a> {
     pub effect: Text<'a>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct Node<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub metadata: Meta<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub spec: NodeSpec<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub status: NodeStatus<'a>,
-}
+pub type Node<'a> = Object<'a, NodeSpec<'a>, NodeStatus<'a>>;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
@@ -339,23 +333,9 @@ pub struct Image<'a> {
     pub size_bytes: i64,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct Namespace<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub metadata: Meta<'a>,
-}
+pub type Namespace<'a> = Object<'a, IgnoredAny>;
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct DisruptionBudget<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub metadata: Meta<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub spec: SelectorSpec,
-    #[serde(deserialize_with = "null_default")]
-    pub status: BudgetStatus,
-}
+pub type DisruptionBudget<'a> = Object<'a, SelectorSpec, BudgetStatus>;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -372,14 +352,7 @@ pub struct BudgetStatus {
 }
 
 /// A Service or ReplicationController.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct PairsOwner<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub metadata: Meta<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub spec: PairsSpec<'a>,
-}
+pub type PairsOwner<'a> = Object<'a, PairsSpec<'a>>;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
@@ -388,24 +361,10 @@ pub struct PairsSpec<'a> {
 }
 
 /// A ReplicaSet or StatefulSet.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct SelectorOwner<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub metadata: Meta<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub spec: SelectorSpec,
-}
+pub type SelectorOwner<'a> = Object<'a, SelectorSpec>;
 
 /// A PodGroup of the coscheduling plugin.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
-pub struct PodGroup<'a> {
-    #[serde(deserialize_with = "null_default")]
-    pub metadata: Meta<'a>,
-    #[serde(deserialize_with = "null_default")]
-    pub spec: PodGroupSpec,
-}
+pub type PodGroup<'a> = Object<'a, PodGroupSpec>;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

@@ -273,11 +273,9 @@ impl Driver {
         for (profile, pods) in &batch.unschedulable {
             self.metrics.attempted(*profile, Attempt::Unschedulable, *pods, began.elapsed());
         }
-        self.binding_queue.extend(batch.bindings.into_iter().map(|binding| BindingCycle {
-            binding,
-            began,
-            next: BindingStep::Volumes,
-        }));
+        for binding in batch.bindings {
+            self.binding_queue.push_back(BindingCycle { binding, began, next: BindingStep::Volumes });
+        }
         // Deallocations beyond the limit are repeated with the pod's next attempt.
         let room = self.config.bindings_in_flight.saturating_sub(self.bindings.len());
         for claim in batch.deallocations.into_iter().take(room) {
@@ -295,10 +293,7 @@ impl Driver {
     /// Starts requests, up to the configured limits.
     fn start_tasks(&mut self) {
         let now = self.now();
-        while let Some(entry) = self.retries.first_entry() {
-            if entry.key().0 > now {
-                break;
-            }
+        while let Some(entry) = self.retries.first_entry().filter(|entry| entry.key().0 <= now) {
             let cycle = entry.remove();
             if self.model.is_binding(&cycle.binding) {
                 self.binding_queue.push_front(cycle);
@@ -448,12 +443,8 @@ impl Driver {
                 }
             }
             Ok(TaskResult::Volumes(cycle, written, took)) => {
-                self.metrics.point(
-                    cycle.binding.profile,
-                    "PreBind",
-                    if written.is_ok() { "Success" } else { "Error" },
-                    took,
-                );
+                let status = if written.is_ok() { "Success" } else { "Error" };
+                self.metrics.point(cycle.binding.profile, "PreBind", status, took);
                 match written {
                     Ok(written) => self.model.wait_for_volumes(cycle, written, now),
                     Err(error) => self.reject(cycle, "VolumeBinding", &error_message(error), now),

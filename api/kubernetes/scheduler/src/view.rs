@@ -281,22 +281,18 @@ fn template(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>, status: &raw::PodStat
     let pod_level = spec.resources.as_ref().map(container_requests);
     let overhead = (!spec.overhead.0.is_empty()).then(|| resources(&spec.overhead).0);
     let node_affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-    let node_selector = convert::pairs(&spec.node_selector);
+    let tolerated = |one: &raw::Toleration<'_>| toleration(&one.key, &one.operator, &one.value, &one.effect);
     let mut template = PodTemplate {
         requests: PodRequests::of_pod(&containers, &init_containers, pod_level.as_ref(), overhead.as_ref()),
         node_name: None,
-        node_selector,
+        node_selector: convert::pairs(&spec.node_selector),
         required: node_affinity
             .and_then(|affinity| affinity.required.as_ref())
             .map(|required| required.node_selector_terms.iter().map(term).collect()),
         preferred: node_affinity
             .map(|affinity| affinity.preferred.iter().map(|one| (one.weight, term(&one.preference))).collect())
             .unwrap_or_default(),
-        tolerations: spec
-            .tolerations
-            .iter()
-            .filter_map(|one| toleration(&one.key, &one.operator, &one.value, &one.effect))
-            .collect(),
+        tolerations: spec.tolerations.iter().filter_map(tolerated).collect(),
         host_ports: host_ports(spec),
         images: spec.init_containers.iter().chain(&spec.containers).map(|one| one.image.as_str().into()).collect(),
         ..pod_constraints::template(meta, spec)

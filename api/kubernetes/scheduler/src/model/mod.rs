@@ -454,19 +454,22 @@ impl Model {
     }
 
     pub(super) fn bind(&mut self, pod: &Pod, node: NodeId) -> Option<PodBinding> {
-        let profile = self.pods.get(&pod.id).and_then(|tracked| self.profile(&tracked.view)).unwrap_or(0);
         let tracked = self.pods.get_mut(&pod.id)?;
         tracked.stage = PodStage::Binding;
         tracked.extended_claim = None;
-        let node = self.cluster.node_name(node).clone();
+        self.binding(pod.id, node)
+    }
+
+    fn binding(&self, id: PodId, node: NodeId) -> Option<PodBinding> {
+        let tracked = self.pods.get(&id)?;
         Some(PodBinding {
-            id: pod.id,
+            id,
             view: tracked.view.clone(),
-            node,
+            node: self.cluster.node_name(node).clone(),
             unanswered: 0,
             attempts: tracked.attempts,
             since: tracked.since.unwrap_or_default(),
-            profile,
+            profile: self.profile(&tracked.view).unwrap_or(0),
         })
     }
 
@@ -587,25 +590,13 @@ impl Model {
     pub fn unconfirmed_bindings(&mut self, again_by: u64, now: u64) -> Vec<PodBinding> {
         let mut unconfirmed_bindings = Vec::new();
         while let Some(&(by, id)) = self.unconfirmed.front() {
-            let tracked = self.pods.get(&id).filter(|tracked| tracked.stage == PodStage::Assumed);
-            if tracked.is_some() && by > now {
+            let is_assumed = self.pods.get(&id).is_some_and(|tracked| tracked.stage == PodStage::Assumed);
+            if is_assumed && by > now {
                 break;
             }
             self.unconfirmed.pop_front();
-            if let (Some(tracked), Some(node)) = (tracked, self.cluster.placed(id)) {
-                let node = self.cluster.node_name(node).clone();
-                let attempts = tracked.attempts;
-                let since = tracked.since.unwrap_or_default();
-                let profile = self.profile(&tracked.view).unwrap_or(0);
-                unconfirmed_bindings.push(PodBinding {
-                    id,
-                    view: tracked.view.clone(),
-                    node,
-                    unanswered: 0,
-                    attempts,
-                    since,
-                    profile,
-                });
+            if is_assumed && let Some(node) = self.cluster.placed(id) {
+                unconfirmed_bindings.extend(self.binding(id, node));
                 self.unconfirmed.push_back((again_by, id));
             }
         }

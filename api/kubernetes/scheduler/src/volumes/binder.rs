@@ -35,10 +35,6 @@ pub struct VolumeBinder {
     to_check: BTreeSet<PodId>,
 }
 
-fn add<K: std::hash::Hash + Eq>(map: &mut FxHashMap<K, BTreeSet<PodId>>, key: K, id: PodId) {
-    map.entry(key).or_default().insert(id);
-}
-
 fn remove<K: std::hash::Hash + Eq>(map: &mut FxHashMap<K, BTreeSet<PodId>>, key: &K, id: PodId) {
     if let Some(ids) = map.get_mut(key) {
         ids.remove(&id);
@@ -90,10 +86,10 @@ impl VolumeBinder {
     pub fn wait(&mut self, cycle: BindingCycle, written: WrittenVolumes, deadline: u64) {
         let id = cycle.binding.id;
         for key in written.keys(&cycle.binding) {
-            add(&mut self.by_claim, key, id);
+            self.by_claim.entry(key).or_default().insert(id);
         }
         for (name, ..) in &written.volumes {
-            add(&mut self.by_volume, name.clone(), id);
+            self.by_volume.entry(name.clone()).or_default().insert(id);
         }
         self.deadlines.insert((deadline, id));
         self.to_check.insert(id);

@@ -122,11 +122,8 @@ async fn guarded<T: Keyed + DeserializeOwned>(
         Err(error @ ApiError::Status { code: 409, .. }) => {
             let found: Result<T, ApiError> =
                 retry(Some(ATTEMPTS), || client.get(gvr, &meta.namespace, &meta.name)).await;
-            found
-                .ok()
-                .filter(|found| found.meta().uid == meta.uid && is_done(found))
-                .map(|found| found.meta().revision())
-                .ok_or(error)
+            let found = found.ok().filter(|found| found.meta().uid == meta.uid && is_done(found));
+            found.map(|found| found.meta().revision()).ok_or(error)
         }
         patched => patched.map(|patched| patched.meta().revision()),
     }

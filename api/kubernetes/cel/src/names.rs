@@ -18,15 +18,8 @@ pub type Problems = Vec<String>;
 
 /// A rule's text with examples and the expression that states it.
 pub fn rule(text: &str, expression: &str, examples: &[&str]) -> String {
-    let mut message = format!("{text} (e.g. ");
-    for (at, example) in examples.iter().enumerate() {
-        if at > 0 {
-            message.push_str(" or ");
-        }
-        message.push_str(&format!("'{example}', "));
-    }
-    message.push_str(&format!("regex used for validation is '{expression}')"));
-    message
+    let examples: Vec<String> = examples.iter().map(|example| format!("'{example}', ")).collect();
+    format!("{text} (e.g. {}regex used for validation is '{expression}')", examples.join(" or "))
 }
 
 fn max_length(bytes: usize) -> String {
@@ -36,6 +29,10 @@ fn max_length(bytes: usize) -> String {
 /// The problem of a text that is too long.
 pub fn max_characters(characters: usize) -> String {
     format!("must be no more than {characters} characters")
+}
+
+fn length_problems(text: &str, max: usize) -> Problems {
+    if text.len() > max { vec![max_characters(max)] } else { Problems::new() }
 }
 
 /// Whether a byte is a lower-case letter or a digit.
@@ -56,10 +53,7 @@ fn is_dns_subdomain(text: &str) -> bool {
 
 /// RFC 1123 label: `my-name`.
 pub fn dns_label(text: &str) -> Problems {
-    let mut problems = Problems::new();
-    if text.len() > LABEL_MAX {
-        problems.push(max_characters(LABEL_MAX));
-    }
+    let mut problems = length_problems(text, LABEL_MAX);
     if !is_dns_label(text) {
         if is_dns_subdomain(text) {
             problems.push("must not contain dots".to_owned());
@@ -77,10 +71,7 @@ pub fn dns_label(text: &str) -> Problems {
 
 /// RFC 1035 label: an RFC 1123 label that starts with a letter.
 pub fn dns_1035_label(text: &str) -> Problems {
-    let mut problems = Problems::new();
-    if text.len() > LABEL_MAX {
-        problems.push(max_characters(LABEL_MAX));
-    }
+    let mut problems = length_problems(text, LABEL_MAX);
     if !is_dns_label(text) || text.starts_with(|first: char| first.is_ascii_digit()) {
         problems.push(rule(
             "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic \
@@ -94,10 +85,7 @@ pub fn dns_1035_label(text: &str) -> Problems {
 
 /// RFC 1123 subdomain: `example.com`.
 pub fn dns_subdomain(text: &str) -> Problems {
-    let mut problems = Problems::new();
-    if text.len() > SUBDOMAIN_MAX {
-        problems.push(max_characters(SUBDOMAIN_MAX));
-    }
+    let mut problems = length_problems(text, SUBDOMAIN_MAX);
     if !is_dns_subdomain(text) {
         problems.push(rule(
             "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must \
@@ -112,10 +100,7 @@ pub fn dns_subdomain(text: &str) -> Problems {
 /// A search domain of a resolver: a subdomain that may have underscores.
 pub fn search_domain(text: &str) -> Problems {
     const LABEL: &str = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
-    let mut problems = Problems::new();
-    if text.len() > SUBDOMAIN_MAX {
-        problems.push(max_characters(SUBDOMAIN_MAX));
-    }
+    let mut problems = length_problems(text, SUBDOMAIN_MAX);
     if !text.split('.').all(|label| is_dns_label(&label.strip_prefix('_').unwrap_or(label).replace('_', "-"))) {
         problems.push(rule(
             "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and \

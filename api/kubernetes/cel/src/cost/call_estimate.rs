@@ -121,16 +121,12 @@ pub fn call(name: &str, overload: &Overload, operands: &[Operand<'_>]) -> (u64, 
             return new_list(size, 1.0);
         }
         Formula::Flatten => {
-            return new_list(
-                first,
-                if operands.len() > 1 { count(operands.get(1)).unwrap_or(u64::MAX) as f64 } else { 1.0 },
-            );
+            let levels = if operands.len() > 1 { count(operands.get(1)).unwrap_or(u64::MAX) as f64 } else { 1.0 };
+            return new_list(first, levels);
         }
         Formula::Sort(at) => {
-            return new_list(
-                size(at).times(size(at)),
-                if overload.parameters[at].parameters().any(is_text) { 2.1 } else { 2.0 },
-            );
+            let factor = if overload.parameters[at].parameters().any(is_text) { 2.1 } else { 2.0 };
+            return new_list(size(at).times(size(at)), factor);
         }
         Formula::Pairs(times) => scaled(first.times(second).max, times as f64).saturating_add(1),
     };

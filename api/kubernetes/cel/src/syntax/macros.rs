@@ -149,13 +149,7 @@ impl Builder {
         }
         let range = arguments.remove(0);
         let initial = self.node(initial);
-        Ok(self.node(ExprKind::Comprehension(Box::new(Comprehension {
-            range,
-            variables,
-            initial,
-            condition,
-            step,
-            result,
-        }))))
+        let comprehension = Comprehension { range, variables, initial, condition, step, result };
+        Ok(self.node(ExprKind::Comprehension(Box::new(comprehension))))
     }
 }

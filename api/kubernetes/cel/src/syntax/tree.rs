@@ -109,10 +109,8 @@ impl Expr {
     }
 
     pub fn call(function: &str, is_member: bool, arguments: Vec<Expr>, offset: usize) -> Expr {
-        Expr::new(
-            ExprKind::Call(Call { function: function.into(), is_member, arguments, overloads: Vec::new() }),
-            offset,
-        )
+        let call = Call { function: function.into(), is_member, arguments, overloads: Vec::new() };
+        Expr::new(ExprKind::Call(call), offset)
     }
 
     pub fn literal(&self) -> Option<&Literal> {

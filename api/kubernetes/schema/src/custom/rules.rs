@@ -145,12 +145,8 @@ impl Run<'_> {
             (Value::Array(elements), Some(items)) if items.has_cel => {
                 let before = OldElements::new(old, schema);
                 for (at, element) in elements.iter().enumerate() {
-                    let part = Subject {
-                        value: element,
-                        old: before.get(element),
-                        schema: items,
-                        is_resource: items.embedded,
-                    };
+                    let old = before.get(element);
+                    let part = Subject { value: element, old, schema: items, is_resource: items.embedded };
                     self.descend(part, around, &path.index(at))?;
                 }
             }
@@ -254,10 +250,8 @@ impl Run<'_> {
             return Err(format!("messageExpression evaluation failed due to running out of cost budget, {STOPPED}"));
         }
         if matches!(outcome, Some(Err(EvaluationError::Cost))) {
-            return Err(format!(
-                "{STOPPED} due to call cost exceeds limit for messageExpression: {:?}",
-                rule.message_expression
-            ));
+            let source = &rule.message_expression;
+            return Err(format!("{STOPPED} due to call cost exceeds limit for messageExpression: {source:?}"));
         }
         let computed = outcome.and_then(Result::ok);
         Ok(match computed.as_ref().and_then(cel::Value::as_str).map(str::trim) {

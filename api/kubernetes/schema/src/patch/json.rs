@@ -194,13 +194,10 @@ fn replace(object: &mut Value, path: &str, value: Value, usage: &mut Usage) -> R
         Value::Array(items) => index(&key, items.len()).ok().and_then(|at| items.get_mut(at)),
         _ => None,
     };
-    match slot {
-        Some(slot) => {
-            *slot = value;
-            Ok(())
-        }
-        None => Err(format!("replace operation does not apply: doc is missing key: {path}: {MISSING}")),
-    }
+    let slot =
+        slot.ok_or_else(|| format!("replace operation does not apply: doc is missing key: {path}: {MISSING}"))?;
+    *slot = value;
+    Ok(())
 }
 
 fn test(object: &mut Value, path: &str, value: Option<&Value>) -> Result<(), String> {

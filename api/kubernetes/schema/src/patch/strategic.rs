@@ -289,13 +289,8 @@ fn merge_list(
 ) -> Result<(Vec<Value>, Vec<Value>), PatchError> {
     same_type(&old, &new)?;
     if !old.iter().chain(&new).any(Value::is_object) {
-        let mut seen = HashMap::new();
-        let mut merged = Vec::with_capacity(old.len() + new.len());
-        for item in old.iter().chain(&new) {
-            if seen.insert(item.to_string(), ()).is_none() {
-                merged.push(item.clone());
-            }
-        }
+        let mut seen = HashSet::new();
+        let merged = old.iter().chain(&new).filter(|item| seen.insert(item.to_string())).cloned().collect();
         return Ok((arrange(merged, &new, &old, None)?, old));
     }
     let Some(key) = how.key else {
@@ -341,11 +336,7 @@ fn merge_list(
 
 /// An element reduced to its merge key, which is all that ordering needs.
 fn only_key(item: &Value, key: &'static str) -> Value {
-    let mut map = Object::new();
-    if let Some(value) = item.get(key) {
-        map.insert(key.to_owned(), value.clone());
-    }
-    Value::Object(map)
+    Value::Object(Object::from_iter(item.get(key).map(|value| (key.to_owned(), value.clone()))))
 }
 
 /// Handles the elements that are directives: deletes what they name, or replaces the list. Returns what the list is now
@@ -421,11 +412,8 @@ fn arrange(
     let mut arranged = Vec::with_capacity(from_patch.len() + from_server.len());
     let mut server = from_server.into_iter().peekable();
     for (_, patch_rank, item) in from_patch {
-        while let (Some((_, Some(server_rank), _)), Some(patch_rank)) = (server.peek(), patch_rank) {
-            if *server_rank >= patch_rank {
-                break;
-            }
-            arranged.extend(server.next().map(|(_, _, item)| item));
+        while let Some((.., earlier)) = server.next_if(|(_, rank, _)| rank.is_some() && *rank < patch_rank) {
+            arranged.push(earlier);
         }
         arranged.push(item);
     }

@@ -25,7 +25,7 @@ pub(crate) fn validate(value: &Value, old: Option<&Value>, schema: &Schema, subj
     let attempt = |limit: usize| {
         let mut validator = Validator { steps: 0, limit };
         let mut found = Findings::new(subject);
-        validator.ratcheted(value, old, schema, &Path::ROOT, &mut found);
+        validator.ratcheted(value, Site { old, schema, path: &Path::ROOT }, &mut found);
         (validator.steps <= limit).then_some(found)
     };
     let found = attempt(SHORT_STEPS).or_else(|| long_work::run(|| attempt(MAX_STEPS))).unwrap_or_else(|| {
@@ -46,6 +46,14 @@ struct Validator {
     limit: usize,
 }
 
+/// Where a value is in the object: its stored counterpart, its schema and its path.
+#[derive(Clone, Copy)]
+struct Site<'s> {
+    old: Option<&'s Value>,
+    schema: &'s Schema,
+    path: &'s Path<'s>,
+}
+
 impl Validator {
     /// Counts steps; returns whether the validation may go on.
     fn spend(&mut self, steps: usize) -> bool {
@@ -54,33 +62,20 @@ impl Validator {
     }
 
     /// [`Validator::check`] without the errors of a value that has not changed.
-    fn ratcheted(
-        &mut self,
-        value: &Value,
-        old: Option<&Value>,
-        schema: &Schema,
-        path: &Path<'_>,
-        found: &mut Findings<'_>,
-    ) -> usize {
+    fn ratcheted(&mut self, value: &Value, site: Site<'_>, found: &mut Findings<'_>) -> usize {
         let before = found.errors.0.len();
-        let score = self.check(value, old, schema, path, found);
-        if let Some(old) = old.filter(|_| found.errors.0.len() > before)
+        let score = self.check(value, site, found);
+        if let Some(old) = site.old.filter(|_| found.errors.0.len() > before)
             && self.spend(size(value))
-            && is_unchanged(value, old, schema)
+            && is_unchanged(value, old, site.schema)
         {
             found.errors.0.truncate(before);
         }
         score
     }
 
-    fn check(
-        &mut self,
-        value: &Value,
-        old: Option<&Value>,
-        schema: &Schema,
-        path: &Path<'_>,
-        found: &mut Findings<'_>,
-    ) -> usize {
+    fn check(&mut self, value: &Value, site: Site<'_>, found: &mut Findings<'_>) -> usize {
+        let Site { schema, path, .. } = site;
         let rules = schema.rules.as_deref();
         let allowed = rules.map_or(&[][..], |rules| &rules.values);
         if found.errors.is_full() || !self.spend(1 + allowed.len()) {
@@ -113,32 +108,27 @@ impl Validator {
                 scalars::check_number(number, schema, path, found);
                 2
             }
-            Value::Array(elements) => 2 + self.list(elements, old, schema, path, found),
+            Value::Array(elements) => 2 + self.list(elements, site, found),
             _ => 0,
         };
         scalars::check_enum(value, allowed, path, found);
         if let Value::Object(fields) = value {
-            score += 1 + self.object(fields, old, schema, path, found);
+            score += 1 + self.object(fields, site, found);
         }
         let bytes = found.errors.0[before..].iter().map(|error| error.field.len() + error.detail.len());
         self.spend(bytes.map(|bytes| ERROR_STEPS + bytes / 16).sum());
         score + 4
     }
 
-    fn list(
-        &mut self,
-        elements: &[Value],
-        old: Option<&Value>,
-        schema: &Schema,
-        path: &Path<'_>,
-        found: &mut Findings<'_>,
-    ) -> usize {
+    fn list(&mut self, elements: &[Value], site: Site<'_>, found: &mut Findings<'_>) -> usize {
+        let Site { old, schema, path } = site;
         let mut score = 0;
         let old_length = old.and_then(Value::as_array).map_or(0, Vec::len);
         if let Some(items) = schema.items.as_deref().filter(|_| self.spend(elements.len() + old_length)) {
             let before = OldElements::new(old, schema);
             for (at, element) in elements.iter().enumerate() {
-                score += self.ratcheted(element, before.get(element), items, &path.index(at), found);
+                let site = Site { old: before.get(element), schema: items, path: &path.index(at) };
+                score += self.ratcheted(element, site, found);
             }
         }
         let Some(rules) = &schema.rules else { return score };
@@ -151,14 +141,8 @@ impl Validator {
         score
     }
 
-    fn object(
-        &mut self,
-        fields: &Map<String, Value>,
-        old: Option<&Value>,
-        schema: &Schema,
-        path: &Path<'_>,
-        found: &mut Findings<'_>,
-    ) -> usize {
+    fn object(&mut self, fields: &Map<String, Value>, site: Site<'_>, found: &mut Findings<'_>) -> usize {
+        let Site { old, schema, path } = site;
         let rules = schema.rules.as_deref();
         let required = rules.map_or(&[][..], |rules| &rules.required);
         if !self.spend(fields.len() + required.len()) {
@@ -179,9 +163,9 @@ impl Validator {
             let old = old.filter(|_| !(is_root && matches!(name.as_str(), "apiVersion" | "kind")));
             let old = old.and_then(|old| old.get(name));
             if let Some(property) = schema.properties.get(name) {
-                score += self.ratcheted(value, old, property, &path.field(name), found);
+                score += self.ratcheted(value, Site { old, schema: property, path: &path.field(name) }, found);
             } else if let Some(values) = schema.field(name) {
-                score += self.ratcheted(value, old, values, &dotted.field(name), found);
+                score += self.ratcheted(value, Site { old, schema: values, path: &dotted.field(name) }, found);
             } else if schema.allows_additional == Some(false) && !found.errors.is_full() {
                 let detail = format!("{path}.{name} in body is a forbidden property");
                 found.at(path, |errors, field| errors.invalid(field, name.as_str(), detail));
@@ -206,7 +190,7 @@ impl Validator {
         let subject = found.subject;
         let mut attempt = |schema: &Schema| {
             let mut found = Findings::new(subject);
-            let score = self.check(value, None, schema, path, &mut found);
+            let score = self.check(value, Site { old: None, schema, path }, &mut found);
             Attempt { found, score }
         };
         let refuse =

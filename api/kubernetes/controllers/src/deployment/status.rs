@@ -132,14 +132,8 @@ fn progress(planner: &mut Planner) {
     {
         // Written again even if it is unchanged, because the deadline is relative to its update time.
         let now = planner.now;
-        replace(
-            &mut planner.status,
-            PROGRESSING,
-            "True",
-            "ReplicaSetUpdated",
-            format!("{subject} is progressing."),
-            now,
-        );
+        let message = format!("{subject} is progressing.");
+        replace(&mut planner.status, PROGRESSING, "True", "ReplicaSetUpdated", message, now);
     } else if deadline(planner).is_some_and(|deadline| planner.now > deadline) {
         set(planner, PROGRESSING, "False", DEADLINE_EXCEEDED, format!("{subject} has timed out progressing."));
     }

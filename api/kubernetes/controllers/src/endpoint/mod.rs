@@ -357,10 +357,7 @@ impl EndpointWriter {
         match client.create::<IgnoredAny>(&Gvr::ENDPOINTS, &service.metadata.namespace, &body).await {
             // Created by an earlier run or by a user. Its event causes the next run.
             Err(error) if error.is_already_exists() || control::is_namespace_ending(&error) => Ok(()),
-            outcome => {
-                outcome?;
-                Ok(())
-            }
+            outcome => outcome.map(drop).map_err(Error::from),
         }
     }
 

@@ -20,22 +20,16 @@ pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Vec<EndpointSubs
     let mut subsets: Vec<Subset> = Vec::new();
     let mut ready_total = 0;
     let mut total = 0;
-    for pod in pods.iter().filter(|pod| publish || pod.deleted == 0) {
-        if address(pod, family).is_none() {
-            continue;
-        }
+    for pod in pods.iter().filter(|pod| (publish || pod.deleted == 0) && address(pod, family).is_some()) {
         let ports = ports(service, pod);
         if ports.is_empty() && !service.spec.ports.is_empty() {
             continue;
         }
         let ready = publish || pod.ready;
-        let at = match subsets.iter().position(|subset| subset.ports == ports) {
-            Some(at) => at,
-            None => {
-                subsets.push(Subset { ports, ready: Vec::new(), not_ready: Vec::new() });
-                subsets.len() - 1
-            }
-        };
+        let at = subsets.iter().position(|subset| subset.ports == ports).unwrap_or_else(|| {
+            subsets.push(Subset { ports, ready: Vec::new(), not_ready: Vec::new() });
+            subsets.len() - 1
+        });
         if ready {
             subsets[at].ready.push(pod)
         } else {

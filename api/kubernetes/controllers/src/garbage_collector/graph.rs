@@ -182,10 +182,9 @@ impl Graph {
                 continue;
             }
             let owner_uid: Uid = owner.uid.as_str().into();
-            let is_settled = self
-                .objects
-                .get(&owner_uid)
-                .is_some_and(|found| found.is_named_by(namespace, owner) && !found.awaits_dependents());
+            let found = self.objects.get(&owner_uid);
+            let is_settled =
+                found.is_some_and(|found| found.is_named_by(namespace, owner) && !found.awaits_dependents());
             self.dependents.entry(owner_uid).or_default().insert(uid.clone());
             if !is_settled {
                 work.push(uid.clone());

@@ -86,10 +86,8 @@ fn write_value(out: &mut String, go_type: &str, value: Value) -> fmt::Result {
         ("resource.Quantity", value) => write_quantity(out, value.as_str().unwrap_or("0")),
         ("intstr.IntOrString", value) => {
             let tag = u8::from(value.is_string());
-            let number = value.as_i64();
-            let text = value.as_str();
-            let number = number.unwrap_or(0);
-            let text = text.unwrap_or_default();
+            let number = value.as_i64().unwrap_or(0);
+            let text = value.as_str().unwrap_or_default();
             write!(out, "{{Type:(intstr.Type){tag} IntVal:(int32){number} StrVal:(string){text}}}")
         }
         ("v1.Time", Value::Null) => out.write_str(ZERO_TIME),

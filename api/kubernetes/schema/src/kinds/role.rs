@@ -31,11 +31,8 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
                 errors.invalid(&path, urls.to_vec(), "namespaced rules cannot apply to non-resource URLs");
             }
             if ["apiGroups", "resources", "resourceNames"].iter().any(|name| !list(rule, name).is_empty()) {
-                errors.invalid(
-                    &path,
-                    urls.to_vec(),
-                    "rules cannot apply to both regular resources and non-resource URLs",
-                );
+                let detail = "rules cannot apply to both regular resources and non-resource URLs";
+                errors.invalid(&path, urls.to_vec(), detail);
             }
             continue;
         }

@@ -57,12 +57,8 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
 /// What an update may not change.
 pub(super) fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     if object.get("roleRef") != old.get("roleRef") {
-        errors.invalid_internal(
-            &Path::ROOT.field("roleRef"),
-            child(object, "roleRef"),
-            "rbac/RoleRef",
-            "cannot change roleRef",
-        );
+        let detail = "cannot change roleRef";
+        errors.invalid_internal(&Path::ROOT.field("roleRef"), child(object, "roleRef"), "rbac/RoleRef", detail);
     }
 }
 

@@ -83,12 +83,8 @@ fn audit_annotations(
 ) {
     if annotations.len() > MAX_ANNOTATIONS {
         let detail = format!("must not have more than {MAX_ANNOTATIONS} auditAnnotations");
-        errors.invalid_internal(
-            path,
-            &object["spec"]["auditAnnotations"],
-            "admissionregistration/AuditAnnotation",
-            &detail,
-        );
+        let value = &object["spec"]["auditAnnotations"];
+        errors.invalid_internal(path, value, "admissionregistration/AuditAnnotation", &detail);
     }
     let mut keys = BTreeSet::new();
     for (annotation, path) in path.items(annotations) {

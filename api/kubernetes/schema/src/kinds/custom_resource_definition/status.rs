@@ -63,13 +63,8 @@ pub fn accept_names(definition: &mut Value, used: &UsedNames) {
     }
     if is_true(definition, NAMES_ACCEPTED) && !is_true(definition, ESTABLISHED) {
         if conversion::bundle_problem(child(definition, "spec")).is_some() {
-            set_condition(
-                definition,
-                ESTABLISHED,
-                false,
-                "InvalidCABundle",
-                "The conversion webhook CABundle is invalid",
-            );
+            let message = "The conversion webhook CABundle is invalid";
+            set_condition(definition, ESTABLISHED, false, "InvalidCABundle", message);
         } else {
             set_condition(definition, ESTABLISHED, true, "InitialNamesAccepted", INSTALLED);
         }

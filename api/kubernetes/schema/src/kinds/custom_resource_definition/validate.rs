@@ -103,11 +103,8 @@ fn contents(definition: &Value, old: Option<&Value>, errors: &mut Errors) {
     let is_open = boolean(spec, "preserveUnknownFields");
     required_schemas(spec, old_spec, &path, errors);
     if is_open && version::schemas(spec).any(|schema| structure::any_node(schema, has_default)) {
-        errors.invalid(
-            &path.field("preserveUnknownFields"),
-            true,
-            "must be false in order to use defaults in the schema",
-        );
+        let detail = "must be false in order to use defaults in the schema";
+        errors.invalid(&path.field("preserveUnknownFields"), true, detail);
     }
     versions(spec, old_spec, &path, errors);
     let spec_names = child(spec, "names");

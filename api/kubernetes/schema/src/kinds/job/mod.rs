@@ -190,12 +190,8 @@ fn job_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         let is_plain = spec["completionMode"].as_str().is_none_or(|mode| mode == "NonIndexed");
         for name in ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"] {
             if let Some(value) = spec.get(name).filter(|value| is_plain || value.is_object()) {
-                errors.invalid_internal(
-                    &path.field(name),
-                    value,
-                    "batch/SuccessPolicy",
-                    "requires indexed completion mode",
-                );
+                let detail = "requires indexed completion mode";
+                errors.invalid_internal(&path.field(name), value, "batch/SuccessPolicy", detail);
             }
         }
     }

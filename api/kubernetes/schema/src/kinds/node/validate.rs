@@ -45,12 +45,8 @@ pub(super) fn update(object: &Value, old: &Value, errors: &mut Errors) {
         addresses(list(child(node, "status"), "addresses"), errors);
         config_source(&node["spec"]["configSource"], false, &path.field("configSource"), errors);
         for name in ["assigned", "active", "lastKnownGood"] {
-            config_source(
-                &node["status"]["config"][name],
-                true,
-                &Path::ROOT.field("status.config").field(name),
-                errors,
-            );
+            let source = &node["status"]["config"][name];
+            config_source(source, true, &Path::ROOT.field("status.config").field(name), errors);
         }
     });
     // A stored node may have two different first ranges, of which the defaults keep `podCIDR`.
@@ -140,12 +136,8 @@ fn addresses(addresses: &[Value], errors: &mut Errors) {
 fn config_source(source: &Value, is_observed: bool, path: &Path<'_>, errors: &mut Errors) {
     let Some(reference) = source.get("configMap") else {
         if !source.is_null() {
-            errors.invalid_internal(
-                path,
-                source,
-                "core/NodeConfigSource",
-                "exactly one reference subfield must be non-nil",
-            );
+            let detail = "exactly one reference subfield must be non-nil";
+            errors.invalid_internal(path, source, "core/NodeConfigSource", detail);
         }
         return;
     };

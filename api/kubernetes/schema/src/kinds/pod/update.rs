@@ -109,12 +109,8 @@ fn only_fewer_nodes(spec: &Value, old: &Value, path: &Path<'_>, errors: &mut Err
         let is_empty = |term: &Value| parts.iter().all(|name| list(term, name).is_empty());
         let is_kept = parts.iter().all(|name| list(term, name).starts_with(list(before, name)));
         if !is_kept || is_empty(before) && !is_empty(term) {
-            errors.invalid_internal(
-                &path.index(at),
-                term,
-                TERM,
-                "only additions are allowed (no mutations or deletions)",
-            );
+            let detail = "only additions are allowed (no mutations or deletions)";
+            errors.invalid_internal(&path.index(at), term, TERM, detail);
         }
     }
 }

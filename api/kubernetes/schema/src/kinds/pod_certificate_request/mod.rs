@@ -57,11 +57,8 @@ fn validate_create(object: &Value, errors: &mut Errors) {
         None => return errors.required(&path.field("maxExpirationSeconds"), "must be set"),
         Some(seconds) if (least..=most).contains(&seconds) => {}
         Some(seconds) => {
-            errors.invalid(
-                &path.field("maxExpirationSeconds"),
-                seconds,
-                format!("must be in the range [{least}, {most}]"),
-            );
+            let detail = format!("must be in the range [{least}, {most}]");
+            errors.invalid(&path.field("maxExpirationSeconds"), seconds, detail);
         }
     }
     if let Some(name) = [REQUEST, KEY, PROOF].into_iter().find(|name| bytes(spec, name).len() > MAX_KEY) {

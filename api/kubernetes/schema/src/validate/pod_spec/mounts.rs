@@ -41,11 +41,8 @@ pub(super) fn mounts(container: &Value, volumes: &HashMap<&str, &Value>, path: &
         let expression = text(mount, "subPathExpr");
         descending_path(sub, &path.field("subPath"), errors);
         if !expression.is_empty() && !sub.is_empty() {
-            errors.invalid(
-                &one_path.field("subPathExpr"),
-                expression,
-                "subPathExpr and subPath are mutually exclusive",
-            );
+            let detail = "subPathExpr and subPath are mutually exclusive";
+            errors.invalid(&one_path.field("subPathExpr"), expression, detail);
         }
         descending_path(expression, &path.field("subPathExpr"), errors);
         propagation(mount, container, &path, errors);

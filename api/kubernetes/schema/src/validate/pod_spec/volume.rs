@@ -139,11 +139,8 @@ fn downward_files(source: &Value, path: &Path<'_>, errors: &mut Errors) {
             (Some(reference), other) => {
                 environment::pod_field(reference, &FIELDS, &path.field("fieldRef"), errors);
                 if other.is_some() {
-                    errors.invalid(
-                        path,
-                        "resource",
-                        "fieldRef and resourceFieldRef can not be specified simultaneously",
-                    );
+                    let detail = "fieldRef and resourceFieldRef can not be specified simultaneously";
+                    errors.invalid(path, "resource", detail);
                 }
             }
             (None, Some(reference)) => {

@@ -14,7 +14,7 @@ use kelson_objects::{Map, Object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta, timestamp};
+use kelson_wire::kube::{Gvr, ListParams, ObjectMeta, timestamp};
 use ring::hmac;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ use crate::context::ControllerContext;
 use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
-use crate::view::{Seconds, since_epoch};
+use crate::view::{Seconds, keyed, since_epoch};
 
 const TYPE: &str = "type=bootstrap.kubernetes.io/token";
 /// Namespace of the tokens.
@@ -44,11 +44,7 @@ pub(crate) struct BootstrapToken {
     data: StringMap,
 }
 
-impl Keyed for BootstrapToken {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(BootstrapToken);
 
 impl BootstrapToken {
     fn get(&self, key: &str) -> String {
@@ -124,18 +120,16 @@ impl BootstrapTokens {
             tokens: context.watch(Gvr::SECRETS, params),
             queue: WorkQueue::new(Duration::ZERO),
         });
-        let that = this.clone();
-        this.tokens.on_change(move |delta| {
+        this.on_change(&this.tokens, move |this, delta| {
             let meta = &delta.latest().metadata;
             if &*meta.namespace == NAMESPACE {
-                that.queue.add(if duty == TokenDuty::Sign { cluster_info() } else { meta.key().into() });
+                this.queue.add(if duty == TokenDuty::Sign { cluster_info() } else { meta.key().into() });
             }
         });
-        let that = this.clone();
-        context.config_maps.on_change(move |delta| {
+        this.on_change(&context.config_maps, move |this, delta| {
             let meta = &delta.latest().metadata;
             if duty == TokenDuty::Sign && (&*meta.namespace, &*meta.name) == CLUSTER_INFO && delta.new.is_some() {
-                that.queue.add(cluster_info());
+                this.queue.add(cluster_info());
             }
         });
         this

@@ -7,11 +7,12 @@ use kelson_objects::{Object, core, meta};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
 use serde::de::IgnoredAny;
-use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::view::{PartialObject, rfc3339, since_epoch};
+use crate::events::Events;
+use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::view::{PartialObject, Pod, rfc3339, since_epoch};
 
 /// Label of pods with the revision of their template.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
@@ -34,10 +35,11 @@ pub(crate) fn guard(object: &ObjectMeta) -> meta::ObjectMeta {
 }
 
 /// Returns the pod for a template, owned by `owner`. Labels, annotations and finalizers of the template are kept.
-pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta, generate_name: &str) -> Value {
+pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta) -> Value {
     let template = core::PodTemplateSpec::of(template);
+    // The API server shortens long prefixes. A dash at the end is valid because characters follow it.
     let mut metadata = meta::ObjectMeta::from(json!({
-        "generateName": generate_name,
+        "generateName": format!("{}-", owner.name),
         "namespace": owner.namespace,
         "ownerReferences": [controller_ref(gvr, owner)],
     }));
@@ -53,24 +55,9 @@ pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta, generate_n
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template.spec()})
 }
 
-/// Returns the prefix for generated pod names: the owner's name and a dash.
-pub(crate) fn pod_prefix(owner: &str) -> String {
-    // The API server shortens long prefixes. A dash at the end is valid because characters follow it.
-    format!("{owner}-")
-}
-
-/// Serializes an object that is created many times.
-pub(crate) fn encode(object: &Value) -> Result<Box<RawValue>, Error> {
-    Ok(to_raw_value(object)?)
-}
-
 /// Deletes an object if it still has the same uid. An object that does not exist any more is not an error.
 pub(crate) async fn delete(client: &Client, gvr: &Gvr, object: &ObjectMeta) -> Result<(), Error> {
-    let options = json!({"preconditions": {"uid": object.uid}});
-    match client.delete(gvr, &object.namespace, &object.name, &options).await {
-        Err(error) if error.is_not_found() => Ok(()),
-        outcome => Ok(outcome?),
-    }
+    delete_with(client, gvr, object, &json!({"preconditions": {"uid": object.uid}})).await
 }
 
 /// Makes `owner` the controller of an object without one.
@@ -103,11 +90,8 @@ pub(crate) async fn release(client: &Client, gvr: &Gvr, object: &ObjectMeta, own
 
 /// Whether an owner may adopt objects. A request to the API checks that it still exists and is not terminating.
 pub(crate) async fn may_adopt(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<bool, Error> {
-    match client.get::<PartialObject>(gvr, &owner.namespace, &owner.name).await {
-        Ok(fresh) => Ok(fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()),
-        Err(error) if error.is_not_found() => Ok(false),
-        Err(error) => Err(error.into()),
-    }
+    let fresh = get_live::<PartialObject>(client, gvr, &owner.namespace, &owner.name).await?;
+    Ok(fresh.is_some_and(|fresh| fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()))
 }
 
 /// Makes the API server store an object again, with defaults that were added since it was written. Returns the object.
@@ -160,10 +144,7 @@ async fn set_finalizers(client: &Client, gvr: &Gvr, object: &ObjectMeta, finaliz
     let patch = json!({"metadata": {
         "uid": object.uid, "resourceVersion": object.resource_version, "finalizers": finalizers,
     }});
-    match self::patch(client, gvr, object, &patch).await {
-        Err(error) if error.is_not_found() => Ok(()),
-        outcome => outcome,
-    }
+    or_absent(self::patch(client, gvr, object, &patch).await)
 }
 
 /// Returns the condition `DisruptionTarget` for a pod that is about to be deleted.
@@ -213,4 +194,41 @@ pub(crate) fn ignore_gone<T>(outcome: Result<T, ApiError>) -> Result<(), Error> 
 /// Whether a creation failed because the namespace is terminating. It must not be retried.
 pub(crate) fn is_namespace_ending(error: &ApiError) -> bool {
     matches!(error, ApiError::Status { code: 403, message, .. } if message.contains("being terminated"))
+}
+
+/// Deletes an object with these `DeleteOptions`. It is no error if the object does not exist.
+pub(crate) async fn delete_with(client: &Client, gvr: &Gvr, object: &ObjectMeta, options: &Value) -> Result<(), Error> {
+    or_absent(client.delete(gvr, &object.namespace, &object.name, options).await.map_err(Error::from))
+}
+
+/// Turns the error for an object that does not exist into an empty result.
+pub(crate) fn or_absent<T: Default>(outcome: Result<T, Error>) -> Result<T, Error> {
+    if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(T::default()) } else { outcome }
+}
+
+/// Deletes pods of a workload, with an event for each.
+pub(crate) async fn delete_pods(
+    client: &Client,
+    events: &Events,
+    gvr: &Gvr,
+    owner: &ObjectMeta,
+    pods: &[Arc<Pod>],
+) -> Result<(), Error> {
+    let (_, outcome) = slow_start(pods.len(), MAX_IN_FLIGHT, async |at| {
+        let pod = &pods[at].metadata;
+        delete(client, &Gvr::PODS, pod).await?;
+        events.normal(gvr, owner, "SuccessfulDelete", &format!("Deleted pod: {}", pod.name));
+        Ok(())
+    })
+    .await;
+    outcome
+}
+
+/// Reports that pods of a workload were not created. That is no error in a namespace that is being deleted.
+pub(crate) fn failed_create(events: &Events, gvr: &Gvr, owner: &ObjectMeta, error: Error) -> Result<(), Error> {
+    if matches!(&error, Error::Api(error) if is_namespace_ending(error)) {
+        return Ok(());
+    }
+    events.warning(gvr, owner, "FailedCreate", &format!("Error creating: {error}"));
+    Err(error)
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectMeta};
+use kelson_wire::kube::{Gvr, ListParams, ObjectMeta};
 use serde::Deserialize;
 
 use crate::context::{ControllerContext, join};
@@ -15,7 +15,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::{RESOURCE_CLAIMS, RESOURCE_SLICES};
-use crate::view::{AllocatedDevice, ResourceClaim, Seconds, Taint, seconds, since_epoch};
+use crate::view::{AllocatedDevice, ResourceClaim, Seconds, Taint, keyed, seconds, since_epoch};
 
 /// A ResourceSlice with its tainted devices.
 #[derive(Debug, Default, Deserialize)]
@@ -54,11 +54,7 @@ fn tainted<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Devi
     Ok(devices.into_iter().filter(|device| !device.taints.is_empty()).collect())
 }
 
-impl Keyed for TaintedSlice {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(TaintedSlice);
 
 /// Returns the time from which the pods of a device are evicted. `slices` are those of its pool, of which only the
 /// latest generation counts.
@@ -103,19 +99,16 @@ impl DeviceTaintEviction {
         let claims_by_pool = this
             .claims
             .index_many(|claim| claim.devices().iter().map(|device| join(&device.driver, &device.pool)).collect());
-        let that = this.clone();
-        this.claims.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
-        let that = this.clone();
-        slices.on_change(move |delta| {
+        this.on_change(&this.claims, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&slices, move |this, delta| {
             let spec = &delta.latest().spec;
             for claim in claims_by_pool.get(&join(&spec.driver, &spec.pool.name)) {
-                that.queue.add(claim.metadata.key().into());
+                this.queue.add(claim.metadata.key().into());
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             let Some(pod) = delta.new.as_ref().filter(|pod| !pod.node.is_empty()) else { return };
-            pod.resource_claims.iter().for_each(|name| that.queue.add(join(&pod.metadata.namespace, name)));
+            pod.resource_claims.iter().for_each(|name| this.queue.add(join(&pod.metadata.namespace, name)));
         });
         this
     }

@@ -10,7 +10,7 @@ use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::quota::{self, Counted, ResourceList};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams, ObjectKey, ObjectMeta};
+use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -23,7 +23,7 @@ use crate::controller::{self, Controller, spawn_supervised};
 use crate::discovery::ApiResources;
 use crate::error::Error;
 use crate::kinds::{RESOURCE_QUOTAS, VOLUME_CLAIMS};
-use crate::view::Pod;
+use crate::view::{Pod, keyed};
 
 /// Minimum time between two runs for one quota, so that many deletions cause few counts.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -45,11 +45,7 @@ struct Spec {
     hard: StringMap,
 }
 
-impl Keyed for ResourceQuota {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(ResourceQuota);
 
 impl ResourceQuota {
     fn counts(&self, gvr: &Gvr) -> bool {
@@ -147,17 +143,15 @@ impl ResourceQuotas {
             queue: WorkQueue::new(INTERVAL),
             resync: config.resource_quota_sync_period,
         });
-        let that = this.clone();
-        this.quotas.on_change(move |delta| {
+        this.on_change(&this.quotas, |this, delta| {
             let spec = |quota: &Arc<ResourceQuota>| quota.spec.clone();
             if delta.old.as_ref().map(spec) != delta.new.as_ref().map(spec) {
-                that.queue.add(delta.latest().metadata.key().into());
+                this.queue.add(delta.latest().metadata.key().into());
             }
         });
         let that = this.clone();
         context.on_removal(move |gvr, meta| that.recount(gvr, &meta.namespace));
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             // A resize or a new deadline changes the generation. A pod that shrinks frees resources when that is done.
             let state = |pod: &Pod| {
                 (pod.is_finished(), pod.metadata.generation, pod.metadata.generation > Some(1) && pod.is_changing)
@@ -165,20 +159,18 @@ impl ResourceQuotas {
             if let (Some(old), Some(new)) = (&delta.old, &delta.new)
                 && state(old) != state(new)
             {
-                that.recount(&Gvr::PODS, &new.metadata.namespace);
+                this.recount(&Gvr::PODS, &new.metadata.namespace);
             }
         });
-        let that = this.clone();
-        context.services.on_change(move |delta| {
+        this.on_change(&context.services, |this, delta| {
             if delta.old.is_some() {
-                that.recount(&Gvr::SERVICES, &delta.latest().metadata.namespace);
+                this.recount(&Gvr::SERVICES, &delta.latest().metadata.namespace);
             }
         });
-        let that = this.clone();
-        context.volume_claims.on_change(move |delta| {
+        this.on_change(&context.volume_claims, |this, delta| {
             // The size and the attributes classes, which select quotas, are in both spec and status.
             if let (Some(_), Some(new)) = (&delta.old, &delta.new) {
-                that.recount(&VOLUME_CLAIMS, &new.metadata.namespace);
+                this.recount(&VOLUME_CLAIMS, &new.metadata.namespace);
             }
         });
         this
@@ -187,7 +179,7 @@ impl ResourceQuotas {
     /// Starts the workers, and a task that queues all quotas when the served resources change.
     pub(crate) fn start(self: Arc<Self>, workers: usize, tasks: &mut JoinSet<()>, shutdown: &CancellationToken) {
         let changes = self.context.discovery.subscribe();
-        controller::start(&self, workers, tasks, shutdown);
+        controller::start(self.clone(), workers, tasks, shutdown);
         spawn_supervised(Self::NAME, tasks, shutdown, move || {
             let this = self.clone();
             let mut changes = changes.clone();

@@ -102,14 +102,7 @@ fn set_condition(status: &mut AutoscalerStatus, kind: &str, value: bool, reason:
         let known = &status.conditions[at];
         known.last_transition_time.clone().filter(|_| known.status == value)
     });
-    let condition = Condition {
-        kind: kind.into(),
-        status: value.into(),
-        last_transition_time: Some(since.unwrap_or(now)),
-        reason: reason.into(),
-        message: message.into(),
-        ..Condition::default()
-    };
+    let condition = Condition::new(kind, value, reason, message.into(), since.unwrap_or(now));
     match at {
         Some(at) => status.conditions[at] = condition,
         None => status.conditions.push(condition),
@@ -159,16 +152,15 @@ impl Autoscalers {
             histories: Mutex::default(),
             selectors: Mutex::default(),
         });
-        let that = this.clone();
-        this.autoscalers.on_change(move |delta| {
+        this.on_change(&this.autoscalers, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             match (&delta.old, &delta.new) {
                 // Changes of the status are those of this controller.
                 (Some(old), Some(new)) if old.spec == new.spec => {}
-                (_, Some(_)) => that.queue.add(key),
+                (_, Some(_)) => this.queue.add(key),
                 (_, None) => {
-                    that.histories.lock().remove(&key);
-                    that.selectors.lock().remove(&key);
+                    this.histories.lock().remove(&key);
+                    this.selectors.lock().remove(&key);
                 }
             }
         });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Keyed, ListParams, ObjectMeta};
+use kelson_wire::kube::{ListParams, ObjectMeta};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -17,6 +17,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::kinds::TRUST_BUNDLES;
+use crate::view::keyed;
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 /// Bytes of the hash of the certificates in the name of the bundle.
@@ -29,11 +30,7 @@ struct TrustBundle {
     spec: Value,
 }
 
-impl Keyed for TrustBundle {
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-}
+keyed!(TrustBundle);
 
 /// The controller. Its only key is the name of the bundle.
 pub(crate) struct TrustBundlePublisher {
@@ -56,10 +53,9 @@ impl TrustBundlePublisher {
         for byte in &digest(&SHA256, authority_pem.as_bytes()).as_ref()[..NAME_HASH] {
             let _ = write!(name, "{byte:02x}");
         }
-        let that = this.clone();
         let key = Key::from(name);
         this.queue.add(key.clone());
-        this.bundles.on_change(move |_| that.queue.add(key.clone()));
+        this.on_change(&this.bundles, move |this, _| this.queue.add(key.clone()));
         this
     }
 }

@@ -24,7 +24,7 @@ use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::ownership;
 use crate::revision::{self, NewRevision};
-use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
+use crate::slow_start::slow_start;
 use crate::view::{ControllerRevision, DaemonSet, DaemonSetStatus, Node, Phase, Pod, seconds, since_epoch};
 use history::History;
 use node_requirements::NodeRequirements;
@@ -67,40 +67,36 @@ impl DaemonSets {
             expectations: Expectations::default(),
             failures: Mutex::default(),
         });
-        let that = this.clone();
-        context.daemon_sets.on_change(move |delta| {
+        this.on_change(&context.daemon_sets, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             if delta.new.is_none() {
-                that.expectations.forget(&key);
+                this.expectations.forget(&key);
             }
-            that.queue.add(key);
+            this.queue.add(key);
         });
-        let that = this.clone();
-        context.revisions.on_change(move |delta| {
+        this.on_change(&context.revisions, |this, delta| {
             let meta = &delta.latest().metadata;
             if let Some(key) = controller_key(meta, Gvr::DAEMON_SETS.kind) {
-                that.queue.add(key);
+                this.queue.add(key);
             } else if meta.controller().is_none() {
-                let sets = that.context.daemon_sets_by_namespace.get(&meta.namespace);
+                let sets = this.context.daemon_sets_by_namespace.get(&meta.namespace);
                 for set in sets.iter().filter(|set| set.spec.selector.matches(&meta.labels)) {
-                    that.queue.add(set.metadata.key().into());
+                    this.queue.add(set.metadata.key().into());
                 }
             }
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, |this, delta| {
             // Heartbeats do not affect where daemon pods run.
             let same = |old: &Arc<Node>, new: &Arc<Node>| {
                 old.metadata.labels == new.metadata.labels && old.spec.taints == new.spec.taints
             };
             if !matches!((&delta.old, &delta.new), (Some(old), Some(new)) if same(old, new)) {
-                for set in that.context.daemon_sets.all() {
-                    that.queue.add(set.metadata.key().into());
+                for set in this.context.daemon_sets.all() {
+                    this.queue.add(set.metadata.key().into());
                 }
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
+        this.on_change(&context.pods, Self::pod_changed);
         this
     }
 
@@ -269,26 +265,12 @@ impl DaemonSets {
         })
         .await;
         self.expectations.created(key, plan.create.len() - created);
-        let (_, deleted) = slow_start(plan.delete.len(), MAX_IN_FLIGHT, async |at| {
-            let pod = &plan.delete[at].metadata;
-            control::delete(&self.context.client, &Gvr::PODS, pod).await?;
-            let message = format!("Deleted pod: {}", pod.name);
-            self.events.normal(&Gvr::DAEMON_SETS, meta, "SuccessfulDelete", &message);
-            Ok(())
-        })
-        .await;
+        let deleted =
+            control::delete_pods(&self.context.client, &self.events, &Gvr::DAEMON_SETS, meta, &plan.delete).await;
         if deleted.is_err() {
             self.expectations.forget(key);
         }
-        match outcome {
-            Err(Error::Api(error)) if control::is_namespace_ending(&error) => {}
-            Err(error) => {
-                let message = format!("Error creating: {error}");
-                self.events.warning(&Gvr::DAEMON_SETS, meta, "FailedCreate", &message);
-                return Err(error);
-            }
-            Ok(()) => {}
-        }
+        outcome.or_else(|error| control::failed_create(&self.events, &Gvr::DAEMON_SETS, meta, error))?;
         deleted
     }
 
@@ -353,8 +335,7 @@ impl Controller for DaemonSets {
 /// Returns a daemon pod without a node.
 fn pod_body(set: &DaemonSet, hash: &str) -> core::Pod {
     let template = set.spec.template.value();
-    let prefix = control::pod_prefix(&set.metadata.name);
-    let mut pod = core::Pod::from(control::pod_of(&template, &Gvr::DAEMON_SETS, &set.metadata, &prefix));
+    let mut pod = core::Pod::from(control::pod_of(&template, &Gvr::DAEMON_SETS, &set.metadata));
     let labels = pod.metadata_mut().labels_mut();
     labels.insert(REVISION_LABEL, hash);
     if let Some(generation) = set.metadata.annotations.get(TEMPLATE_GENERATION) {

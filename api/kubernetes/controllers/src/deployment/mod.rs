@@ -60,23 +60,20 @@ impl Deployments {
             set_writes: UnobservedWrites::default(),
             events: Events::new(&context.client, "deployment-controller"),
         });
-        let that = this.clone();
-        context.deployments.on_change(move |delta| that.queue.add(delta.latest().metadata.key().into()));
-        let that = this.clone();
-        context.replica_sets.on_change(move |delta| that.set_changed(delta));
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.deployments, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&context.replica_sets, Self::set_changed);
+        this.on_change(&context.pods, |this, delta| {
             // Only the strategy `Recreate` depends on pods. All others depend on the ReplicaSets.
             let pod = delta.latest();
             if delta.new.as_ref().is_none_or(|new| new.is_finished()) {
                 let Some(owner) = pod.controller().filter(|owner| owner.kind == Gvr::REPLICA_SETS.kind) else { return };
-                let set = that.context.replica_sets.get(&join(&pod.metadata.namespace, &owner.name));
+                let set = this.context.replica_sets.get(&join(&pod.metadata.namespace, &owner.name));
                 let key = set.as_deref().and_then(deployment_key);
-                let deployment = key.as_deref().and_then(|key| that.context.deployments.get(key));
+                let deployment = key.as_deref().and_then(|key| this.context.deployments.get(key));
                 if let (Some(key), Some(deployment)) = (key, deployment)
                     && deployment.recreates()
                 {
-                    that.queue.add(key);
+                    this.queue.add(key);
                 }
             }
         });
@@ -292,21 +289,14 @@ impl Controller for Deployments {
             return Ok(Some(delay));
         }
         if plan.is_new_template
-            && let Some((current, sets)) = gone(self.with_defaults(&deployment, &sets).await)?
+            && let Some((current, sets)) = control::or_absent(self.with_defaults(&deployment, &sets).await)?
         {
             plan = plan::plan(&current, sets, &has_live_pods, now);
             deployment = current;
         }
-        match self.carry_out(key, &deployment, &mut plan).await {
-            Err(error) if error.is_not_found() => Ok(None),
-            outcome => outcome.map(|()| plan.recheck),
-        }
+        // Ignores a deleted object. Its deletion causes the next run.
+        control::or_absent(self.carry_out(key, &deployment, &mut plan).await.map(|()| plan.recheck))
     }
-}
-
-/// Ignores a deleted object. Its deletion causes the next run.
-fn gone<T>(outcome: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
-    if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(None) } else { outcome }
 }
 
 fn is_ours(deployment: &Deployment, set: &ReplicaSet) -> bool {

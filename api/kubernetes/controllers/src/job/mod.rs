@@ -81,28 +81,26 @@ impl Jobs {
             reads_managed_by: config.job_managed_by,
             reads_replacement_policy: config.job_pod_replacement_policy,
         });
-        let that = this.clone();
-        context.jobs.on_change(move |delta| {
+        this.on_change(&context.jobs, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
             if delta.new.is_none() {
                 let uid = &delta.latest().metadata.uid;
-                that.expectations.forget(&key);
-                that.backoffs.lock().remove(uid);
-                let mut deleted = that.deleted.lock();
+                this.expectations.forget(&key);
+                this.backoffs.lock().remove(uid);
+                let mut deleted = this.deleted.lock();
                 deleted.truncate(MAX_DELETED - 1);
                 deleted.push_front(uid.clone());
                 drop(deleted);
-                that.context.pods_by_owner.get(uid).iter().for_each(|pod| that.queue_if_abandoned(pod));
+                this.context.pods_by_owner.get(uid).iter().for_each(|pod| this.queue_if_abandoned(pod));
             }
             match (&delta.old, &delta.new) {
                 (Some(old), Some(new)) if old.metadata.generation == new.metadata.generation => {
-                    that.queue.add_after(key, BATCH_PERIOD);
+                    this.queue.add_after(key, BATCH_PERIOD);
                 }
-                _ => that.queue.add(key),
+                _ => this.queue.add(key),
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| that.pod_changed(delta));
+        this.on_change(&context.pods, Self::pod_changed);
         this
     }
 
@@ -140,16 +138,7 @@ impl Jobs {
             return Ok(());
         }
         self.expectations.expect(key, 0, pods.iter().map(|pod| pod.metadata.uid.clone()));
-        let (_, outcome) = slow_start(pods.len(), MAX_IN_FLIGHT, async |at| {
-            let pod = &pods[at].metadata;
-            let deleted = control::delete(&self.context.client, &Gvr::PODS, pod).await;
-            if deleted.is_ok() {
-                let message = format!("Deleted pod: {}", pod.name);
-                self.events.normal(&Gvr::JOBS, &job.metadata, "SuccessfulDelete", &message);
-            }
-            deleted
-        })
-        .await;
+        let outcome = control::delete_pods(&self.context.client, &self.events, &Gvr::JOBS, &job.metadata, pods).await;
         if outcome.is_err() {
             self.expectations.forget(key);
         }
@@ -163,7 +152,7 @@ impl Jobs {
         self.expectations.expect(key, pods.len(), []);
         let meta = &job.metadata;
         let template = pod_template(job);
-        let plain = control::pod_of(&template, &Gvr::JOBS, meta, &control::pod_prefix(&meta.name));
+        let plain = control::pod_of(&template, &Gvr::JOBS, meta);
         let (created, outcome) = slow_start(pods.len(), 1, async |at| {
             let name = match pods[at].index {
                 None => self.context.client.create_named(&Gvr::PODS, &meta.namespace, &plain).await?,
@@ -178,15 +167,7 @@ impl Jobs {
         })
         .await;
         self.expectations.created(key, pods.len() - created);
-        match outcome {
-            Err(Error::Api(error)) if control::is_namespace_ending(&error) => Ok(()),
-            Err(error) => {
-                let message = format!("Error creating: {error}");
-                self.events.warning(&Gvr::JOBS, meta, "FailedCreate", &message);
-                Err(error)
-            }
-            Ok(()) => Ok(()),
-        }
+        outcome.or_else(|error| control::failed_create(&self.events, &Gvr::JOBS, meta, error))
     }
 
     /// Writes the status. The resource version must match, so that each pod is counted exactly once.

@@ -47,7 +47,7 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
     if let Some(context) = startup.context("node-lifecycle-controller") {
         let nodes = Nodes::new(&context, &startup.config);
         startup.add_tasks(reads!(shared: pods nodes leases), move |tasks, shutdown| {
-            start(&nodes, WORKERS, tasks, shutdown);
+            start(nodes.clone(), WORKERS, tasks, shutdown);
             spawn_supervised("node monitor", tasks, shutdown, move || nodes.clone().monitor());
         });
     }
@@ -90,12 +90,11 @@ impl Nodes {
             known: Mutex::default(),
             started: Instant::now(),
         });
-        let that = this.clone();
-        context.nodes.on_change(move |delta| {
+        this.on_change(&context.nodes, |this, delta| {
             let node = delta.latest();
             let name = &node.metadata.name;
             if delta.new.is_none() {
-                let mut known = that.known.lock();
+                let mut known = this.known.lock();
                 known.heartbeats.remove(name);
                 known.allowed.remove(name);
                 known.eviction_queue.leave(&node.zone, name);
@@ -112,7 +111,7 @@ impl Nodes {
                     && health::outdated_labels(node).is_empty()
             });
             if !unchanged {
-                that.queue.add(name.clone());
+                this.queue.add(name.clone());
             }
         });
         this
@@ -224,11 +223,7 @@ impl Nodes {
         let calls: Vec<_> = ready.map(mark).collect();
         let mut outcomes = stream::iter(calls).buffer_unordered(IN_FLIGHT);
         while let Some(outcome) = outcomes.next().await {
-            if let Err(error) = outcome
-                && !error.is_gone()
-            {
-                return Err(error.into());
-            }
+            control::ignore_gone(outcome)?;
         }
         Ok(())
     }

@@ -41,18 +41,16 @@ impl Namespaces {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Namespaces> {
         let this = Arc::new(Namespaces { context: context.clone(), queue: WorkQueue::new(INTERVAL) });
-        let that = this.clone();
-        context.namespaces.on_change(move |delta| {
+        this.on_change(&context.namespaces, |this, delta| {
             if let Some(namespace) = delta.new.as_ref().filter(|namespace| namespace.metadata.is_terminating()) {
-                that.queue.add(namespace.metadata.name.clone());
+                this.queue.add(namespace.metadata.name.clone());
             }
         });
-        let that = this.clone();
-        context.pods.on_change(move |delta| {
+        this.on_change(&context.pods, |this, delta| {
             // Pods take longest to terminate, so the end of the last one causes a run.
             let namespace = &delta.latest().metadata.namespace;
-            if delta.new.is_none() && !that.context.pods_by_labels.has_namespace(namespace) {
-                that.run_if_terminating(namespace, Duration::ZERO);
+            if delta.new.is_none() && !this.context.pods_by_labels.has_namespace(namespace) {
+                this.run_if_terminating(namespace, Duration::ZERO);
             }
         });
         let that = this.clone();
@@ -183,16 +181,12 @@ impl Controller for Namespaces {
         };
         // A group that cannot be discovered may have objects in the namespace.
         let is_empty = remains.is_empty() && discovery.is_none();
-        gone(self.note(&namespace, &remains, discovery).await)?;
+        control::or_absent(self.note(&namespace, &remains, discovery).await)?;
         if is_empty {
-            return gone(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
+            return control::or_absent(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
         }
         // The interval grows with the time since the deletion.
         let age = since_epoch(SystemTime::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
         Ok(Some(Duration::from_secs(u64::try_from(age / 2).unwrap_or(1).clamp(1, 15))))
     }
-}
-
-fn gone(outcome: Result<(), Error>) -> Result<(), Error> {
-    if outcome.as_ref().is_err_and(Error::is_not_found) { Ok(()) } else { outcome }
 }

@@ -179,7 +179,7 @@ fn volume_step(volume: &Volume, claim: Option<&VolumeClaim>) -> VolumeStep {
     let Some(claim) = claim.filter(|claim| *claim.metadata.uid == *reference.uid) else { return VolumeStep::Release };
     let annotations = &volume.metadata.annotations;
     if claim.spec.volume_name.is_empty() {
-        return if matching::modes_match(claim, volume) { VolumeStep::SyncClaim } else { VolumeStep::Mismatch };
+        return if matching::has_same_mode(claim, volume) { VolumeStep::SyncClaim } else { VolumeStep::Mismatch };
     }
     if *claim.spec.volume_name == *volume.metadata.name {
         return VolumeStep::Phase("Bound");
@@ -242,27 +242,24 @@ impl VolumeBinder {
             events: Events::new(&storage.context.client, "persistentvolume-controller"),
             provisions,
         });
-        let that = this.clone();
-        storage.claims.on_change(move |delta| {
-            that.queue.add(delta.latest().metadata.key().into());
+        this.on_change(&storage.claims, |this, delta| {
+            this.queue.add(delta.latest().metadata.key().into());
             for claim in [&delta.old, &delta.new].into_iter().flatten() {
                 if !claim.spec.volume_name.is_empty() {
-                    that.queue.add(claim.spec.volume_name.as_str().into());
+                    this.queue.add(claim.spec.volume_name.as_str().into());
                 }
             }
         });
-        let that = this.clone();
-        storage.volumes.on_change(move |delta| {
+        this.on_change(&storage.volumes, |this, delta| {
             let volume = delta.latest();
-            that.queue.add(volume.metadata.name.clone());
+            this.queue.add(volume.metadata.name.clone());
             if let Some(claim) = volume.claim_key() {
-                that.queue.add(claim.into());
+                this.queue.add(claim.into());
             } else if volume.status.phase == "Available" {
-                that.sync_unbound();
+                this.sync_unbound();
             }
         });
-        let that = this.clone();
-        storage.classes.on_change(move |_| that.sync_unbound());
+        this.on_change(&storage.classes, |this, _| this.sync_unbound());
         this
     }
 
@@ -440,11 +437,8 @@ impl VolumeBinder {
         if matches!(volume.status.phase.as_str(), "Released" | "Failed") {
             return Ok(None);
         }
-        match self.client().get(&VOLUME_CLAIMS, &reference.namespace, &reference.name).await {
-            Ok(claim) => Ok(Some(Arc::new(claim))),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let claim = control::get_live(self.client(), &VOLUME_CLAIMS, &reference.namespace, &reference.name).await?;
+        Ok(claim.map(Arc::new))
     }
 
     async fn sync_volume(&self, volume: &Volume) -> Result<(), Error> {
@@ -480,10 +474,7 @@ impl VolumeBinder {
                 None if volume.status.phase == "Released" && host_path_to_delete(volume).is_some() => {
                     // The policy or the claim can have changed since.
                     let options = json!({"preconditions": control::guard(meta)});
-                    match self.storage.context.client.delete(&VOLUMES, "", &meta.name, &options).await {
-                        Err(error) if error.is_not_found() => Ok(()),
-                        outcome => Ok(outcome?),
-                    }
+                    control::delete_with(self.client(), &VOLUMES, meta, &options).await
                 }
                 None => self.set_phase(volume, "Released", "").await,
                 Some(notice) => {
@@ -515,11 +506,6 @@ impl Controller for VolumeBinder {
         }
         Ok(None)
     }
-}
-
-/// Deletes a volume that is not protected any more.
-pub(super) async fn delete_volume(client: &Client, volume: &ObjectMeta) -> Result<(), Error> {
-    control::delete(client, &VOLUMES, volume).await
 }
 
 #[cfg(test)]

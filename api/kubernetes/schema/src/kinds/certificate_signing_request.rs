@@ -13,10 +13,10 @@ use crate::Subresource;
 use crate::defaults::edit::{copy_field, items_mut, keep_all_but, map_text, status_of};
 use crate::strategy::{SelectableField, Strategy, SubresourceStrategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table, duration};
-use crate::validate::check::{non_empty, one_of, present};
+use crate::table::{Column, Row, Table, duration};
+use crate::validate::check::{at_least, non_empty, one_of, present};
 use crate::validate::error::quote;
-use crate::validate::read::{child, int, list, text};
+use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format, ratchet, signers};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -27,7 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     name_rule: format::path_segment,
     validate,
     subresources: &[APPROVAL, STATUS],
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("certificates.k8s.io/v1", "CertificateSigningRequest")
 };
 
@@ -148,10 +148,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         }
         name => signers::signer_name(name, &path.field("signerName"), errors),
     }
-    if let Some(seconds) = int(spec, "expirationSeconds").filter(|seconds| *seconds < 600) {
-        let detail = "may not specify a duration less than 600 seconds (10 minutes)";
-        errors.invalid(&path.field("expirationSeconds"), seconds, detail);
-    }
+    let detail = "may not specify a duration less than 600 seconds (10 minutes)";
+    at_least(spec, "expirationSeconds", 600, detail, &path, errors);
 }
 
 /// Checks that a request is signed with the key that it names.
@@ -189,9 +187,8 @@ fn written_status(object: &Value, old: &Value, decides: bool, errors: &mut Error
 fn conditions(status: &Value, errors: &mut Errors) {
     let list_path = Path::ROOT.field("status.conditions");
     let mut seen = HashSet::new();
-    for (at, condition) in list(status, "conditions").iter().enumerate() {
+    for (condition, path) in list_path.items(list(status, "conditions")) {
         let kind = text(condition, "type");
-        let path = list_path.index(at);
         present(condition, "type", &path, errors);
         let values: &[&str] = if FINAL.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
         one_of(condition, "status", values, &path, errors);
@@ -221,32 +218,21 @@ fn certificates(encoded: &str) -> Result<(), String> {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Age"),
-    Column::string("SignerName"),
-    Column::string("Requestor"),
-    Column::string("RequestedDuration"),
-    Column::string("Condition"),
+    Column::AGE,
+    Column::string("SignerName").with(|row| row.or("/spec/signerName", "<none>")),
+    Column::string("Requestor").with(|row| row.text("/spec/username")),
+    Column::string("RequestedDuration").with(|row| {
+        match row.object.pointer("/spec/expirationSeconds").and_then(Value::as_u64) {
+            Some(seconds) => duration::human(i64::try_from(seconds).unwrap_or(i64::MAX)).into(),
+            None => "<none>".into(),
+        }
+    }),
+    Column::string("Condition").with(|row| signing_status(row).into()),
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let duration = match row.object.pointer("/spec/expirationSeconds").and_then(Value::as_u64) {
-        Some(seconds) => duration::human(i64::try_from(seconds).unwrap_or(i64::MAX)).into(),
-        None => "<none>".into(),
-    };
-    let signer = row.or("/spec/signerName", "<none>");
-    vec![row.name(), row.age(), signer, row.text("/spec/username"), duration, signing_status(row).into()]
-}
-
 fn signing_status(row: &Row<'_>) -> String {
-    let has = |kind: &str| row.list("/status/conditions").iter().any(|condition| condition["type"] == kind);
-    let mut status = if has("Denied") {
-        "Denied"
-    } else if has("Approved") {
-        "Approved"
-    } else {
-        "Pending"
-    }
-    .to_string();
+    let has = |kind: &str| row.condition(kind).is_some();
+    let mut status = ["Denied", "Approved"].into_iter().find(|kind| has(kind)).unwrap_or("Pending").to_owned();
     if has("Failed") {
         status.push_str(",Failed");
     }

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::strategy::Strategy;
 use crate::table::view::{self, Text, View};
 use crate::table::{Cells, Column, Table, duration};
+use crate::validate::check::non_negative;
 use crate::validate::meta::immutable;
-use crate::validate::read::int;
 use crate::validate::{Errors, Path};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -23,10 +23,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// The rules of a ControllerRevision.
 fn validate(object: &Value, errors: &mut Errors) {
-    let revision = int(object, "revision").unwrap_or_default();
-    if revision < 0 {
-        errors.invalid(&Path::ROOT.field("revision"), revision, "must be greater than or equal to 0");
-    }
+    non_negative(object, &["revision"], &Path::ROOT, errors);
 }
 
 fn validate_create(object: &Value, errors: &mut Errors) {
@@ -41,13 +38,11 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     immutable(object, old, "data", &Path::ROOT, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ControllerRevisionView<'a> {
-    #[serde(borrow)]
     metadata: OwnedMeta<'a>,
     revision: i64,
 }
@@ -72,24 +67,19 @@ impl<'a> View<'a> for ControllerRevisionView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct OwnedMeta<'a> {
-    #[serde(borrow)]
     name: Text<'a>,
-    #[serde(borrow)]
     creation_timestamp: Option<Text<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     owner_references: Vec<OwnerView<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct OwnerView<'a> {
-    #[serde(borrow)]
     api_version: Text<'a>,
-    #[serde(borrow)]
     kind: Text<'a>,
-    #[serde(borrow)]
     name: Text<'a>,
     controller: Option<bool>,
 }

@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::drop_unused_in_spec;
 use crate::strategy::{Generation, Strategy};
-use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
-use crate::validate::check::supported;
+use crate::table::view::or;
+use crate::table::{Column, Table};
+use crate::validate::check::{at_least, supported, token_life};
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::warnings::Warnings;
@@ -24,17 +24,12 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: |driver, warnings| warn_update(driver, &Value::Null, warnings),
     warn_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "CSIDriver")
 };
 
 /// The fields of the feature VolumeLimitScaling, which is off.
 const DISABLED: [&str; 1] = ["preventPodSchedulingIfMissing"];
-
-/// Bounds of a token's life, in seconds.
-const MIN_TOKEN_LIFE: i64 = 600;
-
-const MAX_TOKEN_LIFE: i64 = 1 << 32;
 
 /// Unlike other kinds, a driver has no generation until its first change.
 fn prepare_create(driver: &mut Map<String, Value>) {
@@ -61,10 +56,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     if spec.get("seLinuxMount").is_none() {
         errors.required(&path.field("seLinuxMount"), "");
     }
-    if let Some(period) = int(spec, "nodeAllocatableUpdatePeriodSeconds").filter(|period| *period < 10) {
-        let detail = "must be greater than or equal to 10 seconds";
-        errors.invalid(&path.field("nodeAllocatableUpdatePeriodSeconds"), period, detail);
-    }
+    let detail = "must be greater than or equal to 10 seconds";
+    at_least(spec, "nodeAllocatableUpdatePeriodSeconds", 10, detail, &path, errors);
     if let Some(value) = spec.get("serviceAccountTokenInSecrets")
         && list(spec, "tokenRequests").is_empty()
     {
@@ -75,22 +68,12 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 fn token_requests(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let mut audiences = HashSet::new();
-    for (at, request) in list(spec, "tokenRequests").iter().enumerate() {
-        let path = path.index(at);
+    for (request, path) in path.items(list(spec, "tokenRequests")) {
         let audience = text(request, "audience");
         if !audiences.insert(audience) {
             errors.duplicate(&path.field("audience"), audience);
-            continue;
-        }
-        let path = path.field("expirationSeconds");
-        match int(request, "expirationSeconds") {
-            Some(life) if life < MIN_TOKEN_LIFE => {
-                errors.invalid(&path, life, "may not specify a duration less than 10 minutes");
-            }
-            Some(life) if life > MAX_TOKEN_LIFE => {
-                errors.invalid(&path, life, "may not specify a duration larger than 2^32 seconds");
-            }
-            _ => {}
+        } else if let Some(seconds) = int(request, "expirationSeconds") {
+            token_life(seconds, &path.field("expirationSeconds"), errors);
         }
     }
 }
@@ -117,22 +100,14 @@ fn warn_update(driver: &Value, old: &Value, warnings: &mut Warnings) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::boolean("AttachRequired"),
-    Column::boolean("PodInfoOnMount"),
-    Column::boolean("StorageCapacity"),
-    Column::string("TokenRequests"),
-    Column::boolean("RequiresRepublish"),
-    Column::string("Modes"),
-    Column::string("Age"),
+    Column::boolean("AttachRequired").with(|row| row.flag("/spec/attachRequired").into()),
+    Column::boolean("PodInfoOnMount").with(|row| row.flag("/spec/podInfoOnMount").into()),
+    Column::boolean("StorageCapacity").with(|row| row.flag("/spec/storageCapacity").into()),
+    Column::string("TokenRequests").with(|row| match row.list("/spec/tokenRequests") {
+        [] => "<unset>".into(),
+        _ => row.each("/spec/tokenRequests", "/audience"),
+    }),
+    Column::boolean("RequiresRepublish").with(|row| row.flag("/spec/requiresRepublish").into()),
+    Column::string("Modes").with(|row| or(&row.strings("/spec/volumeLifecycleModes", ","), "<none>").into()),
+    Column::AGE,
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [attach, mount, capacity, republish] =
-        ["attachRequired", "podInfoOnMount", "storageCapacity", "requiresRepublish"]
-            .map(|field| row.flag(&format!("/spec/{field}")).into());
-    let tokens: Vec<&str> = row.list("/spec/tokenRequests").iter().map(|token| text_at(token, "/audience")).collect();
-    let tokens = if tokens.is_empty() { "<unset>".to_string() } else { tokens.join(",") };
-    let modes = row.strings("/spec/volumeLifecycleModes", ",");
-    let modes = if modes.is_empty() { "<none>".to_string() } else { modes };
-    vec![row.name(), attach, mount, capacity, tokens.into(), republish, modes.into(), row.age()]
-}

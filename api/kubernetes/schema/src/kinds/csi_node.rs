@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{non_negative, problems};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::read::{child, list, text};
@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::integer("Drivers").with(|row| row.count("/spec/drivers")), Column::AGE]),
     ..Strategy::new("storage.k8s.io/v1", "CSINode")
 };
 
@@ -27,10 +27,8 @@ const MAX_NODE_ID: usize = 256;
 /// The rules of a CSINode.
 fn validate(object: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
-    let path = path.field("drivers");
     let mut names = HashSet::new();
-    for (at, driver) in list(child(object, "spec"), "drivers").iter().enumerate() {
-        let path = path.index(at);
+    for (driver, path) in path.field("drivers").items(list(child(object, "spec"), "drivers")) {
         let name = text(driver, "name");
         driver_name(name, &path.field("name"), errors);
         match text(driver, "nodeID") {
@@ -75,10 +73,4 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
             }
         }
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::integer("Drivers"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.count("/spec/drivers"), row.age()]
 }

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
-use crate::validate::check::problems;
+use crate::table::{Column, Table};
+use crate::validate::check::formatted;
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, map, text};
 use crate::validate::selector::label_selector;
@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "CSIStorageCapacity")
 };
 
@@ -26,8 +26,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     if let Some(topology) = object.get("nodeTopology") {
         label_selector(topology, &Path::ROOT.field("nodeTopology"), errors);
     }
-    let class = text(object, "storageClassName");
-    problems(format::dns_subdomain(class), class, &Path::ROOT.field("storageClassName"), errors);
+    formatted(object, "storageClassName", format::dns_subdomain, &Path::ROOT, errors);
     let size = text(object, "capacity");
     if size.starts_with('-') {
         errors.invalid(&Path::ROOT.field("capacity"), size, "must be greater than or equal to 0");
@@ -51,8 +50,8 @@ fn warn(capacity: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("StorageClassName"), Column::string("Capacity")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.text("/storageClassName"), row.or("/capacity", "<unset>")]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("StorageClassName").with(|row| row.text("/storageClassName")),
+    Column::string("Capacity").with(|row| row.or("/capacity", "<unset>")),
+];

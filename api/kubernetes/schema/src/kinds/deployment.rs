@@ -2,13 +2,12 @@
 
 use std::time::SystemTime;
 
-use serde::Deserialize;
 use serde_json::Value;
 
-use crate::defaults::edit::copy_field;
+use crate::defaults::edit::copy_metadata;
 use crate::strategy::{Generation, Strategy};
-use crate::table::view::{self, Meta, View, format_selector, layout};
-use crate::table::workload::WorkloadSpec;
+use crate::table::view::{format_selector, layout};
+use crate::table::workload::{WorkloadView, read_workload};
 use crate::table::{Cells, Column, Table};
 use crate::validate::check::{at_most_all, count_of, count_or_percent, non_negative};
 use crate::validate::read::{child, int, text};
@@ -20,7 +19,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     pod_template: workload::POD_SPEC,
     generation: Generation::SpecOrAnnotations,
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
-    prepare_status,
+    // The controller writes annotations with the status, and no labels.
+    prepare_status: |deployment, old| copy_metadata(deployment, old, &["labels"]),
     validate,
     validate_update: workload::keeps_selector,
     validate_status_update: workload::validate_counters,
@@ -28,16 +28,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     warn: workload::warn_template,
     warn_create: workload::warn_name,
     warn_update,
-    table: Table::borrowed(COLUMNS, |text, now| view::read::<DeploymentView<'_>>(text, now)),
+    table: Table::borrowed(COLUMNS, |text, now| read_workload(text, now, cells)),
     ..Strategy::new("apps/v1", "Deployment")
 };
-
-/// The controller writes annotations with the status, and no labels.
-fn prepare_status(deployment: &mut Value, old: &Value) {
-    if let Some(Value::Object(metadata)) = deployment.get_mut("metadata") {
-        copy_field(metadata, &old["metadata"], "labels");
-    }
-}
 
 /// A change of annotations alone is a new generation, too.
 fn warn_update(object: &Value, old: &Value, warnings: &mut Warnings) {
@@ -94,41 +87,21 @@ const COLUMNS: &[Column] = &[
     Column::string("Ready"),
     Column::string("Up-to-date"),
     Column::string("Available"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Containers").wide(),
     Column::string("Images").wide(),
     Column::string("Selector").wide(),
 ];
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct DeploymentView<'a> {
-    #[serde(borrow)]
-    metadata: Meta<'a>,
-    #[serde(borrow)]
-    spec: WorkloadSpec<'a>,
-    status: DeploymentStatus,
-}
-
-impl<'a> View<'a> for DeploymentView<'a> {
-    fn cells(&self, now: SystemTime) -> Cells {
-        let mut cells = vec![
-            (&self.metadata.name).into(),
-            format!("{}/{}", self.status.ready_replicas, self.spec.replicas.unwrap_or_default()).into(),
-            self.status.updated_replicas.into(),
-            self.status.available_replicas.into(),
-            self.metadata.age(now).into(),
-        ];
-        cells.extend(layout(&self.spec.template.spec.containers));
-        cells.push(format_selector(self.spec.selector.as_ref()).into());
-        cells
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct DeploymentStatus {
-    ready_replicas: i64,
-    updated_replicas: i64,
-    available_replicas: i64,
+fn cells(deployment: &WorkloadView<'_>, now: SystemTime) -> Cells {
+    let mut cells = vec![
+        (&deployment.metadata.name).into(),
+        format!("{}/{}", deployment.status.ready_replicas, deployment.spec.replicas.unwrap_or_default()).into(),
+        deployment.status.updated_replicas.into(),
+        deployment.status.available_replicas.into(),
+        deployment.metadata.age(now).into(),
+    ];
+    cells.extend(layout(&deployment.spec.template.spec.containers));
+    cells.push(format_selector(deployment.spec.selector.as_ref()).into());
+    cells
 }

@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 
 use crate::defaults::edit::{keep_all_metadata, set_if_zero};
 use crate::strategy::{Generation, Strategy};
-use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::{boolean, child, int, list, text};
 use crate::validate::{Errors, Path, conditions, format};
@@ -16,7 +15,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_status: keep_all_metadata,
     validate,
     validate_status: conditions::distinct_types,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("flowcontrol.apiserver.k8s.io/v1", "FlowSchema")
 };
 
@@ -50,9 +49,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         "" => errors.required(&at.field("name"), "must reference a priority level"),
         name => problems(format::dns_subdomain(name), name, &at.field("name"), errors),
     }
-    let rules = path.field("rules");
-    for (at, rule) in list(spec, "rules").iter().enumerate() {
-        self::rule(rule, &rules.index(at), errors);
+    for (rule, path) in path.field("rules").items(list(spec, "rules")) {
+        self::rule(rule, &path, errors);
     }
     let name = text(child(object, "metadata"), "name");
     if mandatory_spec(name).is_some_and(|fixed| fixed != *spec) {
@@ -95,13 +93,11 @@ fn rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
     if resources.is_empty() && others.is_empty() {
         errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
     }
-    let resources_path = path.field("resourceRules");
-    let others_path = path.field("nonResourceRules");
-    for (at, rule) in resources.iter().enumerate() {
-        resource_rule(rule, &resources_path.index(at), errors);
+    for (rule, path) in path.field("resourceRules").items(resources) {
+        resource_rule(rule, &path, errors);
     }
-    for (at, rule) in others.iter().enumerate() {
-        other_rule(rule, &others_path.index(at), errors);
+    for (rule, path) in path.field("nonResourceRules").items(others) {
+        other_rule(rule, &path, errors);
     }
 }
 
@@ -209,17 +205,9 @@ fn other_rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("PriorityLevel"),
-    Column::string("MatchingPrecedence"),
-    Column::string("DistinguisherMethod"),
-    Column::string("Age"),
-    Column::string("MissingPL"),
+    Column::string("PriorityLevel").with(|row| row.text("/spec/priorityLevelConfiguration/name")),
+    Column::string("MatchingPrecedence").with(|row| row.number("/spec/matchingPrecedence")),
+    Column::string("DistinguisherMethod").with(|row| row.or("/spec/distinguisherMethod/type", "<none>")),
+    Column::AGE,
+    Column::string("MissingPL").with(|row| row.condition("Dangling").map_or("?", |one| text(one, "status")).into()),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let dangling = row.list("/status/conditions").iter().find(|condition| condition["type"] == "Dangling");
-    let dangling = dangling.map_or("?", |condition| text_at(condition, "/status"));
-    let level = row.text("/spec/priorityLevelConfiguration/name");
-    let method = row.or("/spec/distinguisherMethod/type", "<none>");
-    vec![row.name(), level, row.number("/spec/matchingPrecedence"), method, row.age(), dangling.into()]
-}

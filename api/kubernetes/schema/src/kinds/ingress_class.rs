@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::ingress::typed_reference;
 use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
-use crate::validate::check::{if_set, problems};
+use crate::table::{Column, Row, Table};
+use crate::validate::check::{domain_path, if_set, max_bytes};
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta};
 
@@ -14,7 +14,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "IngressClass")
 };
 
@@ -24,7 +24,8 @@ const MAX_CONTROLLER: usize = 250;
 /// The rules of an IngressClass.
 fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
-    controller(text(spec, "controller"), &path.field("controller"), errors);
+    max_bytes(spec, "controller", MAX_CONTROLLER, &path, errors);
+    domain_path(text(spec, "controller"), &path.field("controller"), errors);
     let (Some(parameters), path) = (spec.get("parameters"), path.field("parameters")) else { return };
     typed_reference(parameters, &path, errors);
     match (text(parameters, "scope"), parameters.get("namespace")) {
@@ -36,42 +37,22 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
 }
 
-/// A domain with a path.
-fn controller(name: &str, path: &Path<'_>, errors: &mut Errors) {
-    const PATH_RULE: &str = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-    if name.len() > MAX_CONTROLLER {
-        errors.too_long(path, MAX_CONTROLLER);
-    }
-    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
-        None if name.is_empty() => errors.required(path, ""),
-        None => errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        Some((domain, rest)) => {
-            problems(format::dns_subdomain(domain), domain, path, errors);
-            if !rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte)) {
-                errors.invalid(path, rest, PATH_RULE);
-            }
-        }
-    }
-}
-
 /// What an update may not change.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
     meta::immutable(child(object, "spec"), child(old, "spec"), "controller", &path, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Controller"), Column::string("Parameters"), Column::string("Age")];
+const COLUMNS: &[Column] = &[
+    Column::NAME.with(|row| row.default_name(&["ingressclass.kubernetes.io/is-default-class"])),
+    Column::string("Controller").with(|row| row.text("/spec/controller")),
+    Column::string("Parameters").with(parameters_cell),
+    Column::AGE,
+];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let parameters = match row.object.pointer("/spec/parameters") {
-        Some(parameters) => {
-            let group = parameters.get("apiGroup").and_then(Value::as_str);
-            let group = group.map(|group| format!(".{group}")).unwrap_or_default();
-            format!("{}{group}/{}", text_at(parameters, "/kind"), text_at(parameters, "/name")).into()
-        }
-        None => "<none>".into(),
-    };
-    let name = row.default_name(&["ingressclass.kubernetes.io/is-default-class"]);
-    vec![name, row.text("/spec/controller"), parameters, row.age()]
+fn parameters_cell(row: &Row<'_>) -> Value {
+    let Some(parameters) = row.object.pointer("/spec/parameters") else { return "<none>".into() };
+    let group = parameters.get("apiGroup").and_then(Value::as_str);
+    let group = group.map(|group| format!(".{group}")).unwrap_or_default();
+    format!("{}{group}/{}", text_at(parameters, "/kind"), text_at(parameters, "/name")).into()
 }

@@ -4,10 +4,10 @@ use serde_json::Value;
 
 use crate::strategy::{Beta, Revalidation, Strategy};
 use crate::table::row::text_at;
-use crate::table::{Cells, Column, Row, Table};
-use crate::validate::check::{maybe, problems};
+use crate::table::{Column, Row, Table};
+use crate::validate::check::{maybe, named};
 use crate::validate::internal::immutable;
-use crate::validate::read::{child, text};
+use crate::validate::read::child;
 use crate::validate::{Errors, Path, format, meta};
 
 pub(crate) const STRATEGY: Strategy =
@@ -20,7 +20,7 @@ const V1: Strategy = Strategy {
     validate,
     revalidation: Revalidation::Always,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::string("ParentRef").with(parent_cell)]),
     ..Strategy::new("networking.k8s.io/v1", "IPAddress")
 };
 
@@ -30,12 +30,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let path = path.field("parentRef");
     let Some(parent) = spec.get("parentRef") else { return errors.required(&path, "") };
     maybe(parent, "group", format::dns_subdomain, &path, errors);
-    for name in ["resource", "name"] {
-        match text(parent, name) {
-            "" => errors.required(&path.field(name), ""),
-            value => problems(format::path_segment(value), value, &path.field(name), errors),
-        }
-    }
+    named(parent, "resource", format::path_segment, &path, errors);
+    named(parent, "name", format::path_segment, &path, errors);
     maybe(parent, "namespace", format::path_segment, &path, errors);
 }
 
@@ -44,30 +40,16 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     if object["metadata"]["generateName"] != old["metadata"]["generateName"] {
         meta::generate_name(&object["metadata"], format::ip_address, &Path::ROOT.field("metadata"), errors);
     }
-    immutable(
-        child(object, "spec"),
-        child(old, "spec"),
-        "parentRef",
-        "networking/ParentReference",
-        &Path::ROOT.field("spec"),
-        errors,
-    );
+    let path = Path::ROOT.field("spec");
+    immutable(child(object, "spec"), child(old, "spec"), "parentRef", "networking/ParentReference", &path, errors);
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("ParentRef")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let parent = row.object.pointer("/spec/parentRef");
-    let parent = parent.map_or_else(
-        || "<none>".into(),
-        |parent| {
-            let group = text_at(parent, "/group");
-            let namespace = text_at(parent, "/namespace");
-            let group = if group.is_empty() { String::new() } else { format!(".{group}") };
-            let namespace = if namespace.is_empty() { String::new() } else { format!("/{namespace}") };
-            let resource = format!("{}{group}", text_at(parent, "/resource")).to_lowercase();
-            format!("{resource}{namespace}/{}", text_at(parent, "/name"))
-        },
-    );
-    vec![row.name(), parent.into()]
+fn parent_cell(row: &Row<'_>) -> Value {
+    let Some(parent) = row.object.pointer("/spec/parentRef") else { return "<none>".into() };
+    let group = text_at(parent, "/group");
+    let namespace = text_at(parent, "/namespace");
+    let group = if group.is_empty() { String::new() } else { format!(".{group}") };
+    let namespace = if namespace.is_empty() { String::new() } else { format!("/{namespace}") };
+    let resource = format!("{}{group}", text_at(parent, "/resource")).to_lowercase();
+    format!("{resource}{namespace}/{}", text_at(parent, "/name")).into()
 }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::strategy::{Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::{cidr, port_number, port_or_name, present, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::selector::label_selector;
@@ -17,7 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "NetworkPolicy")
 };
 
@@ -35,16 +35,12 @@ fn validate(object: &Value, errors: &mut Errors) {
     let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
     label_selector(child(spec, "podSelector"), &path.field("podSelector"), errors);
     for (name, peers) in [("ingress", "from"), ("egress", "to")] {
-        let rules_path = path.field(name);
-        for (at, rule) in list(spec, name).iter().enumerate() {
-            let path = rules_path.index(at);
-            let ports_path = path.field("ports");
-            for (at, port) in list(rule, "ports").iter().enumerate() {
-                network_port(port, &ports_path.index(at), errors);
+        for (rule, path) in path.field(name).items(list(spec, name)) {
+            for (port, path) in path.field("ports").items(list(rule, "ports")) {
+                network_port(port, &path, errors);
             }
-            let peers_path = path.field(peers);
-            for (at, peer) in list(rule, peers).iter().enumerate() {
-                network_peer(peer, &peers_path.index(at), errors);
+            for (peer, path) in path.field(peers).items(list(rule, peers)) {
+                network_peer(peer, &path, errors);
             }
         }
     }
@@ -130,8 +126,5 @@ fn warn(policy: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Pod-Selector"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.selector("/spec/podSelector"), row.age()]
-}
+const COLUMNS: &[Column] =
+    &[Column::NAME, Column::string("Pod-Selector").with(|row| row.selector("/spec/podSelector")), Column::AGE];

@@ -4,7 +4,8 @@ use serde_json::{Map, Value, json};
 
 use crate::defaults::edit::{keep_all_metadata, set_default, set_if_zero};
 use crate::strategy::{Generation, Revalidation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
+use crate::validate::check::{at_least, between};
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, conditions};
 
@@ -19,7 +20,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     revalidation: Revalidation::ContentOrAnnotations,
     validate_status: conditions::distinct_types,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("flowcontrol.apiserver.k8s.io/v1", "PriorityLevelConfiguration")
 };
 
@@ -94,19 +95,13 @@ fn mandatory(name: &str, spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn shares(level: &Value, path: &Path<'_>, errors: &mut Errors) {
-    if let Some(shares) = int(level, "nominalConcurrencyShares").filter(|shares| *shares < 0) {
-        errors.invalid(&path.field("nominalConcurrencyShares"), shares, "must be a non-negative integer");
-    }
-    if let Some(share) = int(level, "lendablePercent").filter(|share| !(0..=100).contains(share)) {
-        errors.invalid(&path.field("lendablePercent"), share, "must be between 0 and 100, inclusive");
-    }
+    at_least(level, "nominalConcurrencyShares", 0, "must be a non-negative integer", path, errors);
+    between(level, "lendablePercent", 0..=100, path, errors);
 }
 
 fn limited(limited: &Value, path: &Path<'_>, errors: &mut Errors) {
     shares(limited, path, errors);
-    if let Some(share) = int(limited, "borrowingLimitPercent").filter(|share| *share < 0) {
-        errors.invalid(&path.field("borrowingLimitPercent"), share, "if specified, must be a non-negative integer");
-    }
+    at_least(limited, "borrowingLimitPercent", 0, "if specified, must be a non-negative integer", path, errors);
     let response = child(limited, "limitResponse");
     let path = path.field("limitResponse");
     match (text(response, "type"), response.get("queuing")) {
@@ -156,21 +151,14 @@ fn entropy_bits(queues: i64, hand: i64) -> u32 {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Type"),
-    Column::string("NominalConcurrencyShares"),
-    Column::string("Queues"),
-    Column::string("HandSize"),
-    Column::string("QueueLengthLimit"),
-    Column::string("Age"),
+    Column::string("Type").with(|row| row.text("/spec/type")),
+    Column::string("NominalConcurrencyShares").with(|row| limit_cell(row, "nominalConcurrencyShares")),
+    Column::string("Queues").with(|row| limit_cell(row, "limitResponse/queuing/queues")),
+    Column::string("HandSize").with(|row| limit_cell(row, "limitResponse/queuing/handSize")),
+    Column::string("QueueLengthLimit").with(|row| limit_cell(row, "limitResponse/queuing/queueLengthLimit")),
+    Column::AGE,
 ];
 
-fn cells(row: &Row<'_>) -> Cells {
-    let [shares, queues, hand, length] = [
-        "nominalConcurrencyShares",
-        "limitResponse/queuing/queues",
-        "limitResponse/queuing/handSize",
-        "limitResponse/queuing/queueLengthLimit",
-    ]
-    .map(|field| row.object.pointer(&format!("/spec/limited/{field}")).cloned().unwrap_or("<none>".into()));
-    vec![row.name(), row.text("/spec/type"), shares, queues, hand, length, row.age()]
+fn limit_cell(row: &Row<'_>, field: &str) -> Value {
+    row.object.pointer(&format!("/spec/limited/{field}")).cloned().unwrap_or("<none>".into())
 }

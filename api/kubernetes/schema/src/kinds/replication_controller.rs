@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::{child_mut, set_default};
 use crate::strategy::{Generation, SelectableField, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
 use crate::validate::check::non_negative;
 use crate::validate::read::child;
 use crate::validate::workload::{self, labels_of, long_running, mismatch};
@@ -17,12 +17,12 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     orphans: true,
     defaults: &[("ReplicationController", default_labels)],
     pod_template: workload::POD_SPEC,
-    name_rule,
+    name_rule: format::subdomain_in_bytes,
     validate,
     validate_status_update: workload::validate_counters,
     warn: workload::warn_template,
     warn_create: workload::warn_name,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("v1", "ReplicationController")
 };
 
@@ -36,11 +36,6 @@ fn default_labels(controller: &mut Map<String, Value>) {
     if let Some(metadata) = child_mut(controller, "metadata") {
         set_default(metadata, "labels", labels);
     }
-}
-
-/// A DNS subdomain, whose length the message gives in bytes.
-fn name_rule(name: &str) -> format::Problems {
-    format::dns_subdomain(name).iter().map(|problem| problem.replace("253 characters", "253 bytes")).collect()
 }
 
 /// The rules of a ReplicationController.
@@ -63,19 +58,11 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Desired"),
-    Column::integer("Current"),
-    Column::integer("Ready"),
-    Column::string("Age"),
-    Column::string("Containers").wide(),
-    Column::string("Images").wide(),
-    Column::string("Selector").wide(),
+    Column::integer("Desired").with(|row| row.number("/spec/replicas")),
+    Column::integer("Current").with(|row| row.number("/status/replicas")),
+    Column::integer("Ready").with(|row| row.number("/status/readyReplicas")),
+    Column::AGE,
+    Column::string("Containers").wide().with(|row| row.each("/spec/template/spec/containers", "/name")),
+    Column::string("Images").wide().with(|row| row.each("/spec/template/spec/containers", "/image")),
+    Column::string("Selector").wide().with(|row| row.map("/spec/selector", "<none>")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [names, images] = row.containers("/spec/template/spec/containers");
-    let selector = row.map("/spec/selector", "<none>");
-    let counts = ["/spec/replicas", "/status/replicas", "/status/readyReplicas"].map(|path| row.number(path));
-    let [desired, current, ready] = counts;
-    vec![row.name(), desired, current, ready, row.age(), names, images, selector]
-}

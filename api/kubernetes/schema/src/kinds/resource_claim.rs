@@ -7,13 +7,13 @@ use uuid::Uuid;
 
 use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
-use crate::validate::check::{at_most, one_of, present};
+use crate::table::{Column, Row, Table};
+use crate::validate::check::{at_most, formatted, max_bytes, one_of, present};
 use crate::validate::devices::{self, claim_spec, fits, keyed_list, pool_name, reference, request_names};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, list, text};
 use crate::validate::storage::driver_name;
-use crate::validate::{Errors, Path, Reason, conditions, network, ratchet, scheduling};
+use crate::validate::{Errors, Path, Reason, conditions, format, network, ratchet, scheduling};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
@@ -23,7 +23,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ratchets: false,
     validate_update,
     validate_status_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(&[Column::NAME, Column::string("State").with(|row| claim_state(row).into()), Column::AGE]),
     ..Strategy::new("resource.k8s.io/v1", "ResourceClaim")
 };
 
@@ -118,9 +118,8 @@ fn consumers(status: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn reports(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
     let known: HashSet<[&str; 4]> = allocated(claim).iter().map(device_key).collect();
     let mut seen = HashSet::new();
-    for (at, report) in list(child(claim, "status"), "devices").iter().enumerate() {
+    for (report, path) in path.items(list(child(claim, "status"), "devices")) {
         let key = device_key(report);
-        let path = path.index(at);
         let shown = || {
             let [driver, pool, device, share] = key.map(Value::from);
             format!(r#"{{"Driver":{driver},"Pool":{pool},"Device":{device},"ShareID":{share}}}"#)
@@ -145,7 +144,7 @@ fn reports(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn identity(device: &Value, path: &Path<'_>, errors: &mut Errors) {
     driver_name(text(device, "driver"), &path.field("driver"), errors);
     pool_name(text(device, "pool"), &path.field("pool"), errors);
-    devices::label(device, "device", path, errors);
+    formatted(device, "device", format::dns_label, path, errors);
     let Some(share) = device["shareID"].as_str() else { return };
     let detail = match Uuid::try_parse(share) {
         Ok(id) if id.to_string() == share => return,
@@ -159,11 +158,8 @@ fn identity(device: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn network_data(data: &Value, path: &Path<'_>, errors: &mut Errors) {
-    for (name, most) in [("interfaceName", 256), ("hardwareAddress", 128)] {
-        if text(data, name).len() > most {
-            errors.too_long(&path.field(name), most);
-        }
-    }
+    max_bytes(data, "interfaceName", 256, path, errors);
+    max_bytes(data, "hardwareAddress", 128, path, errors);
     let addresses = list(data, "ips");
     let path = path.field("ips");
     if fits(addresses, MAX_ADDRESSES, &path, errors) {
@@ -180,8 +176,7 @@ fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut E
     let requests = request_names(&claim["spec"]["devices"]);
     let results_path = path.field("devices.results");
     if fits(allocated(claim), MAX_RESULTS, &results_path, errors) {
-        for (at, result) in allocated(claim).iter().enumerate() {
-            let path = results_path.index(at);
+        for (result, path) in results_path.items(allocated(claim)) {
             reference(text(result, "request"), &requests, &path.field("request"), errors);
             identity(result, &path, errors);
             devices::binding_conditions(result, &path, errors);
@@ -198,12 +193,6 @@ fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut E
     if let Some(selector) = allocation.get("nodeSelector") {
         scheduling::required_nodes(selector, &path.field("nodeSelector"), errors);
     }
-}
-
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("State"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), claim_state(row).into(), row.age()]
 }
 
 fn claim_state(row: &Row<'_>) -> String {

@@ -20,9 +20,7 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
     if let Some(rule) = object.get("aggregationRule") {
         aggregation(list(rule, "clusterRoleSelectors"), errors);
     }
-    let rules_path = Path::ROOT.field("rules");
-    for (at, rule) in list(object, "rules").iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in Path::ROOT.field("rules").items(list(object, "rules")) {
         if list(rule, "verbs").is_empty() {
             errors.required(&path.field("verbs"), "verbs must contain at least one value");
         }
@@ -33,11 +31,8 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
                 errors.invalid(&path, urls.to_vec(), "namespaced rules cannot apply to non-resource URLs");
             }
             if ["apiGroups", "resources", "resourceNames"].iter().any(|name| !list(rule, name).is_empty()) {
-                errors.invalid(
-                    &path,
-                    urls.to_vec(),
-                    "rules cannot apply to both regular resources and non-resource URLs",
-                );
+                let detail = "rules cannot apply to both regular resources and non-resource URLs";
+                errors.invalid(&path, urls.to_vec(), detail);
             }
             continue;
         }

@@ -4,8 +4,8 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::map_text;
 use crate::strategy::Strategy;
-use crate::table::{Cells, Column, Row, Table};
-use crate::validate::check::{maybe, named, present};
+use crate::table::{Column, Row, Table};
+use crate::validate::check::{among, maybe, named, present};
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format};
 
@@ -15,7 +15,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     name_rule: format::path_segment,
     validate,
     validate_update,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("rbac.authorization.k8s.io/v1", "RoleBinding")
 };
 
@@ -33,32 +33,22 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
     let namespaced = !text(child(object, "metadata"), "namespace").is_empty();
     let role = child(object, "roleRef");
     let path = Path::ROOT.field("roleRef");
-    if text(role, "apiGroup") != GROUP {
-        errors.not_supported(&path.field("apiGroup"), text(role, "apiGroup"), &[GROUP]);
-    }
+    among(role, "apiGroup", &[GROUP], &path, errors);
     let kinds: &[&str] = if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] };
-    if !kinds.contains(&text(role, "kind")) {
-        errors.not_supported(&path.field("kind"), text(role, "kind"), kinds);
-    }
+    among(role, "kind", kinds, &path, errors);
     named(role, "name", format::path_segment, &path, errors);
-    let subjects_path = Path::ROOT.field("subjects");
-    for (at, subject) in list(object, "subjects").iter().enumerate() {
-        let path = subjects_path.index(at);
+    for (subject, path) in Path::ROOT.field("subjects").items(list(object, "subjects")) {
         present(subject, "name", &path, errors);
-        let group = text(subject, "apiGroup");
         match text(subject, "kind") {
             "ServiceAccount" => {
                 maybe(subject, "name", format::dns_subdomain, &path, errors);
-                if !group.is_empty() {
-                    errors.not_supported(&path.field("apiGroup"), group, &[""]);
-                }
+                among(subject, "apiGroup", &[""], &path, errors);
                 // In a RoleBinding the default is its own namespace.
                 if !namespaced && text(subject, "namespace").is_empty() {
                     errors.required(&path.field("namespace"), "");
                 }
             }
-            "User" | "Group" if group != GROUP => errors.not_supported(&path.field("apiGroup"), group, &[GROUP]),
-            "User" | "Group" => {}
+            "User" | "Group" => among(subject, "apiGroup", &[GROUP], &path, errors),
             kind => errors.not_supported(&path.field("kind"), kind, &["ServiceAccount", "User", "Group"]),
         }
     }
@@ -67,29 +57,19 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
 /// What an update may not change.
 pub(super) fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     if object.get("roleRef") != old.get("roleRef") {
-        errors.invalid_internal(
-            &Path::ROOT.field("roleRef"),
-            child(object, "roleRef"),
-            "rbac/RoleRef",
-            "cannot change roleRef",
-        );
+        let detail = "cannot change roleRef";
+        errors.invalid_internal(&Path::ROOT.field("roleRef"), child(object, "roleRef"), "rbac/RoleRef", detail);
     }
 }
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::string("Role"),
-    Column::string("Age"),
-    Column::string("Users").wide(),
-    Column::string("Groups").wide(),
-    Column::string("ServiceAccounts").wide(),
+    Column::string("Role").with(|row| row.join(&["/roleRef/kind", "/roleRef/name"], "/")),
+    Column::AGE,
+    Column::string("Users").wide().with(|row| subjects_cell(row, "User")),
+    Column::string("Groups").wide().with(|row| subjects_cell(row, "Group")),
+    Column::string("ServiceAccounts").wide().with(|row| subjects_cell(row, "ServiceAccount")),
 ];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let role = row.join(&["/roleRef/kind", "/roleRef/name"], "/");
-    let [users, groups, accounts] = ["User", "Group", "ServiceAccount"].map(|kind| subjects_cell(row, kind));
-    vec![row.name(), role, row.age(), users, groups, accounts]
-}
 
 fn subjects_cell(row: &Row<'_>, kind: &str) -> Value {
     let subjects = row.list("/subjects").iter().filter(|subject| subject["kind"] == kind);

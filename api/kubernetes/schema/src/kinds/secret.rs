@@ -158,16 +158,15 @@ fn key_pair(data: &Value) -> Result<(), String> {
     if differs { Err("tls: private key does not match public key".to_owned()) } else { Ok(()) }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Type"), Column::string("Data"), Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::string("Type"), Column::string("Data"), Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct SecretView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow, rename = "type")]
+    #[serde(rename = "type")]
     kind: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     data: Keys<'a>,
 }
 

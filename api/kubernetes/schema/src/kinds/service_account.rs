@@ -35,12 +35,11 @@ fn warn_update(account: &Value, old: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] = &[Column::NAME, Column::string("Age")];
+const COLUMNS: &[Column] = &[Column::NAME, Column::AGE];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ServiceAccountView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
 }
 

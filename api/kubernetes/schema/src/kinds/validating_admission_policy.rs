@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::cel::types::Type;
 use crate::defaults::edit::keep_metadata;
 use crate::strategy::{Beta, Generation, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Row, Table};
 use crate::validate::admission_match::{Variables, is_blank};
 use crate::validate::admission_policy::policy;
 use crate::validate::check::{present, problems, supported};
@@ -26,7 +26,7 @@ const V1: Strategy = Strategy {
     allows_any_finalizer: true,
     validate,
     validate_status,
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")
 };
 
@@ -48,9 +48,7 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors.required(&path.field(name), "validations or auditAnnotations must contain at least one item");
         }
     }
-    let list_path = path.field("validations");
-    for (at, validation) in validations.iter().enumerate() {
-        let path = list_path.index(at);
+    for (validation, path) in path.field("validations").items(validations) {
         if is_blank(validation, "expression") {
             errors.required(&path.field("expression"), "expression is not specified");
         } else {
@@ -85,16 +83,11 @@ fn audit_annotations(
 ) {
     if annotations.len() > MAX_ANNOTATIONS {
         let detail = format!("must not have more than {MAX_ANNOTATIONS} auditAnnotations");
-        errors.invalid_internal(
-            path,
-            &object["spec"]["auditAnnotations"],
-            "admissionregistration/AuditAnnotation",
-            &detail,
-        );
+        let value = &object["spec"]["auditAnnotations"];
+        errors.invalid_internal(path, value, "admissionregistration/AuditAnnotation", &detail);
     }
     let mut keys = BTreeSet::new();
-    for (at, annotation) in annotations.iter().enumerate() {
-        let path = path.index(at);
+    for (annotation, path) in path.items(annotations) {
         let key = text(annotation, "key");
         match text(child(object, "metadata"), "name") {
             "" => errors.invalid(&path.field("key"), key, "requires metadata.name be non-empty"),
@@ -129,12 +122,12 @@ fn validate_status(policy: &Value, errors: &mut Errors) {
     conditions::validate(status, &path, errors);
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::integer("Validations"), Column::string("ParamKind"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    vec![row.name(), row.count("/spec/validations"), param_kind_cell(row), row.age()]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::integer("Validations").with(|row| row.count("/spec/validations")),
+    Column::string("ParamKind").with(param_kind_cell),
+    Column::AGE,
+];
 
 pub(super) fn param_kind_cell(row: &Row<'_>) -> Value {
     match row.object.pointer("/spec/paramKind") {

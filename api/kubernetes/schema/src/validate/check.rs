@@ -21,6 +21,19 @@ pub(crate) fn problems(problems: Problems, value: &str, path: &Path<'_>, errors:
     }
 }
 
+/// Adds what a format check found, as one error.
+pub(crate) fn joined(problems: Problems, value: &str, path: &Path<'_>, errors: &mut Errors) {
+    if !problems.is_empty() {
+        errors.invalid(path, value, problems.join(","));
+    }
+}
+
+/// A field that is of a format; an absent one is checked as an empty text.
+pub(crate) fn formatted(parent: &Value, name: &str, check: fn(&str) -> Problems, path: &Path<'_>, errors: &mut Errors) {
+    let value = text(parent, name);
+    problems(check(value), value, &path.field(name), errors);
+}
+
 /// A field that must be set and of a format.
 pub(crate) fn named(parent: &Value, name: &str, check: fn(&str) -> Problems, path: &Path<'_>, errors: &mut Errors) {
     match text(parent, name) {
@@ -51,6 +64,21 @@ pub(crate) fn supported(parent: &Value, name: &str, values: &[&str], path: &Path
     }
 }
 
+/// A field that is one of a few values; an absent one is the unsupported value `""`.
+pub(crate) fn among(parent: &Value, name: &str, values: &[&str], path: &Path<'_>, errors: &mut Errors) {
+    let value = text(parent, name);
+    if !values.contains(&value) {
+        errors.not_supported(&path.field(name), value, values);
+    }
+}
+
+/// A number that is absent or not below a bound. Upstream words the error in many ways.
+pub(crate) fn at_least(parent: &Value, name: &str, least: i64, detail: &str, path: &Path<'_>, errors: &mut Errors) {
+    if let Some(value) = int(parent, name).filter(|value| *value < least) {
+        errors.invalid(&path.field(name), value, detail);
+    }
+}
+
 /// A number that is absent or in a range.
 pub(crate) fn between(parent: &Value, name: &str, range: RangeInclusive<i64>, path: &Path<'_>, errors: &mut Errors) {
     if let Some(value) = int(parent, name).filter(|value| !range.contains(value)) {
@@ -70,6 +98,13 @@ pub(crate) fn non_empty(parent: &Value, name: &str, path: &Path<'_>, errors: &mu
 pub(crate) fn at_most(parent: &Value, name: &str, most: usize, path: &Path<'_>, errors: &mut Errors) {
     if list(parent, name).len() > most {
         errors.too_many(&path.field(name), list(parent, name).len(), most);
+    }
+}
+
+/// A text that has at most so many bytes.
+pub(crate) fn max_bytes(parent: &Value, name: &str, most: usize, path: &Path<'_>, errors: &mut Errors) {
+    if text(parent, name).len() > most {
+        errors.too_long(&path.field(name), most);
     }
 }
 
@@ -99,9 +134,7 @@ pub(crate) fn maybe_one_of(parent: &Value, name: &str, values: &[&str], path: &P
 /// Fields that may not be negative.
 pub(crate) fn non_negative(parent: &Value, names: &[&str], path: &Path<'_>, errors: &mut Errors) {
     for name in names {
-        if let Some(value) = parent.get(*name).and_then(Value::as_i64).filter(|value| *value < 0) {
-            errors.invalid(&path.field(name), value, "must be greater than or equal to 0");
-        }
+        at_least(parent, name, 0, "must be greater than or equal to 0", path, errors);
     }
 }
 
@@ -223,6 +256,31 @@ pub(crate) fn no_backsteps(value: &str, path: &Path<'_>, errors: &mut Errors) {
 pub(crate) fn file_mode(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     if let Some(mode) = parent.get(name).and_then(Value::as_i64).filter(|mode| !(0..=0o777).contains(mode)) {
         errors.invalid(&path.field(name), mode, "must be a number between 0 and 0777 (octal), both inclusive");
+    }
+}
+
+/// The name of a controller: a domain and a path.
+pub(crate) fn domain_path(name: &str, path: &Path<'_>, errors: &mut Errors) {
+    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
+        None if name.is_empty() => errors.required(path, ""),
+        None => errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
+        Some((domain, rest)) => {
+            problems(format::dns_subdomain(domain), domain, path, errors);
+            if !rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte)) {
+                let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
+                errors.invalid(path, rest, detail);
+            }
+        }
+    }
+}
+
+/// The lifetime of a service account's token.
+pub(crate) fn token_life(seconds: i64, path: &Path<'_>, errors: &mut Errors) {
+    if seconds < 600 {
+        errors.invalid(path, seconds, "may not specify a duration less than 10 minutes");
+    }
+    if seconds > 1 << 32 {
+        errors.invalid(path, seconds, "may not specify a duration larger than 2^32 seconds");
     }
 }
 

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::check::{present, supported};
+use super::check::{at_least, max_bytes, present, supported};
 use super::error::Errors;
 use super::meta::label_name;
 use super::path::Path;
-use super::read::{child, int, list, text};
+use super::read::{child, list, text};
 
 pub(crate) const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 
@@ -26,20 +26,15 @@ pub(crate) fn validate(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
     each_once(parent, path, errors, |condition, path, errors| {
         label_name(text(condition, "type"), &path.field("type"), errors);
         supported(condition, "status", &STATUSES, path, errors);
-        if let Some(generation) = int(condition, "observedGeneration").filter(|generation| *generation < 0) {
-            errors.invalid(&path.field("observedGeneration"), generation, "must be greater than or equal to zero");
-        }
+        at_least(condition, "observedGeneration", 0, "must be greater than or equal to zero", path, errors);
         present(condition, "lastTransitionTime", path, errors);
         present(condition, "reason", path, errors);
         let reason = text(condition, "reason");
         if !reason.is_empty() && !is_reason(reason) {
             errors.invalid(&path.field("reason"), reason, REASON_RULE);
         }
-        for (name, most) in [("reason", MAX_REASON), ("message", MAX_MESSAGE)] {
-            if text(condition, name).len() > most {
-                errors.too_long(&path.field(name), most);
-            }
-        }
+        max_bytes(condition, "reason", MAX_REASON, path, errors);
+        max_bytes(condition, "message", MAX_MESSAGE, path, errors);
     });
 }
 
@@ -51,13 +46,12 @@ pub(crate) fn distinct_types(object: &Value, errors: &mut Errors) {
 }
 
 fn each_once(parent: &Value, path: &Path<'_>, errors: &mut Errors, check: fn(&Value, &Path<'_>, &mut Errors)) {
-    let path = path.field("conditions");
     let mut seen = HashSet::new();
-    for (at, condition) in list(parent, "conditions").iter().enumerate() {
+    for (condition, path) in path.field("conditions").items(list(parent, "conditions")) {
         if !seen.insert(text(condition, "type")) {
-            errors.duplicate(&path.index(at).field("type"), text(condition, "type"));
+            errors.duplicate(&path.field("type"), text(condition, "type"));
         }
-        check(condition, &path.index(at), errors);
+        check(condition, &path, errors);
     }
 }
 

@@ -47,7 +47,7 @@ fn is_native(name: &str) -> bool {
 }
 
 /// A resource that only the cluster's owner knows: its name has a domain other than Kubernetes' own.
-fn is_extended(name: &str) -> bool {
+pub(crate) fn is_extended(name: &str) -> bool {
     !is_native(name) && !name.starts_with("requests.") && format::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
@@ -163,10 +163,9 @@ fn used_claims(used: &[Value], claims: &BTreeSet<&str>, path: &Path<'_>, errors:
     const SHOWN: usize = 32;
     let mut names = HashSet::new();
     let mut pairs = HashSet::new();
-    for (at, claim) in used.iter().enumerate() {
+    for (claim, path) in path.items(used) {
         let name = text(claim, "name");
         let request = text(claim, "request");
-        let path = path.index(at);
         if name.is_empty() {
             errors.required(&path, "");
             continue;

@@ -11,7 +11,8 @@ use serde_json::Value;
 use super::version::{self, Common, Owner, Part};
 use super::{approval, conversion, structure};
 use crate::patterns;
-use crate::validate::read::{boolean, child, list, text};
+use crate::validate::check::{joined, one_of};
+use crate::validate::read::{boolean, child, has_condition, list, text};
 use crate::validate::{Errors, Path, format};
 
 /// Bytes of the compiled patterns of a definition at most: 100 of the largest ones, or 30,000 usual ones.
@@ -52,9 +53,7 @@ pub fn update(definition: &Value, old: &Value, errors: &mut Errors) {
         found.0.retain(|error| !(is_tolerated(&error.detail) && was_there(&error.detail)));
     }
     errors.0.append(&mut found.0);
-    let conditions = list(child(old, "status"), "conditions");
-    let is_established =
-        conditions.iter().any(|condition| condition["type"] == "Established" && condition["status"] == "True");
+    let is_established = has_condition(child(old, "status"), "Established", "True");
     let path = Path::ROOT.field("spec");
     let names = path.field("names");
     let fields = [
@@ -100,19 +99,12 @@ fn contents(definition: &Value, old: Option<&Value>, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
     let (spec, old_spec) = (child(definition, "spec"), old.map(|old| child(old, "spec")));
     group(text(spec, "group"), &path.field("group"), errors);
-    match text(spec, "scope") {
-        "Cluster" | "Namespaced" => {}
-        "" => errors.required(&path.field("scope"), ""),
-        scope => errors.not_supported(&path.field("scope"), scope, &["Cluster", "Namespaced"]),
-    }
+    one_of(spec, "scope", &["Cluster", "Namespaced"], &path, errors);
     let is_open = boolean(spec, "preserveUnknownFields");
     required_schemas(spec, old_spec, &path, errors);
     if is_open && version::schemas(spec).any(|schema| structure::any_node(schema, has_default)) {
-        errors.invalid(
-            &path.field("preserveUnknownFields"),
-            true,
-            "must be false in order to use defaults in the schema",
-        );
+        let detail = "must be false in order to use defaults in the schema";
+        errors.invalid(&path.field("preserveUnknownFields"), true, detail);
     }
     versions(spec, old_spec, &path, errors);
     let spec_names = child(spec, "names");
@@ -150,9 +142,7 @@ pub fn accepted_names(definition: &Value, errors: &mut Errors) {
 /// Each version needs a schema, unless one had none before.
 fn required_schemas(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     let was_complete = old.is_none_or(|old| version::schemas(old).count() == list(old, "versions").len());
-    let list_path = path.field("versions");
-    for (at, version) in list(spec, "versions").iter().enumerate() {
-        let path = list_path.index(at);
+    for (version, path) in path.field("versions").items(list(spec, "versions")) {
         let path = path.field("schema.openAPIV3Schema");
         match child(version, "schema").get("openAPIV3Schema") {
             None if was_complete => errors.required(&path, ""),
@@ -178,16 +168,11 @@ fn group(group: &str, path: &Path<'_>, errors: &mut Errors) {
 fn versions(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     let list_path = path.field("versions");
     let versions = list(spec, "versions");
-    let label = |name: &str, path: &Path<'_>, errors: &mut Errors| {
-        let problems = format::dns_1035_label(name);
-        if !problems.is_empty() {
-            errors.invalid(path, name, problems.join(","));
-        }
-    };
+    let label =
+        |name: &str, path: &Path<'_>, errors: &mut Errors| joined(format::dns_1035_label(name), name, path, errors);
     let own_parts: Vec<Part> = Part::ALL.into_iter().filter(|part| !part.is_shared(spec)).collect();
     let common = Common::of(spec, old);
-    for (at, version) in versions.iter().enumerate() {
-        let path = list_path.index(at);
+    for (version, path) in list_path.items(versions) {
         label(text(version, "name"), &path.field("name"), errors);
         version::deprecation(version, &path.field("deprecationWarning"), errors);
         let owner = Owner::one(version, common);
@@ -221,10 +206,7 @@ fn names(names: &Value, path: &Path<'_>, errors: &mut Errors) {
     let labels = |name: &str, errors: &mut Errors| {
         let path = path.field(name);
         for (at, label) in list(names, name).iter().filter_map(Value::as_str).enumerate() {
-            let problems = format::dns_1035_label(label);
-            if !problems.is_empty() {
-                errors.invalid(&path.index(at), label, problems.join(","));
-            }
+            joined(format::dns_1035_label(label), label, &path.index(at), errors);
         }
     };
     labels("shortNames", errors);

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{open_api, structure};
 use crate::custom::{Schema, field_path};
+use crate::validate::check::present;
 use crate::validate::read::{boolean, child, list, text};
 use crate::validate::{Errors, FieldError, Path, Reason};
 
@@ -196,9 +197,7 @@ fn scale(scale: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn column(column: &Value, path: &Path<'_>, errors: &mut Errors) {
-    if text(column, "name").is_empty() {
-        errors.required(&path.field("name"), "");
-    }
+    present(column, "name", path, errors);
     let one_of = |values: &[&str]| format!("must be one of {}", values.join(","));
     match text(column, "type") {
         "" => errors.required(&path.field("type"), one_of(&COLUMN_TYPES)),
@@ -230,8 +229,7 @@ fn selectable_fields(owner: &Owner<'_>, is_known: bool, path: &Path<'_>, errors:
     };
     let schema = Schema::parse(schema);
     let mut seen = std::collections::HashSet::new();
-    for (at, field) in list(owner.version, "selectableFields").iter().enumerate() {
-        let path = path.index(at);
+    for (field, path) in path.items(list(owner.version, "selectableFields")) {
         let value = text(field, "jsonPath");
         let path = path.field("jsonPath");
         if value.is_empty() {

@@ -16,10 +16,10 @@ use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::view::{self, Condition, Meta, Text, View, is_true};
 use crate::table::workload::WorkloadSpec;
 use crate::table::{Cells, Column, Table, duration};
-use crate::validate::check::{at_most, non_negative, problems, supported};
+use crate::validate::check::{at_most, domain_path, max_bytes, non_negative, problems, supported};
 use crate::validate::error::quote;
 use crate::validate::meta::{IMMUTABLE, immutable};
-use crate::validate::read::{boolean, child, int, list, text};
+use crate::validate::read::{boolean, child, has_condition, int, list, text};
 use crate::validate::scheduling::same_pod_affinity;
 use crate::validate::selector::{self, label_selector};
 use crate::validate::warnings::Warnings;
@@ -45,6 +45,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// Most rules of a policy, and most patterns of a rule.
 const MAX_RULES: usize = 20;
+/// Longest name of a controller, in bytes.
+const MAX_MANAGED_BY: usize = 63;
 
 /// Most pods at once, and most failed indexes, of an indexed Job. Its status lists indexes, and has to stay small.
 const MAX_INDEXES: i64 = 100_000;
@@ -177,7 +179,8 @@ fn job_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.required(&path.field("backoffLimitPerIndex"), "when maxFailedIndexes is specified");
     }
     if let Some(name) = spec["managedBy"].as_str() {
-        controller_name(name, &path.field("managedBy"), errors);
+        domain_path(name, &path.field("managedBy"), errors);
+        max_bytes(spec, "managedBy", MAX_MANAGED_BY, path, errors);
     }
     supported(spec, "completionMode", &["NonIndexed", "Indexed"], path, errors);
     if is_indexed(spec) {
@@ -187,12 +190,8 @@ fn job_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         let is_plain = spec["completionMode"].as_str().is_none_or(|mode| mode == "NonIndexed");
         for name in ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"] {
             if let Some(value) = spec.get(name).filter(|value| is_plain || value.is_object()) {
-                errors.invalid_internal(
-                    &path.field(name),
-                    value,
-                    "batch/SuccessPolicy",
-                    "requires indexed completion mode",
-                );
+                let detail = "requires indexed completion mode";
+                errors.invalid_internal(&path.field(name), value, "batch/SuccessPolicy", detail);
             }
         }
     }
@@ -210,25 +209,6 @@ fn job_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         "OnFailure" | "Never" => {}
         policy => errors.not_supported(&restart_path, policy, &["OnFailure", "Never"]),
-    }
-}
-
-/// `managedBy`: a domain and a path.
-fn controller_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
-    const MAX_BYTES: usize = 63;
-    match name.split_once('/').filter(|(domain, rest)| !domain.is_empty() && !rest.is_empty()) {
-        None if name.is_empty() => errors.required(path, ""),
-        None => errors.invalid(path, name, "must be a domain-prefixed path (such as \"acme.io/foo\")"),
-        Some((domain, rest)) => {
-            problems(format::dns_subdomain(domain), domain, path, errors);
-            if !rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte)) {
-                let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                errors.invalid(path, rest, detail);
-            }
-        }
-    }
-    if name.len() > MAX_BYTES {
-        errors.too_long(path, MAX_BYTES);
     }
 }
 
@@ -276,9 +256,7 @@ fn failure_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let containers =
         ["containers", "initContainers"].into_iter().flat_map(|name| list(&spec["template"]["spec"], name));
     let containers: HashSet<&str> = containers.map(|container| text(container, "name")).collect();
-    let rules_path = path.field("rules");
-    for (at, rule) in list(policy, "rules").iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in path.field("rules").items(list(policy, "rules")) {
         listed(rule, "action", &["Count", "FailIndex", "FailJob", "Ignore"], &path, errors);
         if rule["action"] == "FailIndex" && spec.get("backoffLimitPerIndex").is_none() {
             errors.invalid(&path.field("action"), "FailIndex", "requires the backoffLimitPerIndex to be set");
@@ -288,10 +266,8 @@ fn failure_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         at_most(rule, "onPodConditions", MAX_RULES, &path, errors);
         let patterns = list(rule, "onPodConditions");
-        let patterns_path = path.field("onPodConditions");
-        for (at, pattern) in patterns.iter().enumerate() {
+        for (pattern, path) in path.field("onPodConditions").items(patterns) {
             let kind = text(pattern, "type");
-            let path = patterns_path.index(at);
             problems(format::qualified_name(kind), kind, &path.field("type"), errors);
             listed(pattern, "status", &["False", "True", "Unknown"], &path, errors);
         }
@@ -339,14 +315,11 @@ fn success_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.required(&rules_path, "at least one rules must be specified when the successPolicy is specified");
     }
     at_most(policy, "rules", MAX_RULES, path, errors);
-    for (at, rule) in rules.iter().enumerate() {
-        let path = rules_path.index(at);
+    for (rule, path) in rules_path.items(rules) {
         let mut bounds = vec![(completions, "specified completions")];
         if let Some(indexes) = rule["succeededIndexes"].as_str() {
+            max_bytes(rule, "succeededIndexes", MAX_BYTES, &path, errors);
             let path = path.field("succeededIndexes");
-            if indexes.len() > MAX_BYTES {
-                errors.too_long(&path, MAX_BYTES);
-            }
             let count = self::indexes::count(indexes, completions).unwrap_or_else(|why| {
                 errors.invalid(&path, indexes, format!("error parsing succeededIndexes: {why}"));
                 0
@@ -416,7 +389,7 @@ fn template_update(template: &Value, old: &Value, path: &Path<'_>, errors: &mut 
     let old_status = child(old, "status");
     let is_suspended = boolean(child(old, "spec"), "suspend");
     let is_new = is_suspended && old_status.get("startTime").is_none();
-    let is_stopped = is_new || is_suspended && status::has_condition(old_status, "Suspended", "True");
+    let is_stopped = is_new || is_suspended && has_condition(old_status, "Suspended", "True");
     let is_idle = is_stopped && int(old_status, "active").unwrap_or_default() == 0;
     let may_move = if enabled(Feature::MutableSchedulingDirectivesForSuspendedJobs) { is_idle } else { is_new };
     let may_resize = is_idle && enabled(Feature::MutablePodResourcesForSuspendedJobs);
@@ -460,20 +433,17 @@ const COLUMNS: &[Column] = &[
     Column::string("Status"),
     Column::string("Completions"),
     Column::string("Duration"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("Containers").wide(),
     Column::string("Images").wide(),
     Column::string("Selector").wide(),
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct JobView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: WorkloadSpec<'a>,
-    #[serde(borrow)]
     status: JobStatus<'a>,
 }
 
@@ -524,13 +494,11 @@ impl<'a> View<'a> for JobView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct JobStatus<'a> {
     succeeded: i64,
-    #[serde(borrow)]
     start_time: Option<Text<'a>>,
-    #[serde(borrow)]
     completion_time: Option<Text<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     conditions: Vec<Condition<'a>>,
 }

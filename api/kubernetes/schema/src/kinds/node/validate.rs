@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use crate::validate::check::{cidr, named, present};
-use crate::validate::read::{boolean, child, int, list, map, text};
+use crate::validate::check::{at_least, cidr, named, present};
+use crate::validate::read::{boolean, child, list, map, text};
 use crate::validate::{Errors, Path, embedded_json, format, ratchet, resources, scheduling};
 
 /// Annotations that came before `spec.taints`.
@@ -45,12 +45,8 @@ pub(super) fn update(object: &Value, old: &Value, errors: &mut Errors) {
         addresses(list(child(node, "status"), "addresses"), errors);
         config_source(&node["spec"]["configSource"], false, &path.field("configSource"), errors);
         for name in ["assigned", "active", "lastKnownGood"] {
-            config_source(
-                &node["status"]["config"][name],
-                true,
-                &Path::ROOT.field("status.config").field(name),
-                errors,
-            );
+            let source = &node["status"]["config"][name];
+            config_source(source, true, &Path::ROOT.field("status.config").field(name), errors);
         }
     });
     // A stored node may have two different first ranges, of which the defaults keep `podCIDR`.
@@ -86,10 +82,8 @@ fn annotations(annotations: &Value, path: &Path<'_>, errors: &mut Errors) {
         Ok(avoided) => avoided,
         Err(why) => return errors.invalid(&path.field("AvoidPods"), AVOID_PODS, why),
     };
-    let path = path.field(AVOID_PODS);
-    for (at, entry) in list(&avoided, "preferAvoidPods").iter().enumerate() {
+    for (entry, path) in path.field(AVOID_PODS).items(list(&avoided, "preferAvoidPods")) {
         let controller = &entry["podSignature"]["podController"];
-        let path = path.index(at);
         if controller.is_null() {
             errors.required(&path.field("PodSignature"), "");
         } else if !boolean(controller, "controller") {
@@ -125,9 +119,8 @@ fn declared_features(features: &[Value], path: &Path<'_>, errors: &mut Errors) {
 
 /// The swap space of a new node. Upstream reports it below `metadata`.
 pub(super) fn swap(node: &Value, errors: &mut Errors) {
-    if let Some(bytes) = int(&node["status"]["nodeInfo"]["swap"], "capacity").filter(|bytes| *bytes <= 0) {
-        errors.invalid(&Path::ROOT.field("metadata.nodeSwapStatus.capacity"), bytes, "must be greater than zero");
-    }
+    let path = Path::ROOT.field("metadata.nodeSwapStatus");
+    at_least(&node["status"]["nodeInfo"]["swap"], "capacity", 1, "must be greater than zero", &path, errors);
 }
 
 fn addresses(addresses: &[Value], errors: &mut Errors) {
@@ -143,12 +136,8 @@ fn addresses(addresses: &[Value], errors: &mut Errors) {
 fn config_source(source: &Value, is_observed: bool, path: &Path<'_>, errors: &mut Errors) {
     let Some(reference) = source.get("configMap") else {
         if !source.is_null() {
-            errors.invalid_internal(
-                path,
-                source,
-                "core/NodeConfigSource",
-                "exactly one reference subfield must be non-nil",
-            );
+            let detail = "exactly one reference subfield must be non-nil";
+            errors.invalid_internal(path, source, "core/NodeConfigSource", detail);
         }
         return;
     };

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use kelson_wire::kube::meta::null_default;
 use serde::Deserialize;
 
+use crate::table::network::AddressView;
 use crate::table::view::{self, Condition, Container, Meta, Text, View, is_true, or};
 use crate::table::{Cells, Column, Table, duration};
 
@@ -15,7 +16,7 @@ const COLUMNS: &[Column] = &[
     Column::string("Ready"),
     Column::string("Status"),
     Column::string("Restarts"),
-    Column::string("Age"),
+    Column::AGE,
     Column::string("IP").wide(),
     Column::string("Node").wide(),
     Column::string("Nominated Node").wide(),
@@ -23,13 +24,10 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct PodView<'a> {
-    #[serde(borrow)]
     metadata: Meta<'a>,
-    #[serde(borrow)]
     spec: PodSpec<'a>,
-    #[serde(borrow)]
     status: PodStatus<'a>,
 }
 
@@ -160,81 +158,63 @@ impl<'a> View<'a> for PodView<'a> {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct PodSpec<'a> {
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     containers: Vec<Container<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     init_containers: Vec<Container<'a>>,
-    #[serde(borrow)]
     node_name: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     readiness_gates: Vec<ReadinessGate<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ReadinessGate<'a> {
-    #[serde(borrow)]
     condition_type: Text<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct PodStatus<'a> {
-    #[serde(borrow)]
     phase: Text<'a>,
-    #[serde(borrow)]
     reason: Text<'a>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     conditions: Vec<Condition<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     container_statuses: Vec<ContainerStatus<'a>>,
-    #[serde(borrow, deserialize_with = "null_default")]
+    #[serde(deserialize_with = "null_default")]
     init_container_statuses: Vec<ContainerStatus<'a>>,
-    #[serde(borrow)]
     nominated_node_name: Text<'a>,
-    #[serde(borrow, rename = "podIP")]
+    #[serde(rename = "podIP")]
     pod_ip: Text<'a>,
-    #[serde(borrow, rename = "podIPs", deserialize_with = "null_default")]
-    pod_ips: Vec<PodIp<'a>>,
+    #[serde(rename = "podIPs", deserialize_with = "null_default")]
+    pod_ips: Vec<AddressView<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct PodIp<'a> {
-    #[serde(borrow)]
-    ip: Text<'a>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct ContainerStatus<'a> {
-    #[serde(borrow)]
     name: Text<'a>,
     ready: bool,
     started: Option<bool>,
     restart_count: i64,
-    #[serde(borrow)]
     state: ContainerState<'a>,
-    #[serde(borrow)]
     last_state: ContainerState<'a>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct ContainerState<'a> {
-    #[serde(borrow)]
     waiting: Option<Waiting<'a>>,
     running: Option<Running>,
-    #[serde(borrow)]
     terminated: Option<Terminated<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, bound = "'de: 'a")]
 struct Waiting<'a> {
-    #[serde(borrow)]
     reason: Text<'a>,
 }
 
@@ -242,13 +222,11 @@ struct Waiting<'a> {
 struct Running {}
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
 struct Terminated<'a> {
-    #[serde(borrow)]
     reason: Text<'a>,
     exit_code: i64,
     signal: i64,
-    #[serde(borrow)]
     finished_at: Option<Text<'a>>,
 }
 

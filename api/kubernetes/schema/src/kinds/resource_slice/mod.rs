@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::{count_change, items_mut, map_text};
 use crate::strategy::{Generation, SelectableField, Strategy};
-use crate::table::{Cells, Column, Row, Table};
+use crate::table::{Column, Table};
+use crate::validate::check::at_least;
 use crate::validate::devices::{keyed_list, pool_name};
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::read::{boolean, child, int, list, map, text};
@@ -30,7 +31,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
-    table: Table::new(COLUMNS, cells),
+    table: Table::new(COLUMNS),
     ..Strategy::new("resource.k8s.io/v1", "ResourceSlice")
 };
 
@@ -96,9 +97,7 @@ fn pool(pool: &Value, path: &Path<'_>, errors: &mut Errors) {
     if number("resourceSliceCount") <= 0 {
         errors.invalid(&path.field("resourceSliceCount"), number("resourceSliceCount"), "must be greater than zero");
     }
-    if number("generation") < 0 {
-        errors.invalid(&path.field("generation"), number("generation"), "must be greater than or equal to zero");
-    }
+    at_least(pool, "generation", 0, "must be greater than or equal to zero", path, errors);
 }
 
 /// Which nodes reach the devices: exactly one way to say it.
@@ -136,10 +135,10 @@ fn warn(slice: &Value, warnings: &mut Warnings) {
     }
 }
 
-const COLUMNS: &[Column] =
-    &[Column::NAME, Column::string("Node"), Column::string("Driver"), Column::string("Pool"), Column::string("Age")];
-
-fn cells(row: &Row<'_>) -> Cells {
-    let [node, driver, pool] = ["/spec/nodeName", "/spec/driver", "/spec/pool/name"].map(|path| row.text(path));
-    vec![row.name(), node, driver, pool, row.age()]
-}
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("Node").with(|row| row.text("/spec/nodeName")),
+    Column::string("Driver").with(|row| row.text("/spec/driver")),
+    Column::string("Pool").with(|row| row.text("/spec/pool/name")),
+    Column::AGE,
+];

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use kelson_common::cidr::parse_ip_sloppy;
 use serde_json::Value;
 
 use super::spec::{family_of, is_external, is_headless, needs_health_port, texts};
@@ -11,6 +10,7 @@ use crate::validate::check::{
     PROTOCOLS, cidr, endpoint_ip, if_set, ip, maybe, one_of, port_number, port_or_name, problems, supported,
 };
 use crate::validate::meta::labels;
+use crate::validate::network::not_an_ip;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, Reason, format};
 
@@ -111,8 +111,7 @@ fn source_ranges(object: &Value, old: &Value, errors: &mut Errors) {
 fn each_port(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let ports = list(spec, "ports");
     let mut names = HashSet::new();
-    for (at, port) in ports.iter().enumerate() {
-        let path = path.index(at);
+    for (port, path) in path.items(ports) {
         let name = text(port, "name");
         if ports.len() > 1 && name.is_empty() {
             errors.required(&path.field("name"), "");
@@ -271,8 +270,7 @@ pub(super) fn status(object: &Value, old: &Value, errors: &mut Errors) {
         return errors.forbidden(&path, "may only be used when `spec.type` is 'LoadBalancer'");
     }
     let known: HashSet<_> = list(&old["status"]["loadBalancer"], "ingress").iter().map(|old| text(old, "ip")).collect();
-    for (at, entry) in entries.iter().enumerate() {
-        let path = path.index(at);
+    for (entry, path) in path.items(entries) {
         let address = text(entry, "ip");
         let hostname = text(entry, "hostname");
         if !address.is_empty() && !known.contains(address) {
@@ -284,8 +282,6 @@ pub(super) fn status(object: &Value, old: &Value, errors: &mut Errors) {
             _ => supported(entry, "ipMode", &["Proxy", "VIP"], &path, errors),
         }
         maybe(entry, "hostname", format::dns_subdomain, &path, errors);
-        if parse_ip_sloppy(hostname).is_some() {
-            errors.invalid(&path.field("hostname"), hostname, "must be a DNS name, not an IP address");
-        }
+        not_an_ip(hostname, &path.field("hostname"), errors);
     }
 }

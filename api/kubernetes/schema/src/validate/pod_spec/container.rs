@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{environment, mounts, security};
 use crate::validate::check::{
-    PROTOCOLS, at_most, named, non_negative, one_of, port_number, port_or_name, present, problems, supported,
+    PROTOCOLS, among, at_least, at_most, named, non_negative, one_of, port_number, port_or_name, present, problems,
+    supported,
 };
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
@@ -35,8 +36,7 @@ pub(super) fn containers(containers: &[Value], around: &Surroundings<'_>, path: 
         errors.required(path, "");
     }
     let mut names = HashSet::new();
-    for (at, container) in containers.iter().enumerate() {
-        let path = path.index(at);
+    for (container, path) in path.items(containers) {
         common(container, around, &path, errors);
         let name = text(container, "name");
         if !names.insert(name) {
@@ -57,8 +57,7 @@ pub(super) fn init_containers(
     errors: &mut Errors,
 ) {
     let mut names: HashSet<&str> = regular.iter().map(|container| text(container, "name")).collect();
-    for (at, container) in inits.iter().enumerate() {
-        let one_path = path.index(at);
+    for (container, one_path) in path.items(inits) {
         common(container, around, &one_path, errors);
         restart_rules(container, true, &one_path, errors);
         host_ports(std::slice::from_ref(container), path, errors);
@@ -96,8 +95,7 @@ pub(super) fn ephemeral_containers(around: &Surroundings<'_>, path: &Path<'_>, e
     let others = ["containers", "initContainers"].into_iter().flat_map(|name| list(around.spec, name));
     let others: HashSet<&str> = others.map(|container| text(container, "name")).collect();
     let mut names = others.clone();
-    for (at, container) in ephemeral.iter().enumerate() {
-        let path = path.index(at);
+    for (container, path) in path.items(ephemeral) {
         common(container, around, &path, errors);
         let name = text(container, "name");
         let target = text(container, "targetContainerName");
@@ -177,14 +175,8 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
     }
     supported(container, "restartPolicy", &["Always", "Never", "OnFailure"], path, errors);
     at_most(container, "restartPolicyRules", 20, path, errors);
-    let rules_path = path.field("restartPolicyRules");
-    for (at, rule) in rules.iter().enumerate() {
-        let path = rules_path.index(at);
-        let action = text(rule, "action");
-        let actions = ["Restart", "RestartAllContainers"];
-        if !actions.contains(&action) {
-            errors.not_supported(&path.field("action"), action, &actions);
-        }
+    for (rule, path) in path.field("restartPolicyRules").items(rules) {
+        among(rule, "action", &["Restart", "RestartAllContainers"], &path, errors);
         let codes = child(rule, "exitCodes");
         let path = path.field("exitCodes");
         if codes.is_null() {
@@ -198,8 +190,7 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
 
 fn ports(ports: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut names = HashSet::new();
-    for (at, port) in ports.iter().enumerate() {
-        let path = path.index(at);
+    for (port, path) in path.items(ports) {
         let name = text(port, "name");
         if !name.is_empty() {
             let found = format::port_name(name);
@@ -223,14 +214,12 @@ fn ports(ports: &[Value], path: &Path<'_>, errors: &mut Errors) {
 /// A port of the host can be taken once.
 fn host_ports(containers: &[Value], path: &Path<'_>, errors: &mut Errors) {
     let mut taken = HashSet::new();
-    for (at, container) in containers.iter().enumerate() {
-        let container_path = path.index(at);
-        let ports_path = container_path.field("ports");
-        for (at, port) in list(container, "ports").iter().enumerate() {
+    for (container, container_path) in path.items(containers) {
+        for (port, path) in container_path.field("ports").items(list(container, "ports")) {
             let Some(number) = int(port, "hostPort").filter(|number| *number != 0) else { continue };
             let name = format!("{}/{}/{number}", text(port, "protocol"), text(port, "hostIP"));
             if taken.contains(&name) {
-                errors.duplicate(&ports_path.index(at).field("hostPort"), name);
+                errors.duplicate(&path.field("hostPort"), name);
             } else {
                 taken.insert(name);
             }
@@ -253,9 +242,7 @@ fn running(container: &Value, around: &Surroundings<'_>, path: &Path<'_>, errors
         let counts = ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"];
         non_negative(probe, &counts, &path, errors);
         let grace = int(probe, "terminationGracePeriodSeconds");
-        if let Some(seconds) = grace.filter(|seconds| *seconds <= 0) {
-            errors.invalid(&path.field("terminationGracePeriodSeconds"), seconds, "must be greater than 0");
-        }
+        at_least(probe, "terminationGracePeriodSeconds", 1, "must be greater than 0", &path, errors);
         if name == "readinessProbe" {
             if let Some(seconds) = grace {
                 let detail = "must not be set for readinessProbes";
@@ -283,10 +270,7 @@ fn handler(parent: &Value, around: &Surroundings<'_>, path: &Path<'_>, errors: &
             "httpGet" => {
                 present(action, "path", &path, errors);
                 port_or_name(action.get("port"), &path.field("port"), errors);
-                let scheme = text(action, "scheme");
-                if !["HTTP", "HTTPS"].contains(&scheme) {
-                    errors.not_supported(&path.field("scheme"), scheme, &["HTTP", "HTTPS"]);
-                }
+                among(action, "scheme", &["HTTP", "HTTPS"], &path, errors);
                 for header in list(action, "httpHeaders") {
                     let name = text(header, "name");
                     problems(format::http_header(name), name, &path.field("httpHeaders"), errors);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::environment;
 use super::volume_source::{self, LONG_INTERFACE, has_long_interface};
 use crate::kinds::persistent_volume_claim;
-use crate::validate::check::{descending_path, file_mode, named, one_of, present};
+use crate::validate::check::{descending_path, file_mode, named, one_of, present, token_life};
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
 use crate::validate::read::{child, int, list, text};
@@ -60,8 +60,7 @@ pub(super) fn volumes<'a>(
     };
     let own_claims: HashSet<String> = volumes.iter().filter_map(own_claim).collect();
     let mut valid = HashMap::new();
-    for (at, volume) in volumes.iter().enumerate() {
-        let path = path.index(at);
+    for (volume, path) in path.items(volumes) {
         let name = text(volume, "name");
         let before = errors.0.len();
         volume_source::exactly_one(volume, &TYPES, &path, errors, |kind, source, path, errors| {
@@ -125,9 +124,7 @@ fn claim_template(source: &Value, path: &Path<'_>, errors: &mut Errors) {
 /// The keys of a config map or secret that become files. `name`: the field that names the object.
 fn keys(source: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
     present(source, name, path, errors);
-    let items_path = path.field("items");
-    for (at, item) in list(source, "items").iter().enumerate() {
-        let path = items_path.index(at);
+    for (item, path) in path.field("items").items(list(source, "items")) {
         present(item, "key", &path, errors);
         file(item, &path, errors);
     }
@@ -142,11 +139,8 @@ fn downward_files(source: &Value, path: &Path<'_>, errors: &mut Errors) {
             (Some(reference), other) => {
                 environment::pod_field(reference, &FIELDS, &path.field("fieldRef"), errors);
                 if other.is_some() {
-                    errors.invalid(
-                        path,
-                        "resource",
-                        "fieldRef and resourceFieldRef can not be specified simultaneously",
-                    );
+                    let detail = "fieldRef and resourceFieldRef can not be specified simultaneously";
+                    errors.invalid(path, "resource", detail);
                 }
             }
             (None, Some(reference)) => {
@@ -174,10 +168,8 @@ fn file_name(value: &str, path: &Path<'_>, errors: &mut Errors) {
 fn projected(projection: &Value, path: &Path<'_>, errors: &mut Errors) {
     const KINDS: [&str; 6] =
         ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle", "podCertificate"];
-    let sources_path = path.field("sources");
     let mut files = HashSet::new();
-    for (at, source) in list(projection, "sources").iter().enumerate() {
-        let source_path = sources_path.index(at);
+    for (source, source_path) in path.field("sources").items(list(projection, "sources")) {
         let mut count = 0;
         for (kind, part) in KINDS.iter().filter_map(|kind| Some((*kind, source.get(*kind)?))) {
             count += 1;
@@ -185,7 +177,8 @@ fn projected(projection: &Value, path: &Path<'_>, errors: &mut Errors) {
             match kind {
                 "downwardAPI" => downward_files(part, &part_path, errors),
                 "serviceAccountToken" => {
-                    token_life(part, &part_path.field("expirationSeconds"), errors);
+                    let seconds = int(part, "expirationSeconds").unwrap_or_default();
+                    token_life(seconds, &part_path.field("expirationSeconds"), errors);
                     file(part, path, errors);
                 }
                 "clusterTrustBundle" => {
@@ -216,16 +209,6 @@ fn projected(projection: &Value, path: &Path<'_>, errors: &mut Errors) {
         if count > 1 {
             errors.forbidden(&source_path, "may not specify more than 1 volume type per source");
         }
-    }
-}
-
-fn token_life(token: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let seconds = int(token, "expirationSeconds").unwrap_or_default();
-    if seconds < 600 {
-        errors.invalid(path, seconds, "may not specify a duration less than 10 minutes");
-    }
-    if seconds > 1 << 32 {
-        errors.invalid(path, seconds, "may not specify a duration larger than 2^32 seconds");
     }
 }
 

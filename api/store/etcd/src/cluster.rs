@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use crate::auth::Caller;
 use crate::context::Context;
-use crate::rpc_errors;
+use crate::rpc_errors::{self, RpcResult};
 
 #[derive(Clone)]
 pub(crate) struct ClusterService {
@@ -56,21 +56,26 @@ impl ClusterService {
         self.context.node.change_members(change).await.map_err(|error| rpc_errors::from_raft(&error))?;
         Ok(self.members())
     }
+}
 
-    async fn do_list(&self, caller: &Caller, request: MemberListRequest) -> Result<MemberListResponse, Status> {
-        self.context.authenticated(caller).await?;
-        if request.linearizable {
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn member_list(&self, request: Request<MemberListRequest>) -> RpcResult<MemberListResponse> {
+        self.context.authenticated(&Caller::of(&request)).await?;
+        if request.get_ref().linearizable {
             self.context.node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
         }
         // etcd sets no revision here.
-        Ok(MemberListResponse { header: self.context.header(0), members: self.members() })
+        Ok(Response::new(MemberListResponse { header: self.context.header(0), members: self.members() }))
     }
 
-    async fn do_add(&self, caller: &Caller, request: &MemberAddRequest) -> Result<MemberAddResponse, Status> {
+    async fn member_add(&self, request: Request<MemberAddRequest>) -> RpcResult<MemberAddResponse> {
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
         if !are_peer_urls(&request.peer_ur_ls) {
             return Err(Status::invalid_argument(rpc_errors::BAD_MEMBER_URLS));
         }
-        self.context.require_admin(caller).await?;
+        self.context.require_admin(&caller).await?;
         if request.is_learner
             && let Some(limit) = self.context.options.max_learners
         {
@@ -80,61 +85,29 @@ impl ClusterService {
             }
         }
         let id = rand::random_range(1..=u64::MAX);
-        let peer_urls = request.peer_ur_ls.clone();
-        let learner = request.is_learner;
-        let members = self.change(Change::Add { id, peer_urls, learner }).await?;
+        let change = Change::Add { id, peer_urls: request.peer_ur_ls, learner: request.is_learner };
+        let members = self.change(change).await?;
         let member = members.iter().find(|member| member.id == id).cloned();
-        Ok(MemberAddResponse { header: self.context.header(0), member, members })
+        Ok(Response::new(MemberAddResponse { header: self.context.header(0), member, members }))
     }
 
-    async fn do_remove(&self, request: &MemberRemoveRequest) -> Result<MemberRemoveResponse, Status> {
-        let members = self.change(Change::Remove { id: request.id }).await?;
-        Ok(MemberRemoveResponse { header: self.context.header(0), members })
+    async fn member_remove(&self, request: Request<MemberRemoveRequest>) -> RpcResult<MemberRemoveResponse> {
+        self.context.require_admin(&Caller::of(&request)).await?;
+        let members = self.change(Change::Remove { id: request.into_inner().id }).await?;
+        Ok(Response::new(MemberRemoveResponse { header: self.context.header(0), members }))
     }
 
-    async fn do_update(&self, request: MemberUpdateRequest) -> Result<MemberUpdateResponse, Status> {
+    async fn member_update(&self, request: Request<MemberUpdateRequest>) -> RpcResult<MemberUpdateResponse> {
+        self.context.require_admin(&Caller::of(&request)).await?;
+        let request = request.into_inner();
         let members = self.change(Change::Update { id: request.id, peer_urls: request.peer_ur_ls }).await?;
-        Ok(MemberUpdateResponse { header: self.context.header(0), members })
+        Ok(Response::new(MemberUpdateResponse { header: self.context.header(0), members }))
     }
 
-    async fn do_promote(&self, request: &MemberPromoteRequest) -> Result<MemberPromoteResponse, Status> {
-        let members = self.change(Change::Promote { id: request.id }).await?;
-        Ok(MemberPromoteResponse { header: self.context.header(0), members })
-    }
-}
-
-#[tonic::async_trait]
-impl Cluster for ClusterService {
-    async fn member_list(&self, request: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
-        self.do_list(&Caller::of(&request), request.into_inner()).await.map(Response::new)
-    }
-
-    async fn member_add(&self, request: Request<MemberAddRequest>) -> Result<Response<MemberAddResponse>, Status> {
-        self.do_add(&Caller::of(&request), request.get_ref()).await.map(Response::new)
-    }
-
-    async fn member_remove(
-        &self,
-        request: Request<MemberRemoveRequest>,
-    ) -> Result<Response<MemberRemoveResponse>, Status> {
+    async fn member_promote(&self, request: Request<MemberPromoteRequest>) -> RpcResult<MemberPromoteResponse> {
         self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_remove(request.get_ref()).await.map(Response::new)
-    }
-
-    async fn member_update(
-        &self,
-        request: Request<MemberUpdateRequest>,
-    ) -> Result<Response<MemberUpdateResponse>, Status> {
-        self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_update(request.into_inner()).await.map(Response::new)
-    }
-
-    async fn member_promote(
-        &self,
-        request: Request<MemberPromoteRequest>,
-    ) -> Result<Response<MemberPromoteResponse>, Status> {
-        self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_promote(request.get_ref()).await.map(Response::new)
+        let members = self.change(Change::Promote { id: request.into_inner().id }).await?;
+        Ok(Response::new(MemberPromoteResponse { header: self.context.header(0), members }))
     }
 }
 

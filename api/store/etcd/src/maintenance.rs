@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 use crate::auth::Caller;
 use crate::context::Context;
-use crate::rpc_errors::mismatch;
+use crate::rpc_errors::{RpcResult, mismatch};
 use crate::version::{CLUSTER_VERSION, ETCD_VERSION};
 use crate::{backup, rpc_errors};
 
@@ -37,32 +37,6 @@ impl MaintenanceService {
         Self { context }
     }
 
-    async fn do_status(&self) -> Result<StatusResponse, Status> {
-        let status = self.context.node.status();
-        let bytes = |size: u64| i64::try_from(size).unwrap_or(i64::MAX);
-        let mut errors = Vec::new();
-        if status.leader == 0 {
-            errors.push(rpc_errors::NO_LEADER.to_owned());
-        }
-        errors.extend(status.failure);
-        errors.extend(self.context.node.reader().alarms().iter().map(alarm_text));
-        Ok(StatusResponse {
-            header: self.context.current_header(),
-            version: ETCD_VERSION.into(),
-            db_size: bytes(status.db_size),
-            db_size_in_use: bytes(status.db_size_in_use),
-            leader: status.leader,
-            raft_index: status.committed,
-            raft_term: status.term,
-            raft_applied_index: status.applied,
-            errors,
-            is_learner: status.is_learner,
-            storage_version: CLUSTER_VERSION.into(),
-            db_size_quota: self.context.quota.limit(),
-            downgrade_info: Some(DowngradeInfo::default()),
-        })
-    }
-
     async fn do_alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Status> {
         let kind = match AlarmType::try_from(request.alarm) {
             Ok(AlarmType::Nospace) => Some(AlarmKind::NoSpace),
@@ -70,7 +44,7 @@ impl MaintenanceService {
             Ok(AlarmType::None) => None,
             Err(_) => return Err(Status::invalid_argument("etcdserver: unknown alarm")),
         };
-        let action = match (AlarmAction::try_from(request.action), kind) {
+        let (action, alarm) = match (AlarmAction::try_from(request.action), kind) {
             (Ok(AlarmAction::Get), _) => {
                 let node = &self.context.node;
                 // etcd lists alarms through its log, by which `etcdctl endpoint health` notices a disk that hangs.
@@ -85,7 +59,6 @@ impl MaintenanceService {
             (Ok(_), None) => return Ok(self.alarms([].iter())),
             (Err(_), _) => return Err(Status::unknown(rpc_errors::UNKNOWN_METHOD)),
         };
-        let (action, alarm) = action;
         match self.context.propose(Command::Alarm { action, member: request.member_id, alarm }).await? {
             Outcome::Alarm { alarms, .. } => Ok(self.alarms(alarms.iter())),
             other => Err(mismatch(&other)),
@@ -97,45 +70,6 @@ impl MaintenanceService {
         AlarmResponse { header: self.context.current_header(), alarms: alarms.map(member).collect() }
     }
 
-    async fn do_defragment(&self) -> Result<DefragmentResponse, Status> {
-        let counters = self.context.metrics.counters();
-        counters.defrags.fetch_add(1, Relaxed);
-        tracing::info!("starting defragment");
-        let start = Instant::now();
-        let done = self.context.node.defragment().await;
-        counters.defrags.fetch_sub(1, Relaxed);
-        match done {
-            Ok(()) => {
-                counters.defrag_seconds.observe_duration(start.elapsed());
-                tracing::info!("finished defragment");
-                Ok(DefragmentResponse { header: None })
-            }
-            Err(error) => {
-                tracing::warn!("failed to defragment: {error}");
-                Err(rpc_errors::from_raft(&error))
-            }
-        }
-    }
-
-    async fn do_hash(&self) -> Result<HashResponse, Status> {
-        let start = Instant::now();
-        let (hash, revision) = self.read_all(|reader| Ok(reader.hash()?)).await?;
-        self.context.metrics.counters().hash_seconds.observe_duration(start.elapsed());
-        Ok(HashResponse { header: self.context.header(revision), hash })
-    }
-
-    async fn do_hash_kv(&self, request: HashKvRequest) -> Result<HashKvResponse, Status> {
-        let start = Instant::now();
-        let hash = self.read_all(move |reader| Ok(reader.hash_kv(request.revision)?)).await?;
-        self.context.metrics.counters().hash_kv_seconds.observe_duration(start.elapsed());
-        Ok(HashKvResponse {
-            header: self.context.header(hash.revision),
-            hash: hash.hash,
-            compact_revision: hash.compact_revision,
-            hash_revision: hash.hash_revision,
-        })
-    }
-
     /// Reads the whole store on a separate thread.
     async fn read_all<T, F>(&self, read: F) -> Result<T, Status>
     where
@@ -143,37 +77,6 @@ impl MaintenanceService {
         F: FnOnce(&Reader) -> Result<T, Error> + Send + 'static,
     {
         self.context.reads.run_large(read).await.map_err(|error| rpc_errors::from_raft(&error))
-    }
-
-    /// As in etcd, this member's own view decides whether the target can become leader.
-    async fn do_move_leader(&self, request: &MoveLeaderRequest) -> Result<MoveLeaderResponse, Status> {
-        let moved = self.context.node.transfer_leader(request.target_id).await;
-        moved.map_err(|error| rpc_errors::from_raft(&error))?;
-        Ok(MoveLeaderResponse { header: None })
-    }
-
-    /// A downgrade can be validated but not enabled: an older etcd reads only a snapshot.
-    fn do_downgrade(&self, request: &DowngradeRequest) -> Result<DowngradeResponse, Status> {
-        let answer =
-            || DowngradeResponse { header: self.context.current_header(), version: format!("{MAJOR}.{MINOR}") };
-        let check = |version: &str| match parse_version(version) {
-            None => Err(Status::invalid_argument(rpc_errors::DOWNGRADE_FORMAT)),
-            Some((MAJOR, minor)) if minor + 1 == MINOR => Ok(()),
-            Some(_) => Err(Status::invalid_argument(rpc_errors::DOWNGRADE_TARGET)),
-        };
-        match DowngradeAction::try_from(request.action) {
-            Ok(DowngradeAction::Validate) => check(&request.version).map(|()| answer()),
-            Ok(DowngradeAction::Enable) => {
-                check(&request.version)?;
-                Err(Status::failed_precondition(
-                    "etcdserver: this server cannot be replaced by an older release of etcd in place: save a snapshot \
-                     and restore it there",
-                ))
-            }
-            // No downgrade is ever in progress. Cancelling succeeds, as in etcd.
-            Ok(DowngradeAction::Cancel) => Ok(answer()),
-            Err(_) => Err(Status::unknown(rpc_errors::UNKNOWN_METHOD)),
-        }
     }
 }
 
@@ -203,12 +106,34 @@ fn alarm_text(alarm: &Alarm) -> String {
 
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
-    async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+    async fn status(&self, request: Request<StatusRequest>) -> RpcResult<StatusResponse> {
         self.context.authenticated(&Caller::of(&request)).await?;
-        self.do_status().await.map(Response::new)
+        let status = self.context.node.status();
+        let bytes = |size: u64| i64::try_from(size).unwrap_or(i64::MAX);
+        let mut errors = Vec::new();
+        if status.leader == 0 {
+            errors.push(rpc_errors::NO_LEADER.to_owned());
+        }
+        errors.extend(status.failure);
+        errors.extend(self.context.node.reader().alarms().iter().map(alarm_text));
+        Ok(Response::new(StatusResponse {
+            header: self.context.current_header(),
+            version: ETCD_VERSION.into(),
+            db_size: bytes(status.db_size),
+            db_size_in_use: bytes(status.db_size_in_use),
+            leader: status.leader,
+            raft_index: status.committed,
+            raft_term: status.term,
+            raft_applied_index: status.applied,
+            errors,
+            is_learner: status.is_learner,
+            storage_version: CLUSTER_VERSION.into(),
+            db_size_quota: self.context.quota.limit(),
+            downgrade_info: Some(DowngradeInfo::default()),
+        }))
     }
 
-    async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
+    async fn alarm(&self, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
         // Every authenticated user may list alarms.
         let caller = Caller::of(&request);
         if request.get_ref().action == AlarmAction::Get as i32 {
@@ -219,24 +144,52 @@ impl Maintenance for MaintenanceService {
         self.do_alarm(request.into_inner()).await.map(Response::new)
     }
 
-    async fn defragment(&self, request: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
+    async fn defragment(&self, request: Request<DefragmentRequest>) -> RpcResult<DefragmentResponse> {
         self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_defragment().await.map(Response::new)
+        let counters = self.context.metrics.counters();
+        counters.defrags.fetch_add(1, Relaxed);
+        tracing::info!("starting defragment");
+        let start = Instant::now();
+        let done = self.context.node.defragment().await;
+        counters.defrags.fetch_sub(1, Relaxed);
+        match done {
+            Ok(()) => {
+                counters.defrag_seconds.observe_duration(start.elapsed());
+                tracing::info!("finished defragment");
+                Ok(Response::new(DefragmentResponse { header: None }))
+            }
+            Err(error) => {
+                tracing::warn!("failed to defragment: {error}");
+                Err(rpc_errors::from_raft(&error))
+            }
+        }
     }
 
-    async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
+    async fn hash(&self, request: Request<HashRequest>) -> RpcResult<HashResponse> {
         self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_hash().await.map(Response::new)
+        let start = Instant::now();
+        let (hash, revision) = self.read_all(|reader| Ok(reader.hash()?)).await?;
+        self.context.metrics.counters().hash_seconds.observe_duration(start.elapsed());
+        Ok(Response::new(HashResponse { header: self.context.header(revision), hash }))
     }
 
-    async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
+    async fn hash_kv(&self, request: Request<HashKvRequest>) -> RpcResult<HashKvResponse> {
         self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_hash_kv(request.into_inner()).await.map(Response::new)
+        let request = request.into_inner();
+        let start = Instant::now();
+        let hash = self.read_all(move |reader| Ok(reader.hash_kv(request.revision)?)).await?;
+        self.context.metrics.counters().hash_kv_seconds.observe_duration(start.elapsed());
+        Ok(Response::new(HashKvResponse {
+            header: self.context.header(hash.revision),
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            hash_revision: hash.hash_revision,
+        }))
     }
 
     type SnapshotStream = backup::Stream;
 
-    async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+    async fn snapshot(&self, request: Request<SnapshotRequest>) -> RpcResult<Self::SnapshotStream> {
         self.context.require_admin(&Caller::of(&request)).await?;
         let (stream, place) = self.context.snapshots.begin(&self.context.node, &self.context.shutdown).await?;
         let mut response = Response::new(stream);
@@ -244,14 +197,37 @@ impl Maintenance for MaintenanceService {
         Ok(response)
     }
 
-    async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Result<Response<MoveLeaderResponse>, Status> {
+    /// As in etcd, this member's own view decides whether the target can become leader.
+    async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> RpcResult<MoveLeaderResponse> {
         self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_move_leader(request.get_ref()).await.map(Response::new)
+        let moved = self.context.node.transfer_leader(request.into_inner().target_id).await;
+        moved.map_err(|error| rpc_errors::from_raft(&error))?;
+        Ok(Response::new(MoveLeaderResponse { header: None }))
     }
 
-    async fn downgrade(&self, request: Request<DowngradeRequest>) -> Result<Response<DowngradeResponse>, Status> {
+    /// A downgrade can be validated but not enabled: an older etcd reads only a snapshot.
+    async fn downgrade(&self, request: Request<DowngradeRequest>) -> RpcResult<DowngradeResponse> {
         self.context.require_admin(&Caller::of(&request)).await?;
-        self.do_downgrade(request.get_ref()).map(Response::new)
+        let request = request.into_inner();
+        let answer = DowngradeResponse { header: self.context.current_header(), version: format!("{MAJOR}.{MINOR}") };
+        let check = |version: &str| match parse_version(version) {
+            None => Err(Status::invalid_argument(rpc_errors::DOWNGRADE_FORMAT)),
+            Some((MAJOR, minor)) if minor + 1 == MINOR => Ok(()),
+            Some(_) => Err(Status::invalid_argument(rpc_errors::DOWNGRADE_TARGET)),
+        };
+        match DowngradeAction::try_from(request.action) {
+            Ok(DowngradeAction::Validate) => check(&request.version).map(|()| Response::new(answer)),
+            Ok(DowngradeAction::Enable) => {
+                check(&request.version)?;
+                Err(Status::failed_precondition(
+                    "etcdserver: this server cannot be replaced by an older release of etcd in place: save a snapshot \
+                     and restore it there",
+                ))
+            }
+            // No downgrade is ever in progress. Cancelling succeeds, as in etcd.
+            Ok(DowngradeAction::Cancel) => Ok(Response::new(answer)),
+            Err(_) => Err(Status::unknown(rpc_errors::UNKNOWN_METHOD)),
+        }
     }
 }
 

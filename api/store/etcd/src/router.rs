@@ -20,9 +20,7 @@ use tower_service::Service;
 
 use crate::auth::AuthService;
 use crate::cluster::ClusterService;
-use crate::concurrency::election::ElectionService;
 use crate::concurrency::internal_client::Services;
-use crate::concurrency::lock::LockService;
 use crate::context::Context;
 use crate::endpoints::health::HealthService;
 use crate::endpoints::{access_control, peers, response};
@@ -55,8 +53,8 @@ pub(crate) struct Router {
     maintenance: MaintenanceServer<MaintenanceService>,
     auth: AuthServer<AuthService>,
     health: HealthServer<HealthService>,
-    lock: LockServer<LockService>,
-    election: ElectionServer<ElectionService>,
+    lock: LockServer<Services>,
+    election: ElectionServer<Services>,
 }
 
 impl Router {
@@ -84,8 +82,8 @@ impl Router {
                 .max_decoding_message_size(most),
             auth: AuthServer::new(AuthService::new(context.clone())).max_decoding_message_size(most),
             health: HealthServer::new(HealthService::new(context.clone())).max_decoding_message_size(most),
-            lock: LockServer::new(LockService::new(services.clone())).max_decoding_message_size(most),
-            election: ElectionServer::new(ElectionService::new(services))
+            lock: LockServer::new(services.clone()).max_decoding_message_size(most),
+            election: ElectionServer::new(services)
                 .max_decoding_message_size(most)
                 .max_encoding_message_size(usize::MAX),
             context,

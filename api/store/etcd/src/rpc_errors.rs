@@ -130,3 +130,6 @@ pub(crate) fn from_decoding(status: Status) -> Status {
     }
     status
 }
+
+/// Result of a method of a gRPC service.
+pub(crate) type RpcResult<T> = Result<tonic::Response<T>, Status>;

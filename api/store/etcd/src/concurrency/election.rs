@@ -19,21 +19,11 @@ use tonic::{Request, Response, Status};
 
 use super::internal_client::{self, CleanupGuard, InternalClient, InternalWatch, Services};
 use crate::kv::convert;
+use crate::rpc_errors::RpcResult;
 
 const NO_LEADER: &str = "election: no leader";
 const NOT_LEADER: &str = "election: not leader";
 const MISSING_LEADER: &str = "\"leader\" field must be provided";
-
-#[derive(Clone)]
-pub(crate) struct ElectionService {
-    services: Services,
-}
-
-impl ElectionService {
-    pub(crate) fn new(services: Services) -> Self {
-        Self { services }
-    }
-}
 
 /// Create revision of the candidate's key.
 fn candidate_revision(entered: &TxnResponse) -> i64 {
@@ -170,22 +160,22 @@ fn given(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 }
 
 #[tonic::async_trait]
-impl Election for ElectionService {
-    async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
-        let (client, request) = self.services.client(request);
+impl Election for Services {
+    async fn campaign(&self, request: Request<CampaignRequest>) -> RpcResult<CampaignResponse> {
+        let (client, request) = self.client(request);
         campaign(&client, request).await.map(Response::new)
     }
 
-    async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn proclaim(&self, request: Request<ProclaimRequest>) -> RpcResult<ProclaimResponse> {
+        let (client, request) = self.client(request);
         let leader = given(request.leader)?;
         let leader = LeaderKey { lease: client.session_lease(leader.lease).await?, ..leader };
         let header = proclaim(&client, leader, request.value).await?;
         Ok(Response::new(ProclaimResponse { header }))
     }
 
-    async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn leader(&self, request: Request<LeaderRequest>) -> RpcResult<LeaderResponse> {
+        let (client, request) = self.client(request);
         let found = client.oldest_key(&internal_client::prefix(&request.name)).await?;
         let Some(kv) = found.kvs.into_iter().next() else { return Err(Status::unknown(NO_LEADER)) };
         Ok(Response::new(LeaderResponse { header: found.header, kv: Some(kv) }))
@@ -193,8 +183,8 @@ impl Election for ElectionService {
 
     type ObserveStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn observe(&self, request: Request<LeaderRequest>) -> RpcResult<Self::ObserveStream> {
+        let (client, request) = self.client(request);
         let prefix = internal_client::prefix(&request.name);
         let observation = Observation { client, prefix, leader: None, pending: VecDeque::new() };
         let responses = stream::unfold(observation, |mut observation| async move {
@@ -203,8 +193,8 @@ impl Election for ElectionService {
         Ok(Response::new(Box::pin(responses)))
     }
 
-    async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn resign(&self, request: Request<ResignRequest>) -> RpcResult<ResignResponse> {
+        let (client, request) = self.client(request);
         let leader = given(request.leader)?;
         let leader = LeaderKey { lease: client.session_lease(leader.lease).await?, ..leader };
         let header = resign(&client, leader).await?;

@@ -7,20 +7,10 @@ use kelson_wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, Unlock
 use tonic::{Request, Response, Status};
 
 use super::internal_client::{self, CleanupGuard, InternalClient, Services};
+use crate::rpc_errors::RpcResult;
 
 /// The key of a waiting client was deleted because its lease expired.
 const EXPIRED: &str = "mutex: session is expired";
-
-#[derive(Clone)]
-pub(crate) struct LockService {
-    services: Services,
-}
-
-impl LockService {
-    pub(crate) fn new(services: Services) -> Self {
-        Self { services }
-    }
-}
 
 /// Returns the create revision of the client's key, and whether it is the oldest key, which holds the lock.
 fn queue_position(taken: &TxnResponse) -> (i64, bool) {
@@ -71,14 +61,14 @@ async fn lock(client: &InternalClient, request: LockRequest) -> Result<LockRespo
 }
 
 #[tonic::async_trait]
-impl Lock for LockService {
-    async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let (client, request) = self.services.client(request);
+impl Lock for Services {
+    async fn lock(&self, request: Request<LockRequest>) -> RpcResult<LockResponse> {
+        let (client, request) = self.client(request);
         lock(&client, request).await.map(Response::new)
     }
 
-    async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn unlock(&self, request: Request<UnlockRequest>) -> RpcResult<UnlockResponse> {
+        let (client, request) = self.client(request);
         let deleted = client.delete(request.key).await?;
         Ok(Response::new(UnlockResponse { header: deleted.header }))
     }

@@ -13,7 +13,7 @@ use kelson_wire::pb::health::{HealthCheckRequest, HealthCheckResponse};
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::rpc_errors;
+use crate::rpc_errors::{self, RpcResult};
 
 /// One health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,22 +115,19 @@ impl HealthService {
         let status = if stopped { ServingStatus::NotServing } else { ServingStatus::Serving };
         HealthCheckResponse { status: status.into() }
     }
-
-    async fn do_check(&self, request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
-        if request.service.is_empty() { Ok(self.serving()) } else { Err(Status::not_found("unknown service")) }
-    }
 }
 
 #[tonic::async_trait]
 impl Health for HealthService {
-    async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
-        self.do_check(request.into_inner()).await.map(Response::new)
+    async fn check(&self, request: Request<HealthCheckRequest>) -> RpcResult<HealthCheckResponse> {
+        let is_known = request.get_ref().service.is_empty();
+        if is_known { Ok(Response::new(self.serving())) } else { Err(Status::not_found("unknown service")) }
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
     /// Sends the current status, and ends the stream when the server stops.
-    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> RpcResult<Self::WatchStream> {
         let first = if request.into_inner().service.is_empty() {
             self.serving()
         } else {

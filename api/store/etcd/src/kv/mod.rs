@@ -32,7 +32,7 @@ use crate::auth::Caller;
 use crate::context::Context;
 use crate::grpc::backlog::{Admission, ReadGate};
 use crate::grpc::encoded_body::EncodedBody;
-use crate::rpc_errors::{self, mismatch};
+use crate::rpc_errors::{self, RpcResult, mismatch};
 use read_executor::RangeRead;
 use reserved::{LARGE_WITHOUT_GATE, Reserved};
 use streamed_range::{RangeResult, StreamedRange};
@@ -383,7 +383,7 @@ impl KvService {
 
 #[tonic::async_trait]
 impl Kv for KvService {
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+    async fn range(&self, request: Request<RangeRequest>) -> RpcResult<RangeResponse> {
         self.context.require_leader(request.metadata())?;
         match self.do_range(&Caller::of(&request), request.into_inner(), None).await? {
             RangeResult::Small(answer) => {
@@ -401,7 +401,7 @@ impl Kv for KvService {
 
     type RangeStreamStream = range_stream::Chunks;
 
-    async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(&self, request: Request<RangeRequest>) -> RpcResult<Self::RangeStreamStream> {
         self.context.require_leader(request.metadata())?;
         let caller = Caller::of(&request);
         let request = request.into_inner();
@@ -415,26 +415,23 @@ impl Kv for KvService {
         Ok(response)
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+    async fn put(&self, request: Request<PutRequest>) -> RpcResult<PutResponse> {
         self.context.require_leader(request.metadata())?;
         self.do_put(&Caller::of(&request), request.into_inner()).await.map(Response::new)
     }
 
-    async fn delete_range(
-        &self,
-        request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
+    async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> RpcResult<DeleteRangeResponse> {
         self.context.require_leader(request.metadata())?;
         let answer = self.do_delete(&Caller::of(&request), request.into_inner()).await?;
         Reserved::for_write(answer, LARGE_WITHOUT_GATE, &self.context.send_budget).await.map(Reserved::into_response)
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+    async fn txn(&self, request: Request<TxnRequest>) -> RpcResult<TxnResponse> {
         self.context.require_leader(request.metadata())?;
         self.do_txn(&Caller::of(&request), request.into_inner(), None).await.map(Reserved::into_response)
     }
 
-    async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+    async fn compact(&self, request: Request<CompactionRequest>) -> RpcResult<CompactionResponse> {
         self.context.require_leader(request.metadata())?;
         self.do_compact(&Caller::of(&request), request.into_inner()).await.map(Response::new)
     }

@@ -25,7 +25,7 @@ use crate::auth::Caller;
 use crate::context::Context;
 use crate::grpc::encoded_body::EncodedBody;
 use crate::kv::quota;
-use crate::rpc_errors::{self, mismatch};
+use crate::rpc_errors::{self, RpcResult, mismatch};
 
 /// Maximum number of attempts to find a free random id.
 const DRAWS: usize = 8;
@@ -63,78 +63,6 @@ impl LeaseService {
         Self { context }
     }
 
-    async fn do_grant(&self, caller: &Caller, request: LeaseGrantRequest) -> Result<LeaseGrantResponse, Status> {
-        self.context.quota.check(&self.context.node, quota::LEASE).await?;
-        self.context.authenticated(caller).await?;
-        let granted = grant(&self.context.node, request.id, request.ttl, self.context.options.min_lease_ttl).await;
-        let granted = granted.map_err(|error| rpc_errors::from_raft(&error))?;
-        let counters = self.context.metrics.counters();
-        counters.leases_granted.fetch_add(1, Relaxed);
-        counters.lease_ttls.observe(granted.ttl as f64);
-        let header = self.context.header(granted.revision);
-        Ok(LeaseGrantResponse { header, id: granted.id, ttl: granted.ttl, error: String::new() })
-    }
-
-    async fn do_revoke(&self, caller: &Caller, request: LeaseRevokeRequest) -> Result<LeaseRevokeResponse, Status> {
-        match self.context.propose_as(caller, Command::LeaseRevoke { id: request.id }).await? {
-            Outcome::LeaseRevoke { revision } => {
-                self.context.metrics.counters().leases_revoked.fetch_add(1, Relaxed);
-                Ok(LeaseRevokeResponse { header: self.context.header(revision) })
-            }
-            other => Err(mismatch(&other)),
-        }
-    }
-
-    /// The keys of a lease are returned only to users that may read all of them.
-    async fn do_time_to_live(
-        &self,
-        caller: &Caller,
-        request: LeaseTimeToLiveRequest,
-    ) -> Result<LeaseTimeToLiveResponse, Status> {
-        self.context.authenticated(caller).await?;
-        let node = &self.context.node;
-        node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
-        let id = request.id;
-        // The leader keeps the deadlines.
-        let remaining = node.lease_remaining(id).await.map_err(|error| rpc_errors::from_raft(&error))?;
-        let header = self.context.current_header();
-        let lease = node.reader().lease(id);
-        if request.keys {
-            let check =
-                |auth: &Auth, auth_info: &AuthInfo| check_lease(node.reader(), auth, auth_info, id, Auth::check_read);
-            let permit = self.context.permit_authenticated(caller, check).await?;
-            self.context.check_unchanged(permit)?;
-        }
-        Ok(match (lease, remaining) {
-            (Some(lease), Some(ttl)) => LeaseTimeToLiveResponse {
-                header,
-                id,
-                ttl,
-                granted_ttl: lease.ttl,
-                keys: if request.keys { lease.keys } else { Vec::new() },
-            },
-            _ => LeaseTimeToLiveResponse { header, id, ttl: -1, granted_ttl: 0, keys: Vec::new() },
-        })
-    }
-
-    async fn do_leases(&self, caller: &Caller) -> Result<LeaseLeasesResponse, Status> {
-        self.context.node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
-        let reader = self.context.node.reader();
-        let check = |auth: &Auth, auth_info: &AuthInfo| match auth.check_admin(auth_info) {
-            Ok(()) => Ok(()),
-            // As in etcd, a user that may not read the keys of all leases gets no leases.
-            Err(_) => {
-                reader.leases().try_for_each(|lease| check_lease(reader, auth, auth_info, lease.id, Auth::check_read))
-            }
-        };
-        self.context.permit_authenticated(caller, check).await?;
-        let leases = reader.leases();
-        Ok(LeaseLeasesResponse {
-            header: self.context.current_header(),
-            leases: leases.map(|lease| LeaseStatus { id: lease.id }).collect(),
-        })
-    }
-
     /// Only a user that may write all keys of a lease may renew it.
     pub(crate) async fn check_renew(&self, caller: &Caller, id: i64) -> Result<(), Status> {
         let reader = self.context.node.reader();
@@ -163,10 +91,7 @@ impl LeaseService {
         };
         let count = renewed.iter().flatten().count() as u64;
         self.context.metrics.counters().leases_renewed.fetch_add(count, Relaxed);
-        let answer = |(id, ttl): (i64, Option<i64>)| {
-            let ttl = ttl.unwrap_or(0);
-            LeaseKeepAliveResponse { header, id, ttl }
-        };
+        let answer = |(id, ttl): (i64, Option<i64>)| LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) };
         (leases.into_iter().zip(renewed).map(answer).collect(), end)
     }
 }
@@ -188,17 +113,30 @@ fn check_lease(
 
 #[tonic::async_trait]
 impl Lease for LeaseService {
-    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Result<Response<LeaseGrantResponse>, Status> {
+    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> RpcResult<LeaseGrantResponse> {
         self.context.require_leader(request.metadata())?;
-        self.do_grant(&Caller::of(&request), request.into_inner()).await.map(Response::new)
+        self.context.quota.check(&self.context.node, quota::LEASE).await?;
+        self.context.authenticated(&Caller::of(&request)).await?;
+        let request = request.into_inner();
+        let granted = grant(&self.context.node, request.id, request.ttl, self.context.options.min_lease_ttl).await;
+        let granted = granted.map_err(|error| rpc_errors::from_raft(&error))?;
+        let counters = self.context.metrics.counters();
+        counters.leases_granted.fetch_add(1, Relaxed);
+        counters.lease_ttls.observe(granted.ttl as f64);
+        let header = self.context.header(granted.revision);
+        Ok(Response::new(LeaseGrantResponse { header, id: granted.id, ttl: granted.ttl, error: String::new() }))
     }
 
-    async fn lease_revoke(
-        &self,
-        request: Request<LeaseRevokeRequest>,
-    ) -> Result<Response<LeaseRevokeResponse>, Status> {
+    async fn lease_revoke(&self, request: Request<LeaseRevokeRequest>) -> RpcResult<LeaseRevokeResponse> {
         self.context.require_leader(request.metadata())?;
-        self.do_revoke(&Caller::of(&request), request.into_inner()).await.map(Response::new)
+        let revoke = Command::LeaseRevoke { id: request.get_ref().id };
+        match self.context.propose_as(&Caller::of(&request), revoke).await? {
+            Outcome::LeaseRevoke { revision } => {
+                self.context.metrics.counters().leases_revoked.fetch_add(1, Relaxed);
+                Ok(Response::new(LeaseRevokeResponse { header: self.context.header(revision) }))
+            }
+            other => Err(mismatch(&other)),
+        }
     }
 
     /// The responses are the body of [`KeepAliveStream`].
@@ -207,7 +145,7 @@ impl Lease for LeaseService {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+    ) -> RpcResult<Self::LeaseKeepAliveStream> {
         let lost = self.context.leader_lost(request.metadata())?;
         let renewals = KeepAliveStream::new(self.clone(), Caller::of(&request), request.into_inner(), lost);
         let mut response = Response::new(stream::empty());
@@ -215,19 +153,47 @@ impl Lease for LeaseService {
         Ok(response)
     }
 
-    async fn lease_time_to_live(
-        &self,
-        request: Request<LeaseTimeToLiveRequest>,
-    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+    /// The keys of a lease are returned only to users that may read all of them.
+    async fn lease_time_to_live(&self, request: Request<LeaseTimeToLiveRequest>) -> RpcResult<LeaseTimeToLiveResponse> {
         self.context.require_leader(request.metadata())?;
-        self.do_time_to_live(&Caller::of(&request), request.into_inner()).await.map(Response::new)
+        let caller = Caller::of(&request);
+        let LeaseTimeToLiveRequest { id, keys: wants_keys } = request.into_inner();
+        self.context.authenticated(&caller).await?;
+        let node = &self.context.node;
+        node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
+        // The leader keeps the deadlines.
+        let remaining = node.lease_remaining(id).await.map_err(|error| rpc_errors::from_raft(&error))?;
+        let header = self.context.current_header();
+        let lease = node.reader().lease(id);
+        if wants_keys {
+            let check =
+                |auth: &Auth, auth_info: &AuthInfo| check_lease(node.reader(), auth, auth_info, id, Auth::check_read);
+            let permit = self.context.permit_authenticated(&caller, check).await?;
+            self.context.check_unchanged(permit)?;
+        }
+        let (Some(lease), Some(ttl)) = (lease, remaining) else {
+            return Ok(Response::new(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() }));
+        };
+        let keys = if wants_keys { lease.keys } else { Vec::new() };
+        Ok(Response::new(LeaseTimeToLiveResponse { header, id, ttl, granted_ttl: lease.ttl, keys }))
     }
 
-    async fn lease_leases(
-        &self,
-        request: Request<LeaseLeasesRequest>,
-    ) -> Result<Response<LeaseLeasesResponse>, Status> {
+    async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> RpcResult<LeaseLeasesResponse> {
         self.context.require_leader(request.metadata())?;
-        self.do_leases(&Caller::of(&request)).await.map(Response::new)
+        self.context.node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
+        let reader = self.context.node.reader();
+        let check = |auth: &Auth, auth_info: &AuthInfo| match auth.check_admin(auth_info) {
+            Ok(()) => Ok(()),
+            // As in etcd, a user that may not read the keys of all leases gets no leases.
+            Err(_) => {
+                reader.leases().try_for_each(|lease| check_lease(reader, auth, auth_info, lease.id, Auth::check_read))
+            }
+        };
+        self.context.permit_authenticated(&Caller::of(&request), check).await?;
+        let leases = reader.leases();
+        Ok(Response::new(LeaseLeasesResponse {
+            header: self.context.current_header(),
+            leases: leases.map(|lease| LeaseStatus { id: lease.id }).collect(),
+        }))
     }
 }

@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::auth::Caller;
 use crate::context::Context;
 use crate::grpc::encoded_body::EncodedBody;
+use crate::rpc_errors::RpcResult;
 use session::WatchSession;
 
 #[derive(Clone)]
@@ -38,7 +39,7 @@ impl Watch for WatchService {
     /// The responses are the body of [`WatchSession`].
     type WatchStream = stream::Empty<Result<WatchResponse, Status>>;
 
-    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> RpcResult<Self::WatchStream> {
         let lost = self.context.leader_lost(request.metadata())?;
         let caller = Caller::of(&request);
         // Waits for a token that other members already know. Errors are reported for each watch.

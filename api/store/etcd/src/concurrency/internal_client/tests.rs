@@ -10,8 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::ServerOptions;
-use crate::concurrency::election::ElectionService;
-use crate::concurrency::lock::LockService;
 
 #[test]
 fn session_keys_end_with_the_lease_in_hexadecimal() {
@@ -58,12 +56,10 @@ async fn a_cancelled_request_leaves_the_queue() {
         services.lease.lease_grant(Request::new(LeaseGrantRequest { ttl: 60, id })).await.unwrap();
         id
     };
-    let locks = LockService::new(services.clone());
-    let elections = ElectionService::new(services.clone());
-    let lock = |lease| locks.lock(Request::new(LockRequest { name: Bytes::from_static(b"door"), lease }));
+    let lock = |lease| services.lock(Request::new(LockRequest { name: Bytes::from_static(b"door"), lease }));
     let campaign = |lease| {
         let request = CampaignRequest { name: Bytes::from_static(b"chair"), lease, ..Default::default() };
-        elections.campaign(Request::new(request))
+        services.campaign(Request::new(request))
     };
     let holder = lease(1).await;
     lock(holder).await.unwrap();

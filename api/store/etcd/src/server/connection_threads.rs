@@ -6,7 +6,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 
 use tokio::runtime::{Builder, Handle};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::cpu_scheduling::{share_thread_with, shorten_time_slice};
 
@@ -17,7 +17,8 @@ struct ConnectionThread {
     runtime: Handle,
     /// Shared with all connections of the thread.
     users: Arc<()>,
-    end: CancellationToken,
+    /// Ends the thread.
+    _end: DropGuard,
 }
 
 /// Counts a connection of a thread until it is dropped.
@@ -54,13 +55,7 @@ impl ConnectionThread {
             runtime.block_on(ended.cancelled());
         };
         std::thread::Builder::new().name("kelson-wire".to_owned()).spawn(run)?;
-        Ok(ConnectionThread { runtime: handle, users, end })
-    }
-}
-
-impl Drop for ConnectionThread {
-    fn drop(&mut self) {
-        self.end.cancel();
+        Ok(ConnectionThread { runtime: handle, users, _end: end.drop_guard() })
     }
 }
 

@@ -21,17 +21,21 @@ use futures_util::future::BoxFuture;
 use kelson_common::tls::{LogLimiter, explain};
 use kelson_raft::Node;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, Interest};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::background::corruption;
+use crate::connection_context::ConnectionContext;
 use crate::context::Context;
+use crate::grpc::backlog::ReadGate;
 use crate::grpc::send_queue::SendQueue;
 use crate::idle::{Activity, IdleLimits};
 use crate::listener::{Listener, Serves, Socket};
@@ -40,7 +44,7 @@ use crate::router::Router;
 use crate::tls::{PeerCertificates, StaticTls, TlsSource, check_address};
 use crate::{Error, background, panics};
 pub(crate) use browsers::BrowserFilter;
-use connection::{ConnectionServer, TlsClient};
+use connection::AnySocket;
 use connection_threads::ConnectionThreads;
 use peer_socket::PeerSocket;
 
@@ -151,12 +155,8 @@ async fn check_and_serve(
     let metrics = Arc::new(Semaphore::new(METRICS_CONNECTIONS));
     let peers = Arc::new(Semaphore::new(PEER_CONNECTIONS));
     let context = Arc::new(Context::new(node, options, shutdown.clone()));
-    let server = Arc::new(Server {
-        grace: context.options.shutdown_grace,
-        connections: ConnectionServer::new(context.clone()),
-        checks_owner: matches!(audience, Audience::Owner(_)),
-        context,
-    });
+    let checks_owner = matches!(audience, Audience::Owner(_));
+    let server = Arc::new(Server { context, abort: CancellationToken::new(), checks_owner });
     let mut router = Router::new(server.context.clone())?;
     if let Audience::Owner(browsers) = audience {
         router.browsers = Some(browsers);
@@ -219,9 +219,9 @@ async fn check_and_serve(
     }
     shutdown.cancel();
     tasks.close();
-    if tokio::time::timeout(server.grace, tasks.wait()).await.is_err() {
+    if tokio::time::timeout(server.context.options.shutdown_grace, tasks.wait()).await.is_err() {
         tracing::warn!("cutting off {} connections that did not end in time", tasks.len());
-        server.connections.abort.cancel();
+        server.abort.cancel();
         tasks.wait().await;
     }
     end
@@ -229,8 +229,8 @@ async fn check_and_serve(
 
 struct Server {
     context: Arc<Context>,
-    connections: ConnectionServer,
-    grace: Duration,
+    /// Cancelled to abort connections that outlast the shutdown.
+    abort: CancellationToken,
     /// Whether local clients must run as the user of this process.
     checks_owner: bool,
 }
@@ -248,14 +248,13 @@ impl ListenerContext {
     async fn select_tls(
         &self,
         first_byte: impl Future<Output = io::Result<Option<u8>>>,
-        context: &Context,
     ) -> io::Result<Option<&dyn TlsSource>> {
         let Some(tls) = self.tls.as_deref().filter(|tls| tls.allows_plaintext()) else {
             return Ok(self.tls.as_deref());
         };
         tokio::select! {
             first = first_byte => Ok((first? == Some(HANDSHAKE_RECORD)).then_some(tls)),
-            () = context.shutdown.cancelled() => Ok(None),
+            () = self.router.context().shutdown.cancelled() => Ok(None),
         }
     }
 }
@@ -286,14 +285,8 @@ async fn accept(
         let next = async {
             let permit = connections.clone().acquire_owned().await;
             let stream = match socket {
-                Socket::Tcp(listener) => match listener.accept().await {
-                    Ok((stream, from)) => stream.into_std().map(|stream| Stream::Tcp(stream, from)),
-                    Err(error) => Err(error),
-                },
-                Socket::Unix(listener, _) => match listener.accept().await {
-                    Ok((stream, _)) => stream.into_std().map(Stream::Unix),
-                    Err(error) => Err(error),
-                },
+                Socket::Tcp(tcp) => tcp.accept().await.and_then(|(new, from)| Ok(Stream::Tcp(new.into_std()?, from))),
+                Socket::Unix(unix, _) => unix.accept().await.and_then(|(new, _)| new.into_std()).map(Stream::Unix),
             };
             (permit, stream)
         };
@@ -348,102 +341,74 @@ impl Server {
         }
     }
 
-    async fn serve_stream(
-        &self,
-        stream: Stream,
-        listener_context: &ListenerContext,
-        activity: Arc<Activity>,
-    ) -> io::Result<()> {
-        match stream {
+    async fn serve_stream(&self, stream: Stream, port: &ListenerContext, activity: Arc<Activity>) -> io::Result<()> {
+        let serves = port.serves;
+        let (queue, socket, from, tls) = match stream {
             Stream::Tcp(mut stream, from) => {
                 if self.checks_owner {
                     let check = move || socket_owner::check_client(&stream).map(|()| stream);
                     stream = match tokio::task::spawn_blocking(check).await? {
                         Ok(stream) => stream,
                         Err(why) => {
-                            log_rejected(Some(from), "", listener_context.serves, &why);
+                            log_rejected(Some(from), "", serves, &why);
                             return Ok(());
                         }
                     };
                 }
                 let stream = TcpStream::from_std(stream)?;
-                let tls = listener_context
-                    .select_tls(stream.async_io(Interest::READABLE, || first_byte(&stream)), &self.context)
-                    .await?;
+                let tls = port.select_tls(stream.async_io(Interest::READABLE, || first_byte(&stream))).await?;
                 let queue = SendQueue::of(&stream);
-                match listener_context.serves {
-                    Serves::Peers => {
-                        self.connection(PeerSocket::new(stream), queue, Some(from), tls, listener_context, activity)
-                            .await;
-                    }
-                    _ => self.connection(stream, queue, Some(from), tls, listener_context, activity).await,
-                }
+                let socket: AnySocket = match serves {
+                    Serves::Peers => Either::Right(Either::Left(PeerSocket::new(stream))),
+                    _ => Either::Left(stream),
+                };
+                (queue, socket, Some(from), tls)
             }
             Stream::Unix(stream) => {
                 let stream = UnixStream::from_std(stream)?;
-                let tls = listener_context
-                    .select_tls(stream.async_io(Interest::READABLE, || first_byte(&stream)), &self.context)
-                    .await?;
-                let queue = SendQueue::of(&stream);
-                self.connection(stream, queue, None, tls, listener_context, activity).await;
+                let tls = port.select_tls(stream.async_io(Interest::READABLE, || first_byte(&stream))).await?;
+                (SendQueue::of(&stream), Either::Right(Either::Right(stream)), None, tls)
             }
-        }
+        };
+
+        let (stream, peer) = match tls {
+            None => (Either::Left(socket), None),
+            Some(tls) => match self.secure(socket, tls, from, serves).await {
+                Some((stream, peer)) => (Either::Right(stream), peer),
+                None => return Ok(()),
+            },
+        };
+
+        let router = port.router.clone();
+        let is_encrypted = tls.is_some();
+        let read_gate = ReadGate::default();
+        let shared = ConnectionContext { router, serves, is_encrypted, peer, queue, activity, read_gate };
+        connection::serve(stream, Arc::new(shared), &self.abort).await;
         Ok(())
     }
 
-    /// Checks the certificate of another member; see [`ServerOptions::verify_peer_addresses`].
-    async fn check_peer_address(
+    /// Performs the handshake, and checks the certificate of another member; see
+    /// [`ServerOptions::verify_peer_addresses`]. Failures are logged.
+    async fn secure(
         &self,
+        socket: AnySocket,
+        tls: &dyn TlsSource,
+        from: Option<SocketAddr>,
         serves: Serves,
-        peer: Option<&PeerCertificates>,
-        from: Option<SocketAddr>,
-    ) -> Result<(), String> {
-        match (peer, from) {
-            (Some(peer), Some(from)) if serves == Serves::Peers && self.context.options.verify_peer_addresses => {
-                check_address(peer, from.ip()).await
-            }
-            _ => Ok(()),
-        }
-    }
+    ) -> Option<(TlsStream<AnySocket>, Option<PeerCertificates>)> {
+        let done = tokio::select! {
+            () = self.context.shutdown.cancelled() => return None,
+            done = tokio::time::timeout(HANDSHAKE, handshake(socket, tls)) => done,
+        };
+        let done = done.inspect_err(|_| tracing::debug!("a TLS handshake took too long")).ok()?;
+        let stream = done.map_err(|failed| failed.log(from, serves)).ok()?;
 
-    async fn connection<S>(
-        &self,
-        stream: S,
-        queue: SendQueue,
-        from: Option<SocketAddr>,
-        tls: Option<&dyn TlsSource>,
-        listener_context: &ListenerContext,
-        activity: Arc<Activity>,
-    ) where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        match tls {
-            None => {
-                let ListenerContext { router, serves, .. } = listener_context;
-                self.connections.serve(stream, queue, router.clone(), *serves, TlsClient::Plaintext, activity).await
-            }
-            Some(tls) => {
-                let handshake = tokio::time::timeout(HANDSHAKE, handshake(stream, tls));
-                tokio::select! {
-                    () = self.context.shutdown.cancelled() => {}
-                    done = handshake => match done {
-                        Ok(Ok(stream)) => {
-                            let peer = stream.get_ref().1.peer_certificates().and_then(PeerCertificates::new);
-                            let ListenerContext { router, serves, .. } = listener_context;
-                            match self.check_peer_address(*serves, peer.as_ref(), from).await {
-                                Ok(()) => {
-                                    let client = TlsClient::Encrypted(peer);
-                                    self.connections.serve(stream, queue, router.clone(), *serves, client, activity).await;
-                                }
-                                Err(why) => log_rejected(from, "", *serves, &why),
-                            }
-                        }
-                        Ok(Err(failed)) => failed.log(from, listener_context.serves),
-                        Err(_) => tracing::debug!("a TLS handshake took too long"),
-                    },
-                }
-            }
+        let peer = stream.get_ref().1.peer_certificates().and_then(PeerCertificates::new);
+        let checks_address = serves == Serves::Peers && self.context.options.verify_peer_addresses;
+        if checks_address && let (Some(peer), Some(address)) = (&peer, from) {
+            check_address(peer, address.ip()).await.inspect_err(|why| log_rejected(from, "", serves, why)).ok()?;
         }
+        Some((stream, peer))
     }
 }
 
@@ -457,10 +422,7 @@ struct HandshakeFailure {
 }
 
 /// Performs the handshake with the current configuration of the source.
-async fn handshake<S>(stream: S, tls: &dyn TlsSource) -> Result<tokio_rustls::server::TlsStream<S>, HandshakeFailure>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+async fn handshake(stream: AnySocket, tls: &dyn TlsSource) -> Result<TlsStream<AnySocket>, HandshakeFailure> {
     let began = LazyConfigAcceptor::new(Default::default(), stream).await;
     let began = began.map_err(|error| HandshakeFailure { error, server_name: String::new() })?;
     let server_name = began.client_hello().server_name().unwrap_or_default().to_owned();

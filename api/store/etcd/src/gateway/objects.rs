@@ -25,13 +25,9 @@ impl JsonObjects {
 
     /// Stream of the messages. It ends after the first error.
     pub(super) fn messages(self) -> impl Stream<Item = Result<Vec<u8>, Status>> + Send {
-        stream::unfold(Some(self), |open| async move {
-            let mut objects = open?;
-            match objects.next().await {
-                Ok(Some(message)) => Some((Ok(message), Some(objects))),
-                Ok(None) => None,
-                Err(status) => Some((Err(status), None)),
-            }
+        stream::try_unfold(self, |mut objects| async move {
+            let next = objects.next().await?;
+            Ok::<_, Status>(next.map(|message| (message, objects)))
         })
     }
 

@@ -48,13 +48,9 @@ pub(crate) fn take(headers: &mut HeaderMap) -> Result<bool, Box<Response<Body>>>
 /// Decompresses the messages of a request. `most`: maximum size of a message, in bytes.
 pub(crate) fn decompress(source: RequestBody, most: usize) -> RequestBody {
     let messages = CompressedRequest { body: source, held: BytesMut::new() };
-    let messages = stream::unfold(Some(messages), move |messages| async move {
-        let mut messages = messages?;
-        match messages.next(most).await {
-            Ok(Some(message)) => Some((Ok(Frame::data(message)), Some(messages))),
-            Ok(None) => None,
-            Err(status) => Some((Err(status), None)),
-        }
+    let messages = stream::try_unfold(messages, move |mut messages| async move {
+        let next = messages.next(most).await?;
+        Ok::<_, Status>(next.map(|message| (Frame::data(message), messages)))
     });
     RequestBody::Internal(Body::new(StreamBody::new(Box::pin(messages))))
 }
@@ -117,13 +113,9 @@ pub(crate) fn compress(mut response: Response<Body>) -> Response<Body> {
     response.headers_mut().insert(ENCODING, GZIP);
     response.map(|body| {
         let messages = CompressedResponse { body, held: BytesMut::new(), passing: 0 };
-        let frames = stream::unfold(Some(messages), |messages| async move {
-            let mut messages = messages?;
-            match messages.next().await {
-                Some(Ok(frame)) => Some((Ok(frame), Some(messages))),
-                Some(Err(status)) => Some((Err(status), None)),
-                None => None,
-            }
+        let frames = stream::try_unfold(messages, |mut messages| async move {
+            let next = messages.next().await.transpose()?;
+            Ok::<_, Status>(next.map(|frame| (frame, messages)))
         });
         Body::new(StreamBody::new(Box::pin(frames)))
     })

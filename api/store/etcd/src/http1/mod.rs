@@ -3,11 +3,9 @@
 mod websocket;
 
 use std::convert::Infallible;
-use std::io::IoSlice;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Request;
@@ -16,8 +14,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
+use tokio_util::io::InspectWriter;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
@@ -63,7 +62,9 @@ impl Http1Connection {
         });
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-        let stream = TokioIo::new(CountedStream { stream, connection: self.clone() });
+        let connection = self.clone();
+        let count = move |bytes: &[u8]| _ = connection.written.fetch_add(bytes.len() as u64, Relaxed);
+        let stream = TokioIo::new(InspectWriter::new(stream, count));
         let mut served = pin!(builder.serve_connection(stream, service).with_upgrades());
         let all = async {
             let ended = tokio::select! {
@@ -149,56 +150,5 @@ impl Http1Connection {
             *following = None;
         }
         look
-    }
-}
-
-/// Counts the written bytes of a connection.
-struct CountedStream<S> {
-    stream: S,
-    connection: Arc<Http1Connection>,
-}
-
-impl<S> CountedStream<S> {
-    fn count_written(&self, written: Poll<std::io::Result<usize>>) -> Poll<std::io::Result<usize>> {
-        if let Poll::Ready(Ok(bytes)) = written {
-            self.connection.written.fetch_add(bytes as u64, Relaxed);
-        }
-        written
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for CountedStream<S> {
-    fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_read(task, into)
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for CountedStream<S> {
-    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, data: &[u8]) -> Poll<std::io::Result<usize>> {
-        let this = self.get_mut();
-        let written = Pin::new(&mut this.stream).poll_write(task, data);
-        this.count_written(written)
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
-    ) -> Poll<std::io::Result<usize>> {
-        let this = self.get_mut();
-        let written = Pin::new(&mut this.stream).poll_write_vectored(task, pieces);
-        this.count_written(written)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(task)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(task)
     }
 }

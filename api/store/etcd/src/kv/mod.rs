@@ -3,7 +3,7 @@
 pub(crate) mod convert;
 mod operation_metrics;
 pub(crate) mod quota;
-mod range_entry;
+pub(crate) mod range_entry;
 mod range_stream;
 pub(crate) mod read_executor;
 mod read_txn;

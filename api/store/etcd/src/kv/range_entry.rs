@@ -1,10 +1,9 @@
-//! Encodes a key with its value as a field of a range response, without an intermediate message.
+//! Encodes a key with its value as a field of a range response or an event, without an intermediate message.
 
 use kelson_engine::Head;
 use prost::encoding::encoded_len_varint;
 
-/// Tag of `kvs` in a range response. The other tags belong to its key-value messages.
-const KVS: u8 = 2 << 3 | 2;
+/// Tags of the fields of a key-value message.
 const KEY: u8 = 1 << 3 | 2;
 const CREATE_REVISION: u8 = 2 << 3;
 const MOD_REVISION: u8 = 3 << 3;
@@ -29,9 +28,10 @@ fn inner(head: &Head, value: usize) -> usize {
     bytes(head.key.len()) + bytes(value) + numbers.into_iter().map(number).sum::<usize>()
 }
 
-pub(super) fn encode(head: &Head, value: &[u8], out: &mut Vec<u8>) {
+/// `number`: that of the field, below 16.
+pub(crate) fn encode(number: u32, head: &Head, value: &[u8], out: &mut Vec<u8>) {
     let mut small = FieldBuffer { bytes: [0; 4 * FIELD], length: 0 };
-    small.field(KVS, inner(head, value.len()) as u64);
+    small.field((number as u8) << 3 | 2, inner(head, value.len()) as u64);
     small.unless_zero(KEY, head.key.len() as u64);
     small.write(out);
     out.extend_from_slice(head.key);

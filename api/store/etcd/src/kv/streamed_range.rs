@@ -132,7 +132,7 @@ fn encode(listing: &Listing, pieces: &UnboundedSender<Result<Bytes, Status>>) ->
     let spares = Arc::new(ArrayQueue::new(MAX_SPARE_BUFFERS));
     let mut piece = ReusedBuffer::new(&spares);
     let read = listing.read(&mut |head, value| {
-        range_entry::encode(head, value, &mut piece.bytes);
+        range_entry::encode(KVS, head, value, &mut piece.bytes);
         if piece.bytes.len() < CHUNK {
             return true;
         }

@@ -7,13 +7,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kelson_engine::{Encoded, Event, EventKind, KeyValue};
+use kelson_engine::{Encoded, Event, EventKind, Head, KeyValue};
 use kelson_wire::pb::etcdserverpb::WatchResponse;
 use kelson_wire::pb::mvccpb;
 use prost::Message;
 use prost::encoding::{WireType, bool, encode_key, encode_varint, encoded_len_varint, int32, int64, key_len};
 
 use crate::grpc::body::PREFIX_LEN;
+use crate::kv::range_entry;
 
 /// Approximate size of a piece, in bytes. A single message may be larger.
 const PIECE: usize = 64 << 10;
@@ -161,52 +162,24 @@ fn put_event(event: &Event, previous: Option<&KeyValue>, out: &mut Vec<u8>) {
         EventKind::Put => mvccpb::event::EventType::Put,
         EventKind::Delete => mvccpb::event::EventType::Delete,
     } as i32;
-    let field = |length: usize| key_len(KV) + encoded_len_varint(length as u64) + length;
+    let kv_length = |kv: &KeyValue| range_entry::length(&head(kv), kv.value.len());
     let kind_length = if kind == 0 { 0 } else { int32::encoded_len(KIND, &kind) };
-    let own = kv_length(&event.kv);
-    let before = previous.map(kv_length);
-    let length = kind_length + field(own) + before.map_or(0, field);
-    out.reserve(field(length));
+    let length = kind_length + kv_length(&event.kv) + previous.map_or(0, kv_length);
+    out.reserve(key_len(EVENTS) + encoded_len_varint(length as u64) + length);
     encode_key(EVENTS, WireType::LengthDelimited, out);
     encode_varint(length as u64, out);
     if kind != 0 {
         int32::encode(KIND, &kind, out);
     }
-    put_kv(KV, own, &event.kv, out);
-    if let Some((kv, length)) = previous.zip(before) {
-        put_kv(PREV_KV, length, kv, out);
+    range_entry::encode(KV, &head(&event.kv), &event.kv.value, out);
+    if let Some(kv) = previous {
+        range_entry::encode(PREV_KV, &head(kv), &kv.value, out);
     }
 }
 
-fn put_kv(number: u32, length: usize, kv: &KeyValue, out: &mut Vec<u8>) {
-    encode_key(number, WireType::LengthDelimited, out);
-    encode_varint(length as u64, out);
-    let texts = |number, text: &Bytes, out: &mut Vec<u8>| {
-        if !text.is_empty() {
-            prost::encoding::bytes::encode(number, text, out);
-        }
-    };
-    texts(1, &kv.key, out);
-    for (number, value) in numbers(kv) {
-        int64::encode(number, &value, out);
-    }
-    texts(5, &kv.value, out);
-    if kv.lease != 0 {
-        int64::encode(6, &kv.lease, out);
-    }
-}
-
-/// Integer fields between key and value; zeros are omitted.
-fn numbers(kv: &KeyValue) -> impl Iterator<Item = (u32, i64)> {
-    let numbers = [(2, kv.create_revision), (3, kv.mod_revision), (4, kv.version)];
-    numbers.into_iter().filter(|(_, value)| *value != 0)
-}
-
-fn kv_length(kv: &KeyValue) -> usize {
-    let texts = [(1, &kv.key), (5, &kv.value)].into_iter().filter(|(_, text)| !text.is_empty());
-    let numbers = numbers(kv).chain((kv.lease != 0).then_some((6, kv.lease)));
-    texts.map(|(number, text)| prost::encoding::bytes::encoded_len(number, text)).sum::<usize>()
-        + numbers.map(|(number, value)| int64::encoded_len(number, &value)).sum::<usize>()
+fn head(kv: &KeyValue) -> Head<'_> {
+    let KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;
+    Head { key: &kv.key, create_revision, mod_revision, version, lease }
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use super::message::ResponseMessages;
 const MAX_MESSAGE: usize = 4 << 20;
 /// Go's names of the status codes.
 #[rustfmt::skip]
-const CODES: [&str; 17] = [
+pub const CODES: [&str; 17] = [
     "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
     "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
     "DataLoss", "Unauthenticated",

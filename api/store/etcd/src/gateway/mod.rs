@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, TE, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
@@ -21,7 +21,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use crate::endpoints::response;
-use crate::grpc::body::{PREFIX_LEN, RequestBody};
+use crate::grpc::body::{PREFIX_LEN, RequestBody, put_prefix};
 use crate::grpc::send_budget::SendPermit;
 use crate::kv::read_executor::ReadExecutor;
 use crate::router::Router;
@@ -192,9 +192,7 @@ impl AsRef<[u8]> for PermittedText {
 /// Adds the gRPC prefix to a message.
 fn prefixed(message: &[u8]) -> Bytes {
     let mut whole = BytesMut::with_capacity(PREFIX_LEN + message.len());
-    whole.put_u8(0);
-    // The size limit of bodies is far below 4 GiB.
-    whole.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
+    put_prefix(&mut whole, message.len());
     whole.extend_from_slice(message);
     whole.freeze()
 }

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use http::HeaderMap;
 use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
@@ -156,6 +156,12 @@ impl http_body::Body for CountedResponse {
 
 /// Length of the prefix of each gRPC message: one byte of flags, four bytes of length.
 pub(crate) const PREFIX_LEN: usize = 5;
+
+/// Writes the prefix of an uncompressed message of `length` bytes.
+pub(crate) fn put_prefix(out: &mut impl BufMut, length: usize) {
+    out.put_u8(0);
+    out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+}
 
 /// Counts the messages in a stream of data.
 #[derive(Default)]

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures_util::stream;
-use http::Response;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use kelson_wire::pb::etcdserverpb::RangeResponse;
@@ -15,7 +14,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::output::ZERO_COPY_MIN;
-use crate::grpc::body::PREFIX_LEN;
+use crate::grpc::body::{PREFIX_LEN, put_prefix};
 use crate::grpc::encoded_body::ok_trailers;
 use crate::grpc::send_budget::SendPermit;
 use crate::kv::reserved::Reserved;
@@ -35,11 +34,6 @@ pub(super) enum EncodedResponse {
     Body(Body, Option<Arc<SendPermit>>),
 }
 
-/// Response of a failed call, which consists of headers.
-pub(super) fn failure(status: Status) -> Response<()> {
-    status.into_http::<()>()
-}
-
 /// Encodes a message with its prefix.
 pub(super) fn whole(message: &impl Message) -> EncodedResponse {
     EncodedResponse::Whole(encode(message, message.encoded_len()))
@@ -57,21 +51,9 @@ pub(super) fn reserved(response: Reserved<impl Message>) -> EncodedResponse {
 
 fn encode(message: &impl Message, length: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(PREFIX_LEN + length);
-    prefix(&mut out, length);
+    put_prefix(&mut out, length);
     message.encode_raw(&mut out);
     out.freeze()
-}
-
-/// Appends a message of `length` bytes with its prefix.
-pub(super) fn put(message: &impl Message, length: usize, out: &mut Vec<u8>) {
-    prefix(out, length);
-    message.encode_raw(out);
-}
-
-/// [`crate::kv::streamed_range`] handles large responses, so the length always fits.
-fn prefix(out: &mut impl BufMut, length: usize) {
-    out.put_u8(0);
-    out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }
 
 /// Encodes a range response. Values from [`ZERO_COPY_MIN`] on are not copied.
@@ -83,7 +65,7 @@ pub(super) fn range(mut answer: RangeResponse) -> EncodedResponse {
     let kvs = std::mem::take(&mut answer.kvs);
     let rest = RangeResponse { header: answer.header.take(), ..Default::default() };
     let mut out = BytesMut::with_capacity(IN_FRONT);
-    prefix(&mut out, length);
+    put_prefix(&mut out, length);
     rest.encode_raw(&mut out);
     let mut pieces = Vec::new();
     for mut kv in kvs {

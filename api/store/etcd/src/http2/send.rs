@@ -17,7 +17,7 @@ use super::response::{self, EncodedResponse};
 use super::stream::{ResponseEnd, Stage, Stream};
 use super::task::{Task, Work};
 use crate::cpu_scheduling::note_small_request;
-use crate::grpc::body::{CountedResponse, PREFIX_LEN};
+use crate::grpc::body::{CountedResponse, PREFIX_LEN, put_prefix};
 use crate::grpc::send_budget::SendPermit;
 use crate::metrics;
 
@@ -147,7 +147,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let data_head = self.session.begin_data(id, &mut stream.protocol, length, false);
         self.write_ok(id);
         self.output.frames().extend(data_head.bytes());
-        response::put(message, length - PREFIX_LEN, self.output.frames());
+        put_prefix(self.output.frames(), length - PREFIX_LEN);
+        message.encode_raw(self.output.frames());
         self.write_ok_trailers(id);
 
         note_small_request();
@@ -168,7 +169,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let pieces = match answer {
             Err(status) => {
                 metrics.set_code(status.code());
-                let (head, ()) = response::failure(status).into_parts();
+                let (head, ()) = status.into_http::<()>().into_parts();
                 self.write_headers(id, Some(head.status), &head.headers, true);
                 return self.finish_stream(id);
             }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use crossbeam_queue::ArrayQueue;
 use http_body::Frame;
 use kelson_engine::Listing;
@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::range_entry;
 use crate::cpu_scheduling::yield_core;
-use crate::grpc::body::PREFIX_LEN;
+use crate::grpc::body::{PREFIX_LEN, put_prefix};
 use crate::grpc::encoded_body::ok_trailers;
 use crate::grpc::send_budget::{SendBudget, SendPermit};
 use crate::rpc_errors;
@@ -97,8 +97,7 @@ impl StreamedRange {
             return Err(Status::resource_exhausted(text));
         }
         let mut front = BytesMut::with_capacity(PREFIX_LEN + head.encoded_len());
-        front.put_u8(0);
-        front.put_u32(length as u32);
+        put_prefix(&mut front, length);
         front.extend_from_slice(&head.encode_to_vec());
         let permit = match kvs {
             EntrySource::Loaded(_) => send_budget.acquire_for_buffered(length / SEND_UNIT).await?,

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context as Task, Poll, ready};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
 use http::HeaderMap;
 use http_body::{Body, Frame};
@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 
 use super::LeaseService;
 use crate::auth::Caller;
-use crate::grpc::body::PREFIX_LEN;
+use crate::grpc::body::{PREFIX_LEN, put_prefix};
 use crate::leader_monitor::LeaderLost;
 use crate::rpc_errors;
 
@@ -101,8 +101,7 @@ impl KeepAliveStream {
     fn push_response(&mut self, answer: &LeaseKeepAliveResponse) {
         let length = answer.encoded_len();
         self.out.reserve(PREFIX_LEN + length);
-        self.out.put_u8(0);
-        self.out.put_u32(length as u32);
+        put_prefix(&mut self.out, length);
         answer.encode_raw(&mut self.out);
     }
 }

@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use http::HeaderMap;
+use kelson_wire::grpc::CODES;
 use latency::Latencies;
 use tonic::Code;
 
@@ -85,27 +86,6 @@ pub(crate) fn method_index(path: &str) -> Option<usize> {
 pub(crate) fn is_service(name: &str) -> bool {
     METHODS.iter().any(|(service, ..)| *service == name)
 }
-
-/// Names of the gRPC codes in Go's library, by number.
-pub(crate) const CODES: [&str; 17] = [
-    "OK",
-    "Canceled",
-    "Unknown",
-    "InvalidArgument",
-    "DeadlineExceeded",
-    "NotFound",
-    "AlreadyExists",
-    "PermissionDenied",
-    "ResourceExhausted",
-    "FailedPrecondition",
-    "Aborted",
-    "OutOfRange",
-    "Unimplemented",
-    "Internal",
-    "Unavailable",
-    "DataLoss",
-    "Unauthenticated",
-];
 
 /// Maximum number of warnings about slow calls per second.
 const MAX_WARNINGS_PER_SECOND: u64 = 100;
@@ -268,9 +248,7 @@ impl CallMetrics {
             self.code.store(code, Relaxed);
         }
     }
-}
 
-impl CallMetrics {
     /// Logs a slow call with etcd's text.
     fn warn_if_slow(&self, took: Duration) {
         let Some(limit) = self.limit else { return };

@@ -13,7 +13,7 @@ use kelson_wire::pb::mvccpb;
 use prost::Message;
 use prost::encoding::{WireType, bool, encode_key, encode_varint, encoded_len_varint, int32, int64, key_len};
 
-use crate::grpc::body::PREFIX_LEN;
+use crate::grpc::body::{PREFIX_LEN, put_prefix};
 use crate::kv::range_entry;
 
 /// Approximate size of a piece, in bytes. A single message may be larger.
@@ -99,8 +99,7 @@ impl ResponseBuffer {
         self.length += PREFIX_LEN + length;
         let room = PREFIX_LEN + length - apart;
         self.tail.reserve(if self.tail.is_empty() { room.max(self.usual) } else { room });
-        self.tail.put_u8(0);
-        self.tail.put_u32(length as u32);
+        put_prefix(&mut self.tail, length);
         Ok(())
     }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{Method, Request, Response};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Method, Request, Response};
 use kelson_wire::pb::etcdserverpb::auth_server::AuthServer;
 use kelson_wire::pb::etcdserverpb::cluster_server::ClusterServer;
 use kelson_wire::pb::etcdserverpb::kv_server::KvServer;
@@ -107,14 +107,14 @@ impl Router {
         }
         match serves {
             Serves::Everything => {}
-            Serves::Grpc if is_grpc(request.headers().get(CONTENT_TYPE)) => {}
+            Serves::Grpc if is_grpc(request.headers()) => {}
             Serves::Grpc => return response::not_grpc(),
             Serves::Http => return self.serve_http(is_encrypted, request).await,
             Serves::Metrics => return endpoints::metrics(&self.context, &request.map(drop)).await,
             Serves::Peers => return peers::serve(&self.context, request).await,
         }
         let method = metrics::method_index(request.uri().path());
-        if method.is_some() || is_grpc(request.headers().get(CONTENT_TYPE)) {
+        if method.is_some() || is_grpc(request.headers()) {
             return self.serve_grpc(method, request).await;
         }
         self.serve_http(is_encrypted, request).await
@@ -139,7 +139,7 @@ impl Router {
     /// Refuses a request of a web page, if the port serves none.
     pub(crate) fn refuse_browser<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         let browsers = self.browsers.as_ref()?;
-        browsers.refuse(request, request.method() == Method::POST && is_grpc(request.headers().get(CONTENT_TYPE)))
+        browsers.refuse(request, request.method() == Method::POST && is_grpc(request.headers()))
     }
 
     /// Refuses a request for a host that is not allowed.
@@ -204,19 +204,18 @@ impl Router {
         let (service, ..) = metrics::METHODS[method];
         let call = Arc::new(self.context.metrics.call(method));
         let unknown = || Status::unimplemented(format!("unknown service {service}")).into_http();
-        let request_of =
-            |request: Request<RequestBody>| request.map(|source| CountedRequest::new(source, call.clone()));
+        let request = request.map(|source| CountedRequest::new(source, call.clone()));
         let answering = async {
             match service {
-                "etcdserverpb.KV" => self.kv.clone().call(request_of(request)).await,
-                "etcdserverpb.Watch" => self.watch.clone().call(request_of(request)).await,
-                "etcdserverpb.Lease" => self.lease.clone().call(request_of(request)).await,
-                "etcdserverpb.Cluster" => self.cluster.clone().call(request_of(request)).await,
-                "etcdserverpb.Maintenance" => self.maintenance.clone().call(request_of(request)).await,
-                "etcdserverpb.Auth" => self.auth.clone().call(request_of(request)).await,
-                "v3lockpb.Lock" => self.lock.clone().call(request_of(request)).await,
-                "v3electionpb.Election" => self.election.clone().call(request_of(request)).await,
-                "grpc.health.v1.Health" => self.health.clone().call(request_of(request)).await,
+                "etcdserverpb.KV" => self.kv.clone().call(request).await,
+                "etcdserverpb.Watch" => self.watch.clone().call(request).await,
+                "etcdserverpb.Lease" => self.lease.clone().call(request).await,
+                "etcdserverpb.Cluster" => self.cluster.clone().call(request).await,
+                "etcdserverpb.Maintenance" => self.maintenance.clone().call(request).await,
+                "etcdserverpb.Auth" => self.auth.clone().call(request).await,
+                "v3lockpb.Lock" => self.lock.clone().call(request).await,
+                "v3electionpb.Election" => self.election.clone().call(request).await,
+                "grpc.health.v1.Health" => self.health.clone().call(request).await,
                 _ => Ok(unknown()),
             }
         };
@@ -240,8 +239,8 @@ impl Router {
     }
 }
 
-fn is_grpc(kind: Option<&HeaderValue>) -> bool {
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Converts tonic's errors for unreadable messages to those of Go's gRPC library.

@@ -105,15 +105,8 @@ fn write<'a>(at: At, kv: &KeyValue<'a>) -> Result<Write<'a>, Error> {
             kv.mod_revision
         )));
     }
-    Ok(Write {
-        at: Revision { main, sub },
-        tombstone,
-        key: kv.key,
-        value: kv.value,
-        create_revision: kv.create_revision,
-        version: kv.version,
-        lease: kv.lease,
-    })
+    let KeyValue { key, value, create_revision, version, lease, .. } = *kv;
+    Ok(Write { at: Revision { main, sub }, tombstone, key, value, create_revision, version, lease })
 }
 
 fn import_metadata(importer: &mut Importer, parts: &Parts) -> Result<(), Error> {

@@ -83,17 +83,11 @@ fn at(write: &Write) -> At {
 }
 
 fn key_value<'a>(write: &Write<'a>) -> KeyValue<'a> {
-    if write.tombstone {
-        return KeyValue { key: write.key, ..KeyValue::default() };
+    let Write { at, tombstone, key, value, create_revision, version, lease } = *write;
+    if tombstone {
+        return KeyValue { key, ..KeyValue::default() };
     }
-    KeyValue {
-        key: write.key,
-        create_revision: write.create_revision,
-        mod_revision: write.at.main,
-        version: write.version,
-        value: write.value,
-        lease: write.lease,
-    }
+    KeyValue { key, create_revision, mod_revision: at.main, version, value, lease }
 }
 
 fn parts(export: &Export, members: &[Member]) -> Result<Parts, SaveError> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use kelson_engine::EventKind;
 use kelson_wire::pb::etcdserverpb::request_op::Request as Op;
-use kelson_wire::pb::etcdserverpb::{DeleteRangeRequest, ResponseHeader, TxnRequest, TxnResponse};
+use kelson_wire::pb::etcdserverpb::{DeleteRangeRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse};
 use kelson_wire::pb::mvccpb::KeyValue;
 use kelson_wire::pb::v3electionpb::election_server::Election;
 use kelson_wire::pb::v3electionpb::{
@@ -76,26 +76,20 @@ async fn campaign(client: &InternalClient, request: CampaignRequest) -> Result<C
 }
 
 async fn proclaim(client: &InternalClient, leader: LeaderKey, value: Bytes) -> Result<Option<ResponseHeader>, Status> {
-    let proclaimed = client
-        .txn(TxnRequest {
-            compare: vec![internal_client::created_at(&leader.key, leader.rev)],
-            success: vec![internal_client::put(&leader.key, value, leader.lease)],
-            failure: Vec::new(),
-        })
-        .await?;
+    let proclaimed = client.txn(if_leader(&leader, internal_client::put(&leader.key, value, leader.lease))).await?;
     if proclaimed.succeeded { Ok(proclaimed.header) } else { Err(Status::unknown(NOT_LEADER)) }
 }
 
 async fn resign(client: &InternalClient, leader: LeaderKey) -> Result<Option<ResponseHeader>, Status> {
     let delete = DeleteRangeRequest { key: leader.key.clone(), ..Default::default() };
-    let resigned = client
-        .txn(TxnRequest {
-            compare: vec![internal_client::created_at(&leader.key, leader.rev)],
-            success: vec![internal_client::op(Op::RequestDeleteRange(delete))],
-            failure: Vec::new(),
-        })
-        .await?;
+    let resigned = client.txn(if_leader(&leader, internal_client::op(Op::RequestDeleteRange(delete)))).await?;
     Ok(resigned.header)
+}
+
+/// Performs `write` only if the candidacy still exists.
+fn if_leader(leader: &LeaderKey, write: RequestOp) -> TxnRequest {
+    let compare = vec![internal_client::created_at(&leader.key, leader.rev)];
+    TxnRequest { compare, success: vec![write], failure: Vec::new() }
 }
 
 /// Stream of the values that leaders proclaim.

@@ -196,17 +196,9 @@ impl InternalWatch {
 
 /// Key of a session under a prefix.
 pub(crate) fn session_key(prefix: &Bytes, lease: i64) -> Bytes {
-    [&prefix[..], format!("{:x}", HexSigned(lease)).as_bytes()].concat().into()
-}
-
-/// Formats a signed integer in hexadecimal as Go does: sign, then digits.
-struct HexSigned(i64);
-
-impl std::fmt::LowerHex for HexSigned {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let sign = if self.0 < 0 { "-" } else { "" };
-        write!(f, "{sign}{:x}", self.0.unsigned_abs())
-    }
+    // Go writes a negative number with a sign.
+    let sign = if lease < 0 { "-" } else { "" };
+    [&prefix[..], format!("{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into()
 }
 
 /// Prefix of all keys of a lock or an election.

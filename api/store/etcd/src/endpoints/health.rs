@@ -71,19 +71,8 @@ pub(crate) async fn read(context: &Context, serializable: bool) -> Result<(), St
     if let Some(failure) = context.node.status().failure {
         return Err(failure);
     }
-    let request = RangeRequest {
-        range: KeyRange { start: "health".into(), end: Default::default() },
-        limit: 1,
-        revision: 0,
-        sort_order: Default::default(),
-        sort_target: Default::default(),
-        keys_only: true,
-        count_only: false,
-        min_mod_revision: 0,
-        max_mod_revision: 0,
-        min_create_revision: 0,
-        max_create_revision: 0,
-    };
+    let range = KeyRange { start: "health".into(), end: Default::default() };
+    let request = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::whole(range, 0) };
     let reads = &context.reads;
     // etcd's linearizable reads wait for a running sync. Those of clients do not here, so the check asks the storage.
     let confirmed = match serializable {

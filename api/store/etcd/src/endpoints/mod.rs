@@ -23,13 +23,10 @@ use response::{TEXT, answer, not_found, only, version};
 pub(crate) async fn serve(context: &Context, request: &Request<()>) -> Response<Body> {
     let path = request.uri().path();
     let query = request.uri().query().unwrap_or_default();
-    let checks = match path {
-        "/health" | "/version" | "/metrics" | "/debug/vars" => None,
-        _ => match checks(path) {
-            Some(checks) => Some(checks),
-            None => return not_found(),
-        },
-    };
+    let checks = checks(path);
+    if checks.is_none() && !matches!(path, "/health" | "/version" | "/metrics" | "/debug/vars") {
+        return not_found();
+    }
     if request.method() != Method::GET {
         return only("GET");
     }

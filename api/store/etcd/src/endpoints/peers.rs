@@ -7,15 +7,10 @@ use tonic::body::Body;
 use super::response;
 use crate::background::corruption;
 use crate::context::Context;
-
-const JSON: &str = "application/json";
+use crate::grpc::body::RequestBody;
 
 /// Handles one request. Raft messages of etcd are refused: an etcd cannot join this cluster.
-pub(crate) async fn serve<B>(context: &Context, request: Request<B>) -> Response<Body>
-where
-    B: http_body::Body,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
+pub(crate) async fn serve(context: &Context, request: Request<RequestBody>) -> Response<Body> {
     let path = request.uri().path();
     if path == corruption::PATH {
         return corruption::answer(context, request).await;
@@ -23,14 +18,14 @@ where
     if path == "/raft" || path.starts_with("/raft/") {
         return if request.method() == Method::POST {
             let text = "this member takes no messages of etcd's peer protocol\n";
-            response::answer(StatusCode::PRECONDITION_FAILED, "text/plain; charset=utf-8", text)
+            response::answer(StatusCode::PRECONDITION_FAILED, response::TEXT, text)
         } else {
             response::only("POST")
         };
     }
     match path {
         "/version" | "/members" if request.method() != Method::GET => response::only("GET"),
-        "/version" => response::answer(StatusCode::OK, JSON, response::version()),
+        "/version" => response::answer(StatusCode::OK, response::JSON, response::version()),
         "/members" => members(context),
         _ => response::not_found(),
     }
@@ -46,7 +41,8 @@ fn members(context: &Context) -> Response<Body> {
         })
     };
     let members: Vec<_> = context.node.members().into_iter().map(member).collect();
-    let mut response = response::answer(StatusCode::OK, JSON, format!("{}\n", serde_json::Value::from(members)));
+    let mut response =
+        response::answer(StatusCode::OK, response::JSON, format!("{}\n", serde_json::Value::from(members)));
     let cluster = format!("{:x}", context.node.status().cluster_id);
     if let Ok(cluster) = HeaderValue::from_str(&cluster) {
         response.headers_mut().insert("x-etcd-cluster-id", cluster);

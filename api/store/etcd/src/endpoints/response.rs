@@ -9,6 +9,7 @@ use tonic::body::Body;
 use crate::version::{CLUSTER_VERSION, ETCD_VERSION};
 
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const JSON: &str = "application/json";
 
 /// Response to other requests on a port that serves only gRPC.
 pub(crate) fn not_grpc() -> Response<Body> {

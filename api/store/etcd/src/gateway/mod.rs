@@ -110,10 +110,7 @@ impl Gateway {
         if router.ignores_certificate(&request) {
             return response::answer(StatusCode::BAD_REQUEST, response::TEXT, format!("{IGNORED_NAME}\n"));
         }
-        match self.answer(router, route, request).await {
-            Ok(response) => response,
-            Err(status) => refused(&status),
-        }
+        self.answer(router, route, request).await.unwrap_or_else(|status| refused(&status))
     }
 
     async fn answer(
@@ -260,7 +257,7 @@ async fn stream_of(mut messages: ResponseMessages, output: MessageDescriptor) ->
     let first = match line(&mut messages, &output).await {
         Ok(Some(line)) => line,
         Ok(None) => return answered(Body::empty()),
-        Err(status) => return failed(&status),
+        Err(status) => return error_response(&status, error_line(&status)),
     };
     let rest = stream::unfold(Some((messages, output)), |open| async move {
         let (mut messages, output) = open?;
@@ -304,11 +301,6 @@ fn refused(status: &Status) -> Response<Body> {
         response.headers_mut().insert(WWW_AUTHENTICATE, message);
     }
     response
-}
-
-/// Error response to a stream that failed before its first message.
-fn failed(status: &Status) -> Response<Body> {
-    error_response(status, error_line(status))
 }
 
 fn error_response(status: &Status, body: Bytes) -> Response<Body> {

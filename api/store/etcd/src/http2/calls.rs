@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
 use kelson_engine::Outcome;
 use kelson_raft::Error;
 use kelson_wire::http2::Reason;
@@ -34,6 +33,7 @@ use crate::grpc::http2_body::{BodySender, Http2Body};
 use crate::kv::SubmittedWrite;
 use crate::kv::streamed_range::RangeResult;
 use crate::listener::Serves;
+use crate::router::is_grpc;
 use crate::{metrics, panics, rpc_errors};
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -44,20 +44,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let peer = self.shared.peer.as_ref();
         if matches!(self.shared.serves, Serves::Everything | Serves::Grpc)
             && let Some(method) = KvMethod::of(self.fields.get(b":method"), path)
-            && let Some(CallHeaders { caller, needs_leader, deadline }) = CallHeaders::read(&self.fields, peer)
+            && let Some(headers) = CallHeaders::read(&self.fields, peer)
         {
-            let call = PartialCall {
-                method,
-                caller,
-                needs_leader,
-                deadline,
-                metrics: None,
-                is_blocked: false,
-                message: MessageReader::default(),
-            };
+            self.schedule_timer(headers.deadline);
+            let message = MessageReader::default();
+            let call = PartialCall { method, headers, metrics: None, is_blocked: false, message };
             let stage = Stage::Receiving(Box::new(call));
             self.streams.insert(id, Stream::new(self.session.accept(new), stage));
-            self.schedule_timer(deadline);
             if !has_body {
                 self.run_if_allowed(id);
             }
@@ -74,8 +67,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !has_body {
             request_body.end(None, Ok(()));
         }
-        let is_grpc =
-            request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc = is_grpc(request.headers());
         let request = request.map(|()| RequestBody::Http2(Http2Body::new(request_body.clone())));
         let shared = self.shared.clone();
         let running = shared.activity.begin_request();
@@ -131,9 +123,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         let context = self.shared.router.context();
         let metrics = context.metrics.call(call.method.method_index());
-        let refused = match call.deadline {
+        let refused = match call.headers.deadline {
             Some(deadline) if deadline <= Instant::now() => Some(deadline::exceeded()),
-            _ => context.check_leader(call.needs_leader).err(),
+            _ => context.check_leader(call.headers.needs_leader).err(),
         };
         if let Some(status) = refused {
             self.respond(id, Err(status), metrics, None);
@@ -194,9 +186,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let is_last = self.input.is_empty();
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Stage::Receiving(call) = std::mem::replace(&mut stream.stage, Stage::Sending) else { return };
-        let PartialCall { method, caller, deadline, metrics: Some(metrics), message: mut reader, .. } = *call else {
-            return;
-        };
+        let PartialCall { method, headers, metrics: Some(metrics), message: mut reader, .. } = *call else { return };
+        let CallHeaders { caller, deadline, .. } = headers;
         self.partial_request_bytes -= reader.buffered_bytes();
         let (messages, bytes) = reader.message_counts();
         metrics.received(messages, bytes);
@@ -329,7 +320,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Ends calls that missed their deadline and responses that are stalled, and sets the next timer.
     pub(super) fn expire_calls(&mut self, now: Instant) {
         let when = |stage: &Stage| match stage {
-            Stage::Receiving(call) => call.deadline,
+            Stage::Receiving(call) => call.headers.deadline,
             Stage::Committing { expires, .. } => Some(*expires),
             Stage::Executing { deadline, .. } => *deadline,
             Stage::Streaming { .. } | Stage::Sending => None,

@@ -11,9 +11,8 @@ use kelson_wire::http2::session::StreamState;
 use tokio::time::Instant;
 use tonic::body::Body;
 
-use super::call_headers::KvMethod;
+use super::call_headers::{CallHeaders, KvMethod};
 use super::message_reader::MessageReader;
-use crate::auth::Caller;
 use crate::grpc::http2_body::BodySender;
 use crate::grpc::send_budget::StallDetector;
 use crate::kv::SubmittedWrite;
@@ -76,9 +75,7 @@ pub(super) enum Stage {
 /// A KV call whose message is incomplete.
 pub(super) struct PartialCall {
     pub(super) method: KvMethod,
-    pub(super) caller: Caller,
-    pub(super) needs_leader: bool,
-    pub(super) deadline: Option<Instant>,
+    pub(super) headers: CallHeaders,
     /// `None` until the call starts.
     pub(super) metrics: Option<metrics::CallMetrics>,
     /// Whether the call waits in `blocked_on_limit` of the connection.

@@ -50,14 +50,8 @@ pub(crate) fn range(request: pb::RangeRequest) -> Result<command::RangeRequest, 
 }
 
 pub(crate) fn put(request: pb::PutRequest) -> Put {
-    Put {
-        key: request.key,
-        value: request.value,
-        lease: request.lease,
-        prev_kv: request.prev_kv,
-        ignore_value: request.ignore_value,
-        ignore_lease: request.ignore_lease,
-    }
+    let pb::PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
+    Put { key, value, lease, prev_kv, ignore_value, ignore_lease }
 }
 
 pub(crate) fn delete(request: pb::DeleteRangeRequest) -> DeleteRange {
@@ -109,14 +103,8 @@ fn compare(compare: pb::Compare) -> Result<Compare, Status> {
 }
 
 pub(crate) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
-    mvccpb::KeyValue {
-        key: kv.key,
-        create_revision: kv.create_revision,
-        mod_revision: kv.mod_revision,
-        version: kv.version,
-        value: kv.value,
-        lease: kv.lease,
-    }
+    let KeyValue { key, value, create_revision, mod_revision, version, lease } = kv;
+    mvccpb::KeyValue { key, value, create_revision, mod_revision, version, lease }
 }
 
 pub(crate) fn key_values(kvs: Vec<KeyValue>) -> Vec<mvccpb::KeyValue> {

@@ -57,13 +57,8 @@ impl SubmittedWrite {
         match self {
             SubmittedWrite::Put { bytes } => bytes,
             SubmittedWrite::DeleteRange => 0,
-            SubmittedWrite::Txn { bytes: [success, failure] } => {
-                if succeeded {
-                    success
-                } else {
-                    failure
-                }
-            }
+            SubmittedWrite::Txn { bytes: [success, _] } if succeeded => success,
+            SubmittedWrite::Txn { bytes: [_, failure] } => failure,
         }
     }
 }
@@ -259,15 +254,11 @@ impl KvService {
 
     /// The response to a put of `bytes` bytes of key and value.
     pub(crate) fn put_response(&self, outcome: Outcome, bytes: usize) -> Result<PutResponse, Status> {
-        match outcome {
-            Outcome::Put { revision, prev_kv } => {
-                let counters = self.context.metrics.counters();
-                counters.puts.fetch_add(1, Relaxed);
-                counters.put_bytes.fetch_add(bytes as u64, Relaxed);
-                Ok(PutResponse { header: self.context.header(revision), prev_kv: prev_kv.map(convert::key_value) })
-            }
-            other => Err(mismatch(&other)),
-        }
+        let Outcome::Put { revision, prev_kv } = outcome else { return Err(mismatch(&outcome)) };
+        let counters = self.context.metrics.counters();
+        counters.puts.fetch_add(1, Relaxed);
+        counters.put_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(PutResponse { header: self.context.header(revision), prev_kv: prev_kv.map(convert::key_value) })
     }
 
     pub(crate) async fn do_delete(
@@ -281,14 +272,10 @@ impl KvService {
     }
 
     pub(crate) fn delete_response(&self, outcome: Outcome) -> Result<DeleteRangeResponse, Status> {
-        match outcome {
-            Outcome::DeleteRange { revision, deleted, prev_kvs } => {
-                self.context.metrics.counters().deletes.fetch_add(1, Relaxed);
-                let prev_kvs = convert::key_values(prev_kvs);
-                Ok(DeleteRangeResponse { header: self.context.header(revision), deleted, prev_kvs })
-            }
-            other => Err(mismatch(&other)),
-        }
+        let Outcome::DeleteRange { revision, deleted, prev_kvs } = outcome else { return Err(mismatch(&outcome)) };
+        self.context.metrics.counters().deletes.fetch_add(1, Relaxed);
+        let prev_kvs = convert::key_values(prev_kvs);
+        Ok(DeleteRangeResponse { header: self.context.header(revision), deleted, prev_kvs })
     }
 
     /// `gate`: as for [`KvService::do_range`].
@@ -343,14 +330,10 @@ impl KvService {
         outcome: Outcome,
         write: SubmittedWrite,
     ) -> Result<TxnResponse, Status> {
-        match outcome {
-            Outcome::Txn { revision, response } => {
-                let bytes = write.put_bytes(response.succeeded);
-                self.context.metrics.counters().put_bytes.fetch_add(bytes as u64, Relaxed);
-                Ok(self.txn_response(revision, response))
-            }
-            other => Err(mismatch(&other)),
-        }
+        let Outcome::Txn { revision, response } = outcome else { return Err(mismatch(&outcome)) };
+        let bytes = write.put_bytes(response.succeeded);
+        self.context.metrics.counters().put_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(self.txn_response(revision, response))
     }
 
     fn txn_response(&self, revision: i64, answer: kelson_engine::command::TxnResponse) -> TxnResponse {

@@ -24,11 +24,13 @@ pub(crate) type Chunks = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamRespons
 /// Reads the chunks of a range. `permit`: send permit for chunks that are large.
 pub(crate) fn chunks(
     context: Arc<Context>,
-    request: RangeRequest,
+    mut request: RangeRequest,
     permission: ReadPermission,
     permit: Arc<SendPermit>,
 ) -> Chunks {
-    let reading = ChunkReader::new(context, request, permission, permit);
+    let left = if request.limit <= 0 { i64::MAX } else { request.limit };
+    request.limit = if request.count_only { 0 } else { FIRST_CHUNK.min(left) };
+    let reading = ChunkReader { context, permission, permit, request, left, sent: 0, revision: 0 };
     Box::pin(stream::unfold(Some(reading), |reading| async move {
         let mut reading = reading?;
         match reading.next().await {
@@ -55,17 +57,6 @@ struct ChunkReader {
 }
 
 impl ChunkReader {
-    fn new(
-        context: Arc<Context>,
-        mut request: RangeRequest,
-        permission: ReadPermission,
-        permit: Arc<SendPermit>,
-    ) -> Self {
-        let left = if request.limit <= 0 { i64::MAX } else { request.limit };
-        request.limit = if request.count_only { 0 } else { FIRST_CHUNK.min(left) };
-        Self { context, permission, permit, request, left, sent: 0, revision: 0 }
-    }
-
     async fn read(&mut self, target: SortTarget) -> Result<RangeResponse, Status> {
         let request = RangeRequest { sort_target: target, ..self.request.clone() };
         let (revision, answer) =

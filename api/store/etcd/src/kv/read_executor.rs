@@ -168,13 +168,11 @@ impl ReadExecutor {
                 }
                 size(head, length)
             };
-            match reader.listing(&request, least, &size)? {
-                Some(listing) => Ok(RangeRead::Listed(listing)),
-                None => reader
-                    .range(&request)
-                    .map(|(revision, answer)| RangeRead::Complete(revision, answer))
-                    .map_err(Error::from),
+            if let Some(listing) = reader.listing(&request, least, &size)? {
+                return Ok::<_, Error>(RangeRead::Listed(listing));
             }
+            let (revision, answer) = reader.range(&request)?;
+            Ok(RangeRead::Complete(revision, answer))
         };
         let answer = self.run_large(read).await;
         // A listing has not been read yet.

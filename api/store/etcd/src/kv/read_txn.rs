@@ -2,7 +2,7 @@
 
 use kelson_engine::Error as EngineError;
 use kelson_engine::command::{
-    Compare, CompareResult, CompareTarget, KeyRange, KeyValue, Op, OpResponse, RangeRequest, Txn, TxnResponse,
+    Compare, CompareResult, CompareTarget, KeyValue, Op, OpResponse, RangeRequest, Txn, TxnResponse,
 };
 use kelson_raft::{Error, Node};
 use kelson_wire::pb::etcdserverpb::TxnRequest;
@@ -85,7 +85,7 @@ async fn at(reads: &ReadExecutor, txn: &Txn, revision: i64) -> Result<TxnRespons
 }
 
 async fn holds(reads: &ReadExecutor, compare: &Compare, revision: i64) -> Result<bool, Error> {
-    let (_, answer) = reads.local(whole(compare.range.clone(), revision)).await?;
+    let (_, answer) = reads.local(RangeRequest::whole(compare.range.clone(), revision)).await?;
     if answer.kvs.is_empty() {
         // A missing key has no value, and 0 for all other targets.
         return Ok(match &compare.target {
@@ -110,8 +110,4 @@ fn relates(kv: &KeyValue, compare: &Compare) -> bool {
         CompareResult::Less => order.is_lt(),
         CompareResult::NotEqual => order.is_ne(),
     }
-}
-
-fn whole(range: KeyRange, revision: i64) -> RangeRequest {
-    RangeRequest::whole(range, revision)
 }

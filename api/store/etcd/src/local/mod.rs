@@ -12,7 +12,7 @@ use kelson_engine::command::{
     RangeRequest, Txn,
 };
 use kelson_raft::{Error, Node};
-use kelson_wire::prefix::{prefix_end, prefix_range};
+use kelson_wire::prefix::prefix_range;
 use kelson_wire::store::{Changes, Got, ListOptions, Listed, Object, Store, StoreError, Written};
 
 use crate::kv::quota::{self, Quota};
@@ -98,15 +98,10 @@ impl LocalStore {
     async fn open_watch(&self, prefix: &Bytes, start_revision: i64, prev_kv: bool) -> Result<Changes, StoreError> {
         // A watch from now on starts after all acknowledged writes.
         self.shared.node.read_barrier().await.map_err(|error| self.refused(error))?;
-        let start = prefix_range(prefix).0;
-        let end = prefix_end(prefix);
-        let watcher = self.shared.node.reader().watch(WatchSpec {
-            range: KeyRange { start, end },
-            start_revision,
-            no_put: false,
-            no_delete: false,
-            prev_kv,
-        });
+        let (start, end) = prefix_range(prefix);
+        let range = KeyRange { start, end };
+        let spec = WatchSpec { range, start_revision, no_put: false, no_delete: false, prev_kv };
+        let watcher = self.shared.node.reader().watch(spec);
         Ok(Box::pin(LocalWatch::new(watcher, self.shared.node.clone(), self.shared.progress_requests.clone())))
     }
 
@@ -199,11 +194,6 @@ fn newest(range: KeyRange) -> RangeRequest {
 }
 
 fn object(kv: KeyValue) -> Object {
-    Object {
-        key: kv.key,
-        value: kv.value,
-        mod_revision: kv.mod_revision,
-        create_revision: kv.create_revision,
-        lease: kv.lease,
-    }
+    let KeyValue { key, value, mod_revision, create_revision, lease, .. } = kv;
+    Object { key, value, mod_revision, create_revision, lease }
 }

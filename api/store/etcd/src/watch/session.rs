@@ -130,12 +130,7 @@ impl WatchSession {
                     self.push_response(revision, id, WatchResponse { created: true, ..Default::default() })
                 }
                 Err(reason) => {
-                    let refused = WatchResponse {
-                        created: true,
-                        canceled: true,
-                        cancel_reason: reason.into_owned(),
-                        ..Default::default()
-                    };
+                    let refused = WatchResponse { created: true, ..canceled(reason.into_owned()) };
                     self.push_response(self.revision(), NO_WATCH, refused);
                 }
             },
@@ -214,8 +209,7 @@ impl WatchSession {
         let refused: Vec<_> = watches.filter_map(check).collect();
         for (id, cancel_reason) in refused {
             self.remove(id);
-            let canceled = WatchResponse { canceled: true, cancel_reason, ..Default::default() };
-            self.push_response(self.revision(), id, canceled);
+            self.push_response(self.revision(), id, canceled(cancel_reason));
         }
     }
 
@@ -316,9 +310,7 @@ impl WatchSession {
             WatchPoll::Failed(error) => {
                 tracing::error!("a watch has failed: {error}");
                 for id in self.remove_all(number) {
-                    let cancel_reason = error.to_string();
-                    let canceled = WatchResponse { canceled: true, cancel_reason, ..Default::default() };
-                    self.push_response(self.revision(), id, canceled);
+                    self.push_response(self.revision(), id, canceled(error.to_string()));
                 }
             }
         }
@@ -522,4 +514,8 @@ impl Drop for WatchSession {
 /// Formats a status like Go's gRPC library. etcd includes this text in watch responses, and clients match on it.
 fn go_error(status: &Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
+}
+
+fn canceled(cancel_reason: String) -> WatchResponse {
+    WatchResponse { canceled: true, cancel_reason, ..Default::default() }
 }

@@ -10,21 +10,16 @@ use serde_json::{Value as Json, json};
 use tonic::body::Body;
 
 use crate::context::Context;
-use crate::endpoints::response;
+use crate::endpoints::response::{self, JSON, TEXT};
+use crate::grpc::body::RequestBody;
 
 pub(crate) const PATH: &str = "/members/hashkv";
 const CLUSTER: &str = "x-etcd-cluster-id";
-const JSON: &str = "application/json";
-const TEXT: &str = "text/plain; charset=utf-8";
 /// Maximum size of a request or response, in bytes.
 const MOST: usize = 64 << 10;
 
 /// Returns the hash of the requested revision; 0 requests the newest.
-pub(crate) async fn answer<B>(context: &Context, request: Request<B>) -> Response<Body>
-where
-    B: http_body::Body,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
+pub(crate) async fn answer(context: &Context, request: Request<RequestBody>) -> Response<Body> {
     if request.method() != Method::GET {
         return response::only("GET");
     }

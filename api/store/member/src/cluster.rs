@@ -201,7 +201,7 @@ pub fn default_host() -> Option<String> {
 /// Puts this machine's address where `localhost` would be advertised for a listener on every address, and this member's
 /// name into an `initial-cluster` that was not set. Returns the address, where it was used.
 pub fn complete(settings: &mut MemberSettings, host: Option<&str>) -> Option<String> {
-    let unset = MemberSettings::default().initial_cluster;
+    let unset = MemberSettings::initial().initial_cluster;
     let everywhere = |urls: &[Url]| {
         let (host, port) = urls.first()?.host_port().ok()?;
         (host == "0.0.0.0").then(|| port.to_owned())
@@ -235,19 +235,19 @@ mod tests {
             name: name.into(),
             initial_cluster: cluster.into(),
             advertise_peer_urls: Url::parse_list(peers).unwrap(),
-            ..MemberSettings::default()
+            ..MemberSettings::initial()
         }
     }
 
     #[test]
     fn ids_are_those_of_a_real_etcd() {
         // Taken from etcd 3.7.3 started without flags.
-        let founded = new_cluster(&MemberSettings::default()).unwrap();
+        let founded = new_cluster(&MemberSettings::initial()).unwrap();
         assert_eq!((founded.member_id, founded.cluster_id), (0x8e9e_05c5_2164_694d, 0xcdf8_1819_4e3a_8c32));
         // Names are no part of them; URLs and the token are.
         let named = new_cluster(&with("a", "a=http://localhost:2380", "http://localhost:2380")).unwrap();
         assert_eq!((named.member_id, named.cluster_id), (founded.member_id, founded.cluster_id));
-        let other = MemberSettings { initial_cluster_token: "other".into(), ..MemberSettings::default() };
+        let other = MemberSettings { initial_cluster_token: "other".into(), ..MemberSettings::initial() };
         assert_ne!(new_cluster(&other).unwrap().member_id, founded.member_id);
     }
 
@@ -301,8 +301,8 @@ mod tests {
         assert_eq!(complete(&mut settings, Some("10.0.0.7")), Some("10.0.0.7".into()));
         assert_eq!(settings.initial_cluster, "a=http://10.0.0.7:2390");
         assert_eq!(settings.advertise_client_urls.unwrap()[0].to_string(), "http://10.0.0.7:2391");
-        let mut plain = MemberSettings::default();
+        let mut plain = MemberSettings::initial();
         assert_eq!(complete(&mut plain, Some("10.0.0.7")), None);
-        assert_eq!(plain, MemberSettings::default());
+        assert_eq!(plain, MemberSettings::initial());
     }
 }

@@ -102,7 +102,7 @@ fn parse(content: &[u8]) -> Result<Read, FileError> {
         ConfigValue::Map(pairs) => pairs,
         other => return Err(FileError::Invalid(mismatch(&other, "value", "embed.configYAML"))),
     };
-    let mut read = Read { settings: MemberSettings::default(), unknown: Vec::new() };
+    let mut read = Read { settings: MemberSettings::initial(), unknown: Vec::new() };
     for (key, node) in pairs {
         // Go's JSON decoder finds its fields in any case.
         let name = key.to_ascii_lowercase();
@@ -382,7 +382,7 @@ feature-gates: PriorityRequest=true
     #[test]
     fn json_is_yaml_and_nothing_is_the_defaults() {
         assert_eq!(parse(b"{\"name\": \"a\", \"MAX-TXN-OPS\": 7}").unwrap().settings.max_txn_ops, 7);
-        assert_eq!(parse(b"").unwrap().settings, MemberSettings::default());
+        assert_eq!(parse(b"").unwrap().settings, MemberSettings::initial());
         assert_eq!(parse(b"name: a\nname: b\n").unwrap().settings.name, "b");
         // The spelling that comes last in the order of bytes, and keys of one section from both of its spellings.
         assert_eq!(parse(b"name: a\nNAME: b\nName: c\n").unwrap().settings.name, "a");

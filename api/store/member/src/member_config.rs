@@ -148,7 +148,7 @@ mod tests {
 
     #[tokio::test]
     async fn settings_reach_the_server_and_the_node() {
-        let mut settings = MemberSettings::default();
+        let mut settings = MemberSettings::initial();
         let defaults = server_options(&settings).unwrap();
         assert_eq!((defaults.min_lease_ttl, defaults.progress_notify_interval), (2, PROGRESS));
         assert_eq!(defaults.keep_alive, Some(Duration::from_secs(7_200)));
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn access_control_has_the_defaults_of_etcd() {
-        let mut settings = MemberSettings::default();
+        let mut settings = MemberSettings::initial();
         let defaults = server_options(&settings).unwrap();
         assert_eq!((defaults.allowed_origins, defaults.allowed_hosts), (vec!["*".into()], vec!["*".into()]));
         assert!(defaults.verify_peer_addresses && defaults.max_learners.is_none());

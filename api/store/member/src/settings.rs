@@ -58,8 +58,8 @@ pub struct DiscoveryService {
     pub user: String,
 }
 
-/// Settings of a member, named as the flags.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Settings of a member, named as the flags. `default()` is blank: start from [`MemberSettings::initial`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSettings {
     pub name: String,
     pub data_dir: String,
@@ -132,75 +132,10 @@ pub struct MemberSettings {
     pub without_effect: BTreeSet<&'static str>,
 }
 
-impl Default for MemberSettings {
+impl MemberSettings {
     /// The defaults of the table of flags.
-    fn default() -> Self {
-        let mut settings = MemberSettings {
-            name: String::new(),
-            data_dir: String::new(),
-            wal_dir: String::new(),
-            snapshot_count: 0,
-            heartbeat_ms: 0,
-            election_ms: 0,
-            listen_peer_urls: Vec::new(),
-            listen_client_urls: Vec::new(),
-            listen_client_http_urls: Vec::new(),
-            listen_metrics_urls: Vec::new(),
-            quota_backend_bytes: 0,
-            max_txn_ops: 0,
-            max_request_bytes: 0,
-            max_concurrent_streams: 0,
-            keepalive_interval: GoDuration(0),
-            keepalive_timeout: GoDuration(0),
-            reuse_port: false,
-            gateway: false,
-            features: Features::default(),
-            advertise_peer_urls: Vec::new(),
-            advertise_client_urls: None,
-            initial_cluster: String::new(),
-            initial_cluster_state: String::new(),
-            initial_cluster_token: String::new(),
-            discovery: DiscoveryService::default(),
-            discovery_srv: String::new(),
-            discovery_srv_name: String::new(),
-            discovery_fallback: String::new(),
-            compaction_mode: String::new(),
-            compaction_retention: String::new(),
-            client_tls: Tls::default(),
-            peer_tls: Tls::default(),
-            self_signed_validity: 0,
-            cipher_suites: Vec::new(),
-            cors: Vec::new(),
-            host_whitelist: Vec::new(),
-            peer_skip_client_san_verification: false,
-            max_learners: 0,
-            tls_min_version: String::new(),
-            tls_max_version: String::new(),
-            auth_token: String::new(),
-            bcrypt_cost: 0,
-            auth_token_ttl: 0,
-            enable_pprof: false,
-            logger: String::new(),
-            log_outputs: Vec::new(),
-            log_level: String::new(),
-            log_format: String::new(),
-            log_rotation: false,
-            log_rotation_config: String::new(),
-            tracing: false,
-            tracing_rate: 0,
-            corrupt_check: GoDuration(0),
-            compact_hash_check: GoDuration(0),
-            progress_notify: GoDuration(0),
-            slow_request: GoDuration(0),
-            metrics: String::new(),
-            force_new_cluster: false,
-            strict_reconfig: false,
-            unsafe_no_fsync: false,
-            config_file: String::new(),
-            version: false,
-            explicit: BTreeSet::new(),
-            without_effect: BTreeSet::new(),
-        };
+    pub fn initial() -> Self {
+        let mut settings = MemberSettings::default();
         for flag in FLAGS.iter().filter(|flag| !flag.default.is_empty()) {
             if let Ok(value) = flag.kind.parse(flag.default) {
                 settings.assign(flag.name, value);
@@ -208,9 +143,7 @@ impl Default for MemberSettings {
         }
         settings
     }
-}
 
-impl MemberSettings {
     /// Takes what was given for a flag.
     pub fn set(&mut self, flag: &'static Flag, value: Value) {
         self.explicit.insert(flag.name);
@@ -395,19 +328,19 @@ mod tests {
     #[test]
     fn every_flag_with_a_meaning_changes_something() {
         for flag in FLAGS.iter().filter(|flag| flag.effect == FlagEffect::Same) {
-            let mut settings = MemberSettings::default();
+            let mut settings = MemberSettings::initial();
             settings.set(
                 flag,
                 if flag.name == "initial-cluster-state" { Value::Text("existing".into()) } else { other(flag) },
             );
             settings.explicit.clear();
-            assert_ne!(settings, MemberSettings::default(), "{}", flag.name);
+            assert_ne!(settings, MemberSettings::initial(), "{}", flag.name);
         }
     }
 
     #[test]
     fn flags_without_effect_are_noted_unless_they_say_what_is_so_anyway() {
-        let mut settings = MemberSettings::default();
+        let mut settings = MemberSettings::initial();
         for (name, text) in [("max-wals", "7"), ("pre-vote", "true"), ("name", "a"), ("force", "")] {
             let flag = flags::find(name).unwrap();
             settings.set(flag, flag.kind.parse(text).unwrap());
@@ -418,7 +351,7 @@ mod tests {
 
     #[test]
     fn defaults_are_etcds() {
-        let settings = MemberSettings::default();
+        let settings = MemberSettings::initial();
         assert_eq!(settings.cluster_of_one(), "default=http://localhost:2380");
         assert_eq!(settings.initial_cluster, settings.cluster_of_one());
         assert_eq!((settings.max_request_bytes, settings.heartbeat_ms), (3 << 19, 100));

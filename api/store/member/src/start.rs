@@ -53,7 +53,7 @@ fn start(program: &str, arguments: &[String], use_small_pages: fn()) -> Result<E
         }
         Err(CommandLineError::Invalid(why)) => return Err(refuse(program, arguments, &why)),
     };
-    let mut settings = MemberSettings::default();
+    let mut settings = MemberSettings::initial();
     for (flag, value) in given.clone() {
         settings.set(flag, value);
     }
@@ -161,11 +161,11 @@ fn from_file(path: &str) -> Result<(MemberSettings, Result<(), String>), ExitSta
             eprintln!("{text}");
             Err(ExitStatus(INVALID))
         }
-        Err(file::FileError::Invalid(why)) => Ok((MemberSettings::default(), Err(why))),
+        Err(file::FileError::Invalid(why)) => Ok((MemberSettings::initial(), Err(why))),
         Ok(read) => {
             let mut settings = read.settings;
             let found_otherwise = !settings.discovery_srv.is_empty() || !settings.discovery.endpoints.is_empty();
-            if found_otherwise && settings.initial_cluster == MemberSettings::default().initial_cluster {
+            if found_otherwise && settings.initial_cluster == MemberSettings::initial().initial_cluster {
                 settings.initial_cluster.clear();
             }
             if !read.unknown.is_empty() {

@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn other_members_are_trusted_blindly_only_with_generated_certificates() {
-        let mut settings = MemberSettings::default();
+        let mut settings = MemberSettings::initial();
         assert_eq!(dialing(&settings), None);
         (settings.peer_tls.cert_file, settings.peer_tls.key_file) = ("cert".into(), "key".into());
         assert!(dialing(&settings).is_none_or(|tls| tls.authority.is_some()), "without authorities nobody is reached");
@@ -245,7 +245,7 @@ mod tests {
     fn certificates_are_generated_once_with_a_private_key() {
         let folder = tempfile::tempdir().unwrap();
         let mut settings =
-            MemberSettings { data_dir: folder.path().join("data").display().to_string(), ..MemberSettings::default() };
+            MemberSettings { data_dir: folder.path().join("data").display().to_string(), ..MemberSettings::initial() };
         settings.listen_client_urls = Url::parse_list("https://127.0.0.1:1,https://localhost:1").unwrap();
         settings.client_tls.auto = true;
         settings.client_tls.client_cert_auth = true;
@@ -259,7 +259,7 @@ mod tests {
         let mut again = before;
         generate(&mut again, TlsSide::Client).unwrap();
         assert_eq!(std::fs::read(&again.client_tls.key_file).unwrap(), first);
-        let mut never = MemberSettings { self_signed_validity: 0, ..MemberSettings::default() };
+        let mut never = MemberSettings { self_signed_validity: 0, ..MemberSettings::initial() };
         never.peer_tls.auto = true;
         assert!(generate(&mut never, TlsSide::Peer).unwrap_err().contains("selfSignedCertValidity is invalid"));
     }
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn what_does_not_fit_is_refused() {
         let with = |change: fn(&mut MemberSettings)| {
-            let mut settings = MemberSettings::default();
+            let mut settings = MemberSettings::initial();
             settings.client_tls.cert_file = "/nonexistent/c".into();
             settings.client_tls.key_file = "/nonexistent/k".into();
             change(&mut settings);
@@ -280,6 +280,6 @@ mod tests {
             s.client_tls.allowed_hostname = vec!["b".into()];
         });
         assert!(both.contains("mutually exclusive"), "{both}");
-        assert!(source(&MemberSettings::default(), TlsSide::Peer).unwrap().is_none());
+        assert!(source(&MemberSettings::initial(), TlsSide::Peer).unwrap().is_none());
     }
 }

@@ -149,7 +149,7 @@ mod tests {
     use crate::flags;
 
     fn with(pairs: &[(&str, &str)]) -> MemberSettings {
-        let mut settings = MemberSettings::default();
+        let mut settings = MemberSettings::initial();
         for (name, text) in pairs {
             let flag = flags::find(name).unwrap();
             settings.set(flag, flag.kind.parse(text).unwrap());
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn defaults_are_fine_and_each_rule_speaks() {
-        assert_eq!(check(&MemberSettings::default()), Ok(()));
+        assert_eq!(check(&MemberSettings::initial()), Ok(()));
         for (pairs, error) in [
             (&[("heartbeat-interval", "300")][..], "should be at least as 5 times as --heartbeat-interval[300ms]"),
             (&[("election-timeout", "50001")], "--election-timeout[50001ms] is too long"),

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     fn at(path: &Path) -> MemberSettings {
-        MemberSettings { data_dir: path.display().to_string(), ..MemberSettings::default() }
+        MemberSettings { data_dir: path.display().to_string(), ..MemberSettings::initial() }
     }
 
     #[test]

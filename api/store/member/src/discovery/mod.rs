@@ -153,7 +153,7 @@ mod tests {
             discovery_srv: "example.test".into(),
             discovery_srv_name: service.into(),
             advertise_peer_urls: Url::parse_list(url).unwrap(),
-            ..MemberSettings::default()
+            ..MemberSettings::initial()
         }
     }
 

@@ -10,6 +10,7 @@ use yaml::ConfigValue;
 
 use crate::flags;
 use crate::settings::{DiscoveryService, MemberSettings, Tls};
+use crate::sockets::plain;
 use crate::url::Url;
 use crate::value::{FlagKind, Value};
 
@@ -86,12 +87,8 @@ const IN_SECTIONS: &[(&str, &str)] = &[
 /// # Errors
 /// etcd's text for what is wrong.
 pub fn read(path: &Path) -> Result<Read, FileError> {
-    let content = std::fs::read(path).map_err(|error| {
-        let text = error.to_string();
-        let end = text.find(" (os error").unwrap_or(text.len());
-        FileError::Invalid(format!("open {}: {}", path.display(), text[..end].to_lowercase()))
-    })?;
-    parse(&content)
+    let content = std::fs::read(path);
+    parse(&content.map_err(|error| FileError::Invalid(format!("open {}: {}", path.display(), plain(&error))))?)
 }
 
 fn parse(content: &[u8]) -> Result<Read, FileError> {
@@ -135,10 +132,9 @@ fn entry(read: &mut Read, key: &str, name: &str, node: ConfigValue) -> Result<()
                 (FlagKind::Urls, Value::Text(text)) => Url::parse_list(&text)
                     .map(Value::Urls)
                     .map_err(|why| FileError::Plain(format!("unexpected error setting up {}: {why}", flag.name)))?,
-                (FlagKind::Origins | FlagKind::Features, Value::Text(text)) => {
+                (FlagKind::Origins | FlagKind::Features | FlagKind::Set, Value::Text(text)) => {
                     flag.kind.parse(&text).map_err(FileError::Invalid)?
                 }
-                (FlagKind::Set, Value::Text(text)) => flag.kind.parse(&text).map_err(FileError::Invalid)?,
                 (_, value) => value,
             };
             read.settings.set(flag, value);
@@ -205,7 +201,8 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
         };
         if !known && asks && name.ends_with("-security") {
             // A misspelled client-cert-auth must not turn the check of certificates off.
-            return Err(FileError::Invalid(format!("unknown key {name}.{key}: there are {}", SECURITY.join(", "))));
+            let keys = SECURITY.map(|(key, _)| key).join(", ");
+            return Err(FileError::Invalid(format!("unknown key {name}.{key}: there are {keys}")));
         }
         if !known {
             read.unknown.push(format!("{name}.{key}"));
@@ -253,27 +250,22 @@ fn discover(
 }
 
 /// Keys of the TLS sections.
-const SECURITY: &[&str] = &[
-    "cert-file",
-    "key-file",
-    "client-cert-file",
-    "client-key-file",
-    "client-cert-auth",
-    "trusted-ca-file",
-    "auto-tls",
-    "allowed-cn",
-    "allowed-hostname",
-    "skip-client-san-verification",
+const SECURITY: [(&str, FlagKind); 10] = [
+    ("cert-file", FlagKind::Text),
+    ("key-file", FlagKind::Text),
+    ("client-cert-file", FlagKind::Text),
+    ("client-key-file", FlagKind::Text),
+    ("client-cert-auth", FlagKind::Bool),
+    ("trusted-ca-file", FlagKind::Text),
+    ("auto-tls", FlagKind::Bool),
+    ("allowed-cn", FlagKind::List),
+    ("allowed-hostname", FlagKind::List),
+    ("skip-client-san-verification", FlagKind::Bool),
 ];
 
 /// One key of a TLS section; whether it is known.
 fn secure(tls: &mut Tls, key: &str, node: ConfigValue, field: &dyn Fn(&str) -> String) -> Result<bool, FileError> {
-    let kind = match key {
-        "cert-file" | "key-file" | "trusted-ca-file" | "client-cert-file" | "client-key-file" => FlagKind::Text,
-        "client-cert-auth" | "auto-tls" | "skip-client-san-verification" => FlagKind::Bool,
-        "allowed-cn" | "allowed-hostname" => FlagKind::List,
-        _ => return Ok(false),
-    };
+    let Some((_, kind)) = SECURITY.into_iter().find(|(known, _)| *known == key) else { return Ok(false) };
     match (key, scalar(&field("securityConfig.configJSON"), kind, node)?) {
         ("cert-file", Some(Value::Text(text))) => tls.cert_file = text,
         ("key-file", Some(Value::Text(text))) => tls.key_file = text,

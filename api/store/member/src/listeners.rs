@@ -11,14 +11,6 @@ use crate::sockets::{self, Port};
 use crate::tls::{self, TlsSide};
 use crate::url::{Url, texts};
 
-/// A listener, and its log fields.
-pub struct BoundListener {
-    pub listener: Listener,
-    address: String,
-    /// Whether clients without TLS are served.
-    is_plain: bool,
-}
-
 /// Log fields of a listener that has started to serve.
 pub struct ListenerAddress {
     pub serves: Serves,
@@ -27,19 +19,11 @@ pub struct ListenerAddress {
     pub address: String,
 }
 
-impl BoundListener {
-    pub fn address(&self) -> ListenerAddress {
-        let Listener { serves, tls, .. } = &self.listener;
-        let is_secure = tls.is_some();
-        ListenerAddress { serves: *serves, is_secure, is_plain: self.is_plain, address: self.address.clone() }
-    }
-}
-
 /// Binds every URL. Peers come first, as in etcd, so that what is reported of several mistakes is the same.
 ///
 /// # Errors
 /// etcd's text for a URL that cannot be bound, or lacks its certificate.
-pub fn bind(settings: &mut MemberSettings) -> Result<Vec<BoundListener>, String> {
+pub fn bind(settings: &mut MemberSettings) -> Result<(Vec<Listener>, Vec<ListenerAddress>), String> {
     tls::generate(settings, TlsSide::Peer)?;
     tls::generate(settings, TlsSide::Client)?;
     let settings = &*settings;
@@ -53,6 +37,7 @@ pub fn bind(settings: &mut MemberSettings) -> Result<Vec<BoundListener>, String>
         ));
     }
     let mut listeners = Vec::new();
+    let mut addresses = Vec::new();
     for (urls, side, serves) in [
         (&settings.listen_peer_urls, TlsSide::Peer, Serves::Peers),
         (&settings.listen_client_urls, TlsSide::Client, clients),
@@ -69,10 +54,11 @@ pub fn bind(settings: &mut MemberSettings) -> Result<Vec<BoundListener>, String>
                 true => Arc::new(OptionalTls(tls)),
                 false => tls,
             });
-            listeners.push(BoundListener { listener: Listener { socket, serves, tls }, address, is_plain });
+            addresses.push(ListenerAddress { serves, is_secure: tls.is_some(), is_plain, address });
+            listeners.push(Listener { socket, serves, tls });
         }
     }
-    Ok(listeners)
+    Ok((listeners, addresses))
 }
 
 /// A URL with TLS needs a certificate; a certificate without such a URL gives a warning.

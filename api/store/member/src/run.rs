@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kelson_common::duration::GoDuration;
 use kelson_common::tasks::Tasks;
-use kelson_etcd::{ServerOptions, Serves};
+use kelson_etcd::{Listener, ServerOptions, Serves};
 use kelson_raft::Node;
 use serde_json::Value as Json;
 
 use crate::directory::{self, DirectoryState};
-use crate::listeners::{self, BoundListener, ListenerAddress};
+use crate::listeners::{self, ListenerAddress};
 use crate::settings::MemberSettings;
 use crate::signals::{Signals, StopSignal};
 use crate::url::texts;
@@ -55,7 +55,8 @@ enum RunEnd {
 /// A member whose data is open, and what it serves.
 struct StartedMember {
     node: Node,
-    listeners: Vec<BoundListener>,
+    listeners: Vec<Listener>,
+    addresses: Vec<ListenerAddress>,
     options: ServerOptions,
 }
 
@@ -65,9 +66,9 @@ async fn start(settings: &mut MemberSettings) -> Result<StartedMember, String> {
     if found == DirectoryState::Empty {
         discovery::complete(settings).await?;
     }
-    let listeners = listeners::bind(settings)?;
+    let (listeners, addresses) = listeners::bind(settings)?;
     let mut options = member_config::server_options(settings)?;
-    let peers = listeners.iter().map(|bound| &bound.listener).filter(|listener| listener.serves == Serves::Peers);
+    let peers = listeners.iter().filter(|listener| listener.serves == Serves::Peers);
     let peers = peers.map(|listener| &listener.socket);
     let config = first_start::refusing_connections(peers, member_config::raft_config(settings, found)).await?;
     options.corruption.dial = config.dial.clone();
@@ -75,7 +76,7 @@ async fn start(settings: &mut MemberSettings) -> Result<StartedMember, String> {
     settings.force_new_cluster = false;
     log_start(settings, found);
     let node = Node::open(config).await.map_err(|error| error.to_string())?;
-    Ok(StartedMember { node, listeners, options })
+    Ok(StartedMember { node, listeners, addresses, options })
 }
 
 /// One run; `None` when it has to begin again.
@@ -90,13 +91,9 @@ async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Op
         }
     };
     watchdog.abort();
-    let StartedMember { node, listeners, options } = started?;
-    let addresses: Vec<_> = listeners.iter().map(BoundListener::address).collect();
+    let StartedMember { node, listeners, addresses, options } = started?;
     let mut tasks = Tasks::default();
-    let listeners = listeners.into_iter().map(|bound| bound.listener).collect();
     tasks.start("server", kelson_etcd::serve_all(node.clone(), listeners, options, tasks.token()));
-    let joining = node.clone();
-    let stopped = node.clone();
     let failed = |error: kelson_raft::Error| match error {
         kelson_raft::Error::Replaced => RunEnd::Replaced,
         kelson_raft::Error::Removed => RunEnd::Removed,
@@ -104,12 +101,12 @@ async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Op
     };
     let running = async {
         // Others are served from the first moment; a cluster of several needs most of them before it is ready.
-        if let Err(error) = joining.joined().await {
+        if let Err(error) = node.joined().await {
             return failed(error);
         }
-        log_serving(settings, &joining, &addresses);
+        log_serving(settings, &node, &addresses);
         notify_ready();
-        stopped.stopped().await.map_or_else(failed, |()| RunEnd::Failed("the node has stopped".into()))
+        node.stopped().await.map_or_else(failed, |()| RunEnd::Failed("the node has stopped".into()))
     };
     let mut ended = tokio::select! {
         ended = running => ended,

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
@@ -70,7 +69,6 @@ pub struct Verifier {
     allowed: Allowed,
     /// Common name of a server certificate that need not be valid for the server's host name.
     server_common_name: Option<String>,
-    supported: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
@@ -109,7 +107,6 @@ impl Verifier {
             revoked: HashSet::new(),
             allowed: Allowed::All,
             server_common_name: None,
-            supported: supported_algorithms(),
         }
     }
 
@@ -147,7 +144,7 @@ impl Verifier {
     ) -> Result<Certificate, rustls::Error> {
         let leaf = parse(leaf)?;
         let sent = sent.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        verify(&leaf, &sent, &self.authorities, purpose, now, &self.supported)?;
+        verify(&leaf, &sent, &self.authorities, purpose, now)?;
         if std::iter::once(&leaf).chain(&sent).any(|certificate| self.revoked.contains(&certificate.serial)) {
             return Err(CertificateError::Revoked.into());
         }
@@ -199,7 +196,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_handshake(message, &parse(certificate)?, signature, &self.supported, false)
+        verify_handshake(message, &parse(certificate)?, signature, false)
     }
 
     fn verify_tls13_signature(
@@ -208,11 +205,11 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_handshake(message, &parse(certificate)?, signature, &self.supported, true)
+        verify_handshake(message, &parse(certificate)?, signature, true)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.supported.supported_schemes()
+        supported_algorithms().supported_schemes()
     }
 }
 
@@ -253,6 +250,6 @@ impl ServerCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.supported.supported_schemes()
+        supported_algorithms().supported_schemes()
     }
 }

@@ -4,7 +4,6 @@ use ring::hmac;
 use rustls::SignatureScheme as Scheme;
 use rustls::pki_types::{AlgorithmIdentifier, alg_id};
 
-use crate::tls::algorithms::supported_algorithms;
 use crate::tls::x509::Key;
 use crate::tls::x509::der::{INTEGER, SEQUENCE, encode, take};
 
@@ -75,9 +74,7 @@ impl SignatureAlgorithm {
             None => signature,
         };
 
-        let mut verifiers = supported_algorithms().all.iter();
-        let verifier =
-            verifiers.find(|one| one.signature_alg_id() == self.signature && one.public_key_alg_id() == self.key);
+        let verifier = key.verifier(self.signature.as_ref());
         verifier.is_some_and(|verifier| verifier.verify_signature(&key.bits, message, signature).is_ok())
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use rustls::CertificateError;
-use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::UnixTime;
 use x509_parser::extensions::ExtendedKeyUsage;
 
@@ -50,9 +49,8 @@ pub(crate) fn verify(
     roots: &[Certificate],
     purpose: Purpose,
     now: UnixTime,
-    supported: &WebPkiSupportedAlgorithms,
 ) -> Result<(), CertificateError> {
-    let mut search = Search { sent, roots, purpose, now, supported, signatures: 0, refusal: None };
+    let mut search = Search { sent, roots, purpose, now, signatures: 0, refusal: None };
     search.check(leaf, 0)?;
     // A certificate that is trusted itself needs no CA, and need not be one.
     if roots.iter().any(|root| root.der == leaf.der) {
@@ -84,7 +82,6 @@ struct Search<'a> {
     roots: &'a [Certificate],
     purpose: Purpose,
     now: UnixTime,
-    supported: &'a WebPkiSupportedAlgorithms,
     signatures: usize,
     refusal: Option<CertificateError>,
 }
@@ -107,7 +104,7 @@ impl<'a> Search<'a> {
                 return false;
             }
             let fits = self.is_authority(parent, is_root);
-            let fits = fits.and_then(|()| child.check_signature(parent, self.supported));
+            let fits = fits.and_then(|()| child.check_signature(parent));
             if let Err(why) = fits.and_then(|()| self.check(parent, chain.len())) {
                 self.refusal.get_or_insert(why);
                 continue;

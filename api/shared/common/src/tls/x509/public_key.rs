@@ -3,7 +3,7 @@
 use rustls::pki_types::alg_id;
 
 use super::{Certificate, Key, SubjectAltNames};
-use crate::tls::algorithms::{supported_algorithms, verify_pss_any_salt};
+use crate::tls::algorithms::verify_pss_any_salt;
 
 /// A public key of any kind.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl PublicKey {
             KeyAlgorithm::Rsa(_) => return verify_pss_any_salt(&self.0.bits, message, signature),
             KeyAlgorithm::Other => return false,
         };
-        self.0.verify(algorithm, message, signature, &supported_algorithms())
+        self.0.verify(algorithm, message, signature)
     }
 }
 

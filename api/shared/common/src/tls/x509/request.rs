@@ -9,7 +9,6 @@ use x509_parser::prelude::{AlgorithmIdentifier, FromDer, SubjectPublicKeyInfo, X
 use super::der::{self, BIT_STRING, BOOLEAN, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE, SET};
 use super::subject::{OtherTypes, Subject};
 use super::{Key, SubjectAltNames, address};
-use crate::tls::algorithms::supported_algorithms;
 use crate::tls::pem;
 
 const LABEL: &str = "CERTIFICATE REQUEST";
@@ -113,12 +112,8 @@ impl CertificateRequest {
     fn verify(&self) -> Verdict {
         let Some(key) = Key::parse(&self.public_key_info) else { return Verdict::Wrong("x509: malformed public key") };
         let algorithm = der::take_any(&mut &self.signature_algorithm[..]).map_or(&[][..], |element| element.content);
-        let supported = supported_algorithms();
-        let known = supported.all.iter().find(|one| {
-            one.signature_alg_id().as_ref() == algorithm && one.public_key_alg_id().as_ref() == key.algorithm
-        });
-        let is_right = match known {
-            Some(known) => key.verify(known.signature_alg_id(), &self.signed, &self.signature, &supported),
+        let is_right = match key.verifier(algorithm) {
+            Some(known) => key.verify(known.signature_alg_id(), &self.signed, &self.signature),
             None => match self.verify_legacy() {
                 Err(X509Error::SignatureUnsupportedAlgorithm) => return Verdict::Unsupported,
                 result => result.is_ok(),

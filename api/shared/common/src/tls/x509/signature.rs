@@ -1,12 +1,11 @@
 //! Verifies signatures of certificates and of handshakes.
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{AlgorithmIdentifier, SignatureVerificationAlgorithm, alg_id};
 use rustls::{CertificateError, DigitallySignedStruct, PeerMisbehaved, SignatureScheme};
 
 use super::{Certificate, Key, reason};
-use crate::tls::algorithms::verify_short_rsa;
+use crate::tls::algorithms::{supported_algorithms, verify_short_rsa};
 
 /// Identifiers of signatures with SHA-1 or MD5, which can be forged (`openssl … -sha1`).
 const WEAK: &[&[u8]] = &[
@@ -17,18 +16,10 @@ const WEAK: &[&[u8]] = &[
 
 impl Certificate {
     /// Checks that `parent` signed this certificate.
-    pub(super) fn check_signature(
-        &self,
-        parent: &Certificate,
-        supported: &WebPkiSupportedAlgorithms,
-    ) -> Result<(), CertificateError> {
+    pub(super) fn check_signature(&self, parent: &Certificate) -> Result<(), CertificateError> {
         let signature = &self.signature_algorithm;
         let key = &parent.key;
-        let fitting = supported.all.iter().find(|algorithm| {
-            algorithm.signature_alg_id().as_ref() == signature
-                && algorithm.public_key_alg_id().as_ref() == key.algorithm
-        });
-        let Some(algorithm) = fitting else {
+        let Some(algorithm) = key.verifier(signature) else {
             let name = &self.name;
             let by = &parent.name;
             if WEAK.iter().any(|weak| signature.get(2..).is_some_and(|id| id.starts_with(weak))) {
@@ -41,7 +32,7 @@ impl Certificate {
                  with P-256, P-384 or P-521 and SHA-256"
             )));
         };
-        check(*algorithm, key, &self.signed, &self.signature, &parent.name)
+        check(algorithm, key, &self.signed, &self.signature, &parent.name)
     }
 }
 
@@ -64,19 +55,17 @@ fn check(
 }
 
 impl Key {
+    /// The implementation that checks signatures of this key with the encoded algorithm.
+    pub fn verifier(&self, signature_algorithm: &[u8]) -> Option<&'static dyn SignatureVerificationAlgorithm> {
+        supported_algorithms().all.iter().copied().find(|one| {
+            one.signature_alg_id().as_ref() == signature_algorithm && one.public_key_alg_id().as_ref() == self.algorithm
+        })
+    }
+
     /// Whether this key signed a message with an algorithm.
-    pub fn verify(
-        &self,
-        signature_algorithm: AlgorithmIdentifier,
-        message: &[u8],
-        signature: &[u8],
-        supported: &WebPkiSupportedAlgorithms,
-    ) -> bool {
-        let fitting = supported.all.iter().find(|algorithm| {
-            algorithm.signature_alg_id() == signature_algorithm
-                && algorithm.public_key_alg_id().as_ref() == self.algorithm
-        });
-        fitting.is_some_and(|algorithm| check(*algorithm, self, message, signature, "").is_ok())
+    pub fn verify(&self, signature_algorithm: AlgorithmIdentifier, message: &[u8], signature: &[u8]) -> bool {
+        let fitting = self.verifier(signature_algorithm.as_ref());
+        fitting.is_some_and(|algorithm| check(algorithm, self, message, signature, "").is_ok())
     }
 
     /// Explains why this kind of key is not supported, if that is the case.
@@ -112,7 +101,6 @@ pub(crate) fn verify_handshake(
     message: &[u8],
     certificate: &Certificate,
     signed: &DigitallySignedStruct,
-    supported: &WebPkiSupportedAlgorithms,
     is_tls13: bool,
 ) -> Result<HandshakeSignatureValid, rustls::Error> {
     let strange = || rustls::Error::from(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme);
@@ -121,7 +109,8 @@ pub(crate) fn verify_handshake(
     if is_tls13 && pkcs1.contains(&signed.scheme) {
         return Err(strange());
     }
-    let (_, algorithms) = supported.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme).ok_or_else(strange)?;
+    let schemes = supported_algorithms().mapping;
+    let (_, algorithms) = schemes.iter().find(|(scheme, _)| *scheme == signed.scheme).ok_or_else(strange)?;
     // A TLS 1.3 scheme includes the curve, which the first algorithm has.
     let algorithms = if is_tls13 { &algorithms[..1] } else { algorithms };
     let key = certificate.key();

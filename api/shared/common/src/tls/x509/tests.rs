@@ -8,7 +8,6 @@ use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::{Certificate, Purpose, verify, verify_name};
-use crate::tls::algorithms::supported_algorithms;
 use crate::tls::explain;
 
 const CHAINS: &str = include_str!("chains.txt");
@@ -52,12 +51,11 @@ fn parse(texts: &[&str]) -> Vec<Certificate> {
 }
 
 fn judge(case: &Case<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let supported = supported_algorithms();
     let purpose = if case.host.is_empty() { Purpose::Client } else { Purpose::Server };
     let leaf = parse(&case.leaf);
     let sent = parse(&case.sent);
     let roots = parse(&case.roots);
-    verify(&leaf[0], &sent, &roots, purpose, now, &supported)?;
+    verify(&leaf[0], &sent, &roots, purpose, now)?;
     if case.host.is_empty() { Ok(()) } else { verify_name(&leaf[0], &ServerName::try_from(case.host).unwrap()) }
 }
 

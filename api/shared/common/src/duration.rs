@@ -57,11 +57,7 @@ impl GoDuration {
     /// If the text is malformed, or the duration is out of range.
     pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
         let invalid = || DurationError::Invalid { text: text.into() };
-        let (negative, mut rest) = match text.as_bytes().first() {
-            Some(b'-') => (true, &text[1..]),
-            Some(b'+') => (false, &text[1..]),
-            _ => (false, text),
-        };
+        let (negative, mut rest) = crate::strconv::split_sign(text);
         if rest == "0" {
             return Ok(GoDuration(0));
         }

@@ -45,11 +45,7 @@ pub fn parse_uint(text: &str) -> Result<u64, NumberError> {
 /// # Errors
 /// As [`parse_uint`].
 pub fn parse_int(text: &str) -> Result<i64, NumberError> {
-    let (negative, digits) = match text.as_bytes().first() {
-        Some(b'-') => (true, &text[1..]),
-        Some(b'+') => (false, &text[1..]),
-        _ => (false, text),
-    };
+    let (negative, digits) = split_sign(text);
     let magnitude = i128::from(parse_uint(digits)?);
     i64::try_from(if negative { -magnitude } else { magnitude }).map_err(|_| NumberError::Range)
 }
@@ -84,4 +80,9 @@ pub fn format_float<F: std::fmt::Display + std::fmt::LowerExp>(number: F) -> Str
         None if scientific == "inf" => "+Inf".into(),
         None => scientific.replace("inf", "Inf"),
     }
+}
+
+/// Whether `text` begins with a minus, and the text without its sign.
+pub(crate) fn split_sign(text: &str) -> (bool, &str) {
+    (text.starts_with('-'), text.strip_prefix(['-', '+']).unwrap_or(text))
 }

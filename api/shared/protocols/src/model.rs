@@ -33,6 +33,7 @@ struct Shared {
     changed: watch::Sender<()>,
 }
 
+#[derive(Default)]
 struct State {
     revision: i64,
     compacted: i64,
@@ -67,15 +68,7 @@ impl Default for ModelStore {
 impl ModelStore {
     /// An empty store at revision 1, which is where etcd starts.
     pub fn new() -> Self {
-        let state = State {
-            revision: 1,
-            compacted: 0,
-            versions: BTreeMap::new(),
-            changes: VecDeque::new(),
-            leases: BTreeMap::new(),
-            next_lease: 1,
-            progress_requests: 0,
-        };
+        let state = State { revision: 1, next_lease: 1, ..State::default() };
         Self { shared: Arc::new(Shared { state: Mutex::new(state), changed: watch::Sender::new(()) }) }
     }
 

@@ -298,13 +298,8 @@ fn guarded(key: Bytes, expected: i64, write: RequestOpKind) -> Bytes {
 }
 
 fn object(kv: KeyValue) -> Object {
-    Object {
-        key: kv.key,
-        value: kv.value,
-        mod_revision: kv.mod_revision,
-        create_revision: kv.create_revision,
-        lease: kv.lease,
-    }
+    let KeyValue { key, value, mod_revision, create_revision, lease, .. } = kv;
+    Object { key, value, mod_revision, create_revision, lease }
 }
 
 /// What a refusal means to the seam. etcd's clients tell its errors apart by their texts, and so do we.

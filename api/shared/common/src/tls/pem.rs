@@ -1,13 +1,7 @@
 //! Reads PEM files as tools write them: with text around the blocks, several kinds of blocks, and any line ending.
 
 use base64::Engine as _;
-use base64::alphabet;
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::RequireCanonical),
-);
+use base64::engine::general_purpose::STANDARD;
 
 /// One PEM block.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -30,7 +24,7 @@ pub fn blocks(content: &[u8]) -> Vec<Block> {
             open = Some((Block { label: label.into(), ..Block::default() }, String::new()));
         } else if let Some(label) = marker(line, "-----END ") {
             let Some((block, body)) = open.take().filter(|(block, _)| block.label == label) else { continue };
-            blocks.extend(BASE64.decode(body).map(|der| Block { der, ..block }));
+            blocks.extend(STANDARD.decode(body).map(|der| Block { der, ..block }));
         } else if let Some((block, body)) = &mut open {
             match line.split_once(':') {
                 Some((name, value)) => {

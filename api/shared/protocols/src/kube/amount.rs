@@ -239,12 +239,8 @@ fn parse(text: &str) -> Result<(i128, Format), QuantityError> {
     let mut mantissa: i128 = 0;
     let mut exponent = exponent + 9;
     let mut inexact = false;
-    let mut full = false;
     for (digit, fractional) in whole.bytes().map(|d| (d, false)).chain(fraction.bytes().map(|d| (d, true))) {
         if mantissa >= 10i128.pow(36) {
-            full = true;
-        }
-        if full {
             inexact |= digit != b'0';
             exponent += i32::from(!fractional);
             continue;
@@ -252,18 +248,14 @@ fn parse(text: &str) -> Result<(i128, Format), QuantityError> {
         mantissa = mantissa * 10 + i128::from(digit - b'0');
         exponent -= i32::from(fractional);
     }
-    let mut value = if mantissa == 0 { Some(0) } else { Some(mantissa) };
-    if exponent >= 0 {
-        value = value.and_then(|value| {
-            if value == 0 {
-                return Some(0);
-            }
-            value.checked_mul(10i128.checked_pow(exponent.unsigned_abs())?)?.checked_mul(multiplier)
-        });
+    let power = 10i128.checked_pow(exponent.unsigned_abs());
+    let value = if mantissa == 0 {
+        Some(0)
+    } else if exponent >= 0 {
+        power.and_then(|power| mantissa.checked_mul(power)?.checked_mul(multiplier))
     } else {
         // 10^36 * 2^60 does not fit: divide first where the product would overflow, which loses nothing that counts.
-        let divisor = 10i128.checked_pow(exponent.unsigned_abs());
-        value = match (value.and_then(|value| value.checked_mul(multiplier)), divisor) {
+        match (mantissa.checked_mul(multiplier), power) {
             (Some(product), Some(divisor)) => {
                 inexact |= product % divisor != 0;
                 Some(product / divisor)
@@ -272,10 +264,10 @@ fn parse(text: &str) -> Result<(i128, Format), QuantityError> {
                 inexact |= product != 0;
                 Some(0)
             }
-            (None, Some(divisor)) => value.and_then(|value| (value / divisor).checked_mul(multiplier)),
+            (None, Some(divisor)) => (mantissa / divisor).checked_mul(multiplier),
             (None, None) => Some(0),
-        };
-    }
+        }
+    };
     let max = if format == Format::Binary { BINARY_MAX } else { MAX };
     let magnitude = value.and_then(|value| value.checked_add(i128::from(inexact))).unwrap_or(max).min(max);
     Ok((if negative { -magnitude } else { magnitude }, format))

@@ -42,13 +42,7 @@ pub struct CredentialPlugin {
 #[json_object]
 struct ExecCredential {
     api_version: Option<String>,
-    spec: ExecCredentialSpec,
     status: ExecCredentialStatus,
-}
-
-#[json_object]
-struct ExecCredentialSpec {
-    cluster: Value,
 }
 
 #[json_object]
@@ -105,11 +99,11 @@ impl CredentialPlugin {
     }
 
     async fn output(&self) -> Result<Vec<u8>, String> {
-        let mut request =
-            json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
-        if let Some(cluster) = &self.cluster {
-            *ExecCredential::of_mut(&mut request).spec_mut().cluster_mut() = cluster.clone();
-        }
+        let spec = match &self.cluster {
+            Some(cluster) => json!({"interactive": false, "cluster": cluster}),
+            None => json!({"interactive": false}),
+        };
+        let request = json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": spec});
         let mut child = tokio::process::Command::new(&self.command)
             .args(&self.args)
             .envs(self.env.iter().map(|variable| (&variable.name, &variable.value)))

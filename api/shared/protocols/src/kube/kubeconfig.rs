@@ -53,14 +53,11 @@ pub struct ConnectionOptions {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
 struct File {
-    #[serde(rename = "current-context", default)]
     current_context: String,
-    #[serde(default)]
     clusters: Vec<Named>,
-    #[serde(default)]
     contexts: Vec<Named>,
-    #[serde(default)]
     users: Vec<Named>,
 }
 

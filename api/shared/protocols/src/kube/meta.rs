@@ -15,12 +15,12 @@ pub type StringMap = BTreeMap<String, String>;
 #[serde(rename_all = "camelCase", default)]
 pub struct ObjectMeta {
     pub name: Arc<str>,
-    #[serde(skip_serializing_if = "str_is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Arc<str>,
-    #[serde(skip_serializing_if = "str_is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty")]
     pub uid: Arc<str>,
     /// Opaque, but an integer that grows with each write: the store's modification revision.
-    #[serde(skip_serializing_if = "str_is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty")]
     pub resource_version: Arc<str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub generation: Option<i64>,
@@ -126,8 +126,4 @@ where
     T: Default + Deserialize<'de>,
 {
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
-}
-
-fn str_is_empty(text: &Arc<str>) -> bool {
-    text.is_empty()
 }

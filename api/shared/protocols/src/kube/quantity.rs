@@ -59,27 +59,22 @@ pub fn millis(text: &str) -> Option<i64> {
 
 /// Parses a quantity into whole units, rounded up.
 pub fn units(text: &str) -> Option<i64> {
-    let suffix_is_large = text.ends_with('i') || text.ends_with(['T', 'P', 'E']);
+    const LARGE: [(&str, i128); 7] = [
+        ("Ki", 1 << 10),
+        ("Mi", 1 << 20),
+        ("Gi", 1 << 30),
+        ("Ti", 1 << 40),
+        ("Pi", 1 << 50),
+        ("T", 1_000_000_000_000),
+        ("P", 1_000_000_000_000_000),
+    ];
     // Thousandths of large memory sizes do not fit: scale the suffix away first where it can be done exactly.
-    if suffix_is_large {
-        let shift = match text.as_bytes().iter().rev().find(|byte| byte.is_ascii_alphabetic() && **byte != b'i')? {
-            b'K' if text.ends_with("Ki") => return scaled(text, "Ki", 1 << 10),
-            b'M' if text.ends_with("Mi") => return scaled(text, "Mi", 1 << 20),
-            b'G' if text.ends_with("Gi") => return scaled(text, "Gi", 1 << 30),
-            b'T' if text.ends_with("Ti") => return scaled(text, "Ti", 1 << 40),
-            b'P' if text.ends_with("Pi") => return scaled(text, "Pi", 1 << 50),
-            b'T' => return scaled(text, "T", 1_000_000_000_000),
-            b'P' => return scaled(text, "P", 1_000_000_000_000_000),
-            _ => 0,
-        };
-        debug_assert_eq!(shift, 0);
+    for (suffix, factor) in LARGE {
+        if let Some(number) = text.strip_suffix(suffix) {
+            return i64::try_from((i128::from(millis(number)?) * factor + 999).div_euclid(1000)).ok();
+        }
     }
     millis(text).map(|thousandths| thousandths.div_euclid(1000) + i64::from(thousandths.rem_euclid(1000) != 0))
-}
-
-fn scaled(text: &str, suffix: &str, factor: i128) -> Option<i64> {
-    let thousandths = i128::from(millis(text.strip_suffix(suffix)?)?);
-    i64::try_from((thousandths * factor + 999).div_euclid(1000)).ok()
 }
 
 #[cfg(test)]

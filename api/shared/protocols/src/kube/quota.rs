@@ -72,7 +72,7 @@ impl Counted {
                 matches!(name, "persistentvolumeclaims" | "requests.storage")
             }
             Counted::DeviceClaims => name.ends_with(CLAIMS_PER_CLASS),
-            Counted::Objects => legacy_name(group, plural) == Some(name),
+            Counted::Objects => has_legacy_name(group, plural) && plural == name,
         }
     }
 }
@@ -82,15 +82,9 @@ pub fn count_name(group: &str, plural: &str) -> String {
     if group.is_empty() { format!("count/{plural}") } else { format!("count/{plural}.{group}") }
 }
 
-/// The old name of an object count.
-fn legacy_name(group: &str, plural: &str) -> Option<&'static str> {
-    match (group, plural) {
-        ("", "configmaps") => Some("configmaps"),
-        ("", "resourcequotas") => Some("resourcequotas"),
-        ("", "replicationcontrollers") => Some("replicationcontrollers"),
-        ("", "secrets") => Some("secrets"),
-        _ => None,
-    }
+/// Whether a quota can also count the resource by its plural alone.
+fn has_legacy_name(group: &str, plural: &str) -> bool {
+    group.is_empty() && matches!(plural, "configmaps" | "resourcequotas" | "replicationcontrollers" | "secrets")
 }
 
 fn is_native(name: &str) -> bool {
@@ -133,11 +127,8 @@ pub fn usage(group: &str, plural: &str, object: &Value) -> ResourceList {
         Counted::Services => service_usage(Service::of(object), &mut list),
         Counted::Claims => claim_usage(PersistentVolumeClaim::of(object), &mut list),
         Counted::DeviceClaims => device_usage(ResourceClaim::of(object), &mut list),
-        Counted::Objects => {
-            if let Some(name) = legacy_name(group, plural) {
-                list.insert(name.to_string(), Amount::count(1));
-            }
-        }
+        Counted::Objects if has_legacy_name(group, plural) => _ = list.insert(plural.to_string(), Amount::count(1)),
+        Counted::Objects => {}
     }
     list
 }

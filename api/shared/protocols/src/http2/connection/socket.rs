@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::error::ConnectionError;
 use crate::http2::frame::COPY_SIZE;
+use crate::proxy::ByteStream;
 
 /// Most bytes of one read. rustls would read 4 KiB with each system call.
 const READ_SIZE: usize = 64 << 10;
@@ -21,13 +22,9 @@ thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(READ_SIZE));
 }
 
-trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-
 /// An established connection. Its stream must not buffer writes.
 pub struct Socket {
-    io: Box<dyn Duplex>,
+    io: Box<dyn ByteStream>,
     tls: Option<Box<rustls::Connection>>,
     /// Whether data that arrived with the end of the handshake is still to be read.
     is_new: bool,
@@ -157,7 +154,7 @@ fn decrypt(
 
 /// Reports a pending write as [`io::ErrorKind::WouldBlock`].
 struct PollWriter<'a, 'b> {
-    io: &'a mut Box<dyn Duplex>,
+    io: &'a mut Box<dyn ByteStream>,
     context: &'a mut Context<'b>,
 }
 

@@ -81,16 +81,8 @@ impl Recorder {
             self.shared.dropped.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let cut = message.char_indices().map(|(at, _)| at).take_while(|at| *at <= MAX_MESSAGE).last().unwrap_or(0);
-        let message = if message.len() <= MAX_MESSAGE { message } else { &message[..cut] };
-        let entry = Entry {
-            regarding: regarding.clone(),
-            kind,
-            reason,
-            message: message.to_string(),
-            host: host.to_string(),
-            at,
-        };
+        let message = message[..message.floor_char_boundary(MAX_MESSAGE)].to_string();
+        let entry = Entry { regarding: regarding.clone(), kind, reason, message, host: host.to_string(), at };
         let queue = self.shared.queue.get_or_init(|| {
             let (sender, receiver) = mpsc::channel(QUEUE);
             tokio::spawn(Writer::new(self.shared.client.clone(), self.shared.component).run(receiver, &FLUSH));

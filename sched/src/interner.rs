@@ -1,5 +1,6 @@
 //! String interner with reference counts: unused strings are removed.
 
+use std::hash::Hash;
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
@@ -8,21 +9,30 @@ use rustc_hash::FxHashMap;
 pub(crate) type Symbol = u32;
 
 /// Table of interned strings. Its size is bounded by the references that exist.
-#[derive(Debug, Default)]
-pub(crate) struct Interner {
-    symbols: FxHashMap<Arc<str>, Symbol>,
-    texts: Vec<(Arc<str>, u32)>,
+#[derive(Debug)]
+pub(crate) struct Interner<T: ?Sized = str> {
+    symbols: FxHashMap<Arc<T>, Symbol>,
+    texts: Vec<(Arc<T>, u32)>,
     vacant: Vec<Symbol>,
 }
 
-impl Interner {
+impl<T: ?Sized> Default for Interner<T> {
+    fn default() -> Self {
+        Interner { symbols: FxHashMap::default(), texts: Vec::new(), vacant: Vec::new() }
+    }
+}
+
+impl<T: ?Sized + Hash + Eq> Interner<T> {
     /// Returns the symbol of `text` and adds a reference.
-    pub fn acquire(&mut self, text: &str) -> Symbol {
+    pub fn acquire<'a>(&mut self, text: &'a T) -> Symbol
+    where
+        Arc<T>: From<&'a T>,
+    {
         if let Some(&symbol) = self.symbols.get(text) {
             self.texts[symbol as usize].1 += 1;
             return symbol;
         }
-        let text: Arc<str> = text.into();
+        let text = Arc::<T>::from(text);
         let symbol = match self.vacant.pop() {
             Some(symbol) => {
                 self.texts[symbol as usize] = (text.clone(), 1);
@@ -42,13 +52,13 @@ impl Interner {
         let (text, references) = &mut self.texts[symbol as usize];
         *references -= 1;
         if *references == 0 {
-            self.symbols.remove(text);
+            self.symbols.remove(&**text);
             self.vacant.push(symbol);
         }
     }
 
     /// Returns the symbol of `text` if it is interned.
-    pub fn find(&self, text: &str) -> Option<Symbol> {
+    pub fn find(&self, text: &T) -> Option<Symbol> {
         self.symbols.get(text).copied()
     }
 
@@ -62,8 +72,13 @@ impl Interner {
         self.symbols.is_empty()
     }
 
+    /// A bound above all symbols.
+    pub fn symbol_limit(&self) -> usize {
+        self.texts.len()
+    }
+
     /// Returns the string of a symbol.
-    pub fn text(&self, symbol: Symbol) -> &str {
+    pub fn text(&self, symbol: Symbol) -> &T {
         &self.texts[symbol as usize].0
     }
 }
@@ -74,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_string_is_forgotten_with_its_last_hold() {
-        let mut interner = Interner::default();
+        let mut interner = Interner::<str>::default();
         let zone = interner.acquire("zone");
         assert_eq!(interner.acquire("zone"), zone);
         interner.release(zone);

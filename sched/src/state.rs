@@ -51,45 +51,6 @@ pub(crate) struct Node {
     pub features: Box<[Arc<str>]>,
 }
 
-/// Distinct sets of taints with reference counts. Set 0 is empty and always exists.
-#[derive(Debug)]
-struct TaintSets {
-    by_set: FxHashMap<Arc<[Taint]>, u32>,
-    sets: Vec<(Arc<[Taint]>, u32)>,
-    free_rows: Vec<u32>,
-}
-
-impl TaintSets {
-    fn acquire(&mut self, taints: &[Taint]) -> u32 {
-        if let Some(&set) = self.by_set.get(taints) {
-            self.sets[set as usize].1 += 1;
-            return set;
-        }
-        let taints: Arc<[Taint]> = taints.into();
-        let set = match self.free_rows.pop() {
-            Some(set) => {
-                self.sets[set as usize] = (taints.clone(), 1);
-                set
-            }
-            None => {
-                self.sets.push((taints.clone(), 1));
-                (self.sets.len() - 1) as u32
-            }
-        };
-        self.by_set.insert(taints, set);
-        set
-    }
-
-    fn release(&mut self, set: u32) {
-        let (taints, references) = &mut self.sets[set as usize];
-        *references -= 1;
-        if *references == 0 {
-            self.by_set.remove(taints);
-            self.free_rows.push(set);
-        }
-    }
-}
-
 /// Data that all workers share. During a batch they write only to the ledger and the journal.
 #[derive(Debug)]
 pub(crate) struct ClusterState {
@@ -108,7 +69,8 @@ pub(crate) struct ClusterState {
     pub image_epoch: u64,
     /// Number of present nodes.
     pub present: usize,
-    taint_sets: TaintSets,
+    /// The distinct sets of taints. Set 0 is the empty one, and is never released.
+    taint_sets: Interner<[Taint]>,
     rows: FxHashMap<Arc<str>, NodeId>,
     free_rows: Vec<NodeId>,
 }
@@ -120,7 +82,8 @@ impl ClusterState {
     pub fn new() -> ClusterState {
         let mut ledger = ResourceLedger::default();
         let columns = ResourceColumns::new(&mut ledger);
-        let empty: Arc<[Taint]> = Arc::new([]);
+        let mut taint_sets = Interner::<[Taint]>::default();
+        taint_sets.acquire(&[]);
         ClusterState {
             ledger,
             columns,
@@ -134,11 +97,7 @@ impl ClusterState {
             images: Interner::default(),
             image_epoch: 0,
             present: 0,
-            taint_sets: TaintSets {
-                by_set: FxHashMap::from_iter([(empty.clone(), 0)]),
-                sets: vec![(empty, 1)],
-                free_rows: Vec::new(),
-            },
+            taint_sets,
             rows: FxHashMap::default(),
             free_rows: Vec::new(),
         }
@@ -166,12 +125,12 @@ impl ClusterState {
 
     /// Returns the taints of a set.
     pub fn taints(&self, set: u32) -> &[Taint] {
-        &self.taint_sets.sets[set as usize].0
+        self.taint_sets.text(set)
     }
 
     /// Number of taint sets, including free ones.
     pub fn taint_set_count(&self) -> usize {
-        self.taint_sets.sets.len()
+        self.taint_sets.symbol_limit()
     }
 
     /// Makes room for `more` journal entries.

@@ -52,39 +52,24 @@ impl ClusterEvents {
 
     /// Whether the events may change the result of one of these filters.
     pub fn may_help(self, filters: FilterSet) -> bool {
-        let helps = |filter, events: ClusterEvents| {
-            filters.contains(filter) && self.intersects(events | ClusterEvents::NODE_ADDED)
+        let placement = Self::POD_REMOVED | Self::POD_COUNTED | Self::NODE_LABELS;
+        let helpful = |filter| match filter {
+            Filter::NodeUnschedulable => Self::NODE_SCHEDULABLE,
+            Filter::NodeName => Self::default(),
+            Filter::TaintToleration => Self::NODE_TAINTS,
+            Filter::NodeAffinity => Self::NODE_LABELS,
+            Filter::NodePorts => Self::POD_REMOVED,
+            Filter::NodeResourcesFit => Self::POD_REMOVED | Self::NODE_ALLOCATABLE,
+            Filter::VolumeRestrictions => Self::POD_REMOVED | Self::VOLUMES,
+            Filter::NodeVolumeLimits => Self::POD_REMOVED | Self::VOLUMES | Self::VOLUME_LIMITS,
+            Filter::VolumeBinding | Filter::VolumeZone => Self::VOLUMES | Self::NODE_LABELS,
+            Filter::PodTopologySpread => placement | Self::NODE_TAINTS | Self::NODE_REMOVED,
+            Filter::InterPodAffinity => placement | Self::NAMESPACE_LABELS,
+            Filter::DynamicResources => Self::DEVICES | Self::NODE_LABELS,
+            Filter::NodeDeclaredFeatures => Self::NODE_FEATURES,
         };
-        helps(Filter::NodeUnschedulable, ClusterEvents::NODE_SCHEDULABLE)
-            || helps(Filter::NodeName, ClusterEvents::default())
-            || helps(Filter::TaintToleration, ClusterEvents::NODE_TAINTS)
-            || helps(Filter::NodeAffinity, ClusterEvents::NODE_LABELS)
-            || helps(Filter::NodePorts, ClusterEvents::POD_REMOVED)
-            || helps(Filter::NodeResourcesFit, ClusterEvents::POD_REMOVED | ClusterEvents::NODE_ALLOCATABLE)
-            || helps(Filter::VolumeRestrictions, ClusterEvents::POD_REMOVED | ClusterEvents::VOLUMES)
-            || helps(
-                Filter::NodeVolumeLimits,
-                ClusterEvents::POD_REMOVED | ClusterEvents::VOLUMES | ClusterEvents::VOLUME_LIMITS,
-            )
-            || helps(Filter::VolumeBinding, ClusterEvents::VOLUMES | ClusterEvents::NODE_LABELS)
-            || helps(Filter::VolumeZone, ClusterEvents::VOLUMES | ClusterEvents::NODE_LABELS)
-            || helps(Filter::DynamicResources, ClusterEvents::DEVICES | ClusterEvents::NODE_LABELS)
-            || helps(Filter::NodeDeclaredFeatures, ClusterEvents::NODE_FEATURES)
-            || helps(
-                Filter::PodTopologySpread,
-                ClusterEvents::POD_REMOVED
-                    | ClusterEvents::POD_COUNTED
-                    | ClusterEvents::NODE_LABELS
-                    | ClusterEvents::NODE_TAINTS
-                    | ClusterEvents::NODE_REMOVED,
-            )
-            || helps(
-                Filter::InterPodAffinity,
-                ClusterEvents::POD_REMOVED
-                    | ClusterEvents::POD_COUNTED
-                    | ClusterEvents::NODE_LABELS
-                    | ClusterEvents::NAMESPACE_LABELS,
-            )
+        let helps = |filter| filters.contains(filter) && self.intersects(helpful(filter) | Self::NODE_ADDED);
+        Filter::ALL.into_iter().any(helps)
     }
 }
 
@@ -169,10 +154,8 @@ impl SchedulingQueue {
         self.sequence += 1;
         let Some(entry) = self.entries.get_mut(&id) else {
             let rank = (Reverse(priority), timestamp, self.sequence);
-            let attempts = 0;
-            let last_attempt = 0;
             let rejected_by = FilterSet::default();
-            let entry = Entry { class, rank, part: Part::Active, attempts, last_attempt, rejected_by };
+            let entry = Entry { class, rank, part: Part::Active, attempts: 0, last_attempt: 0, rejected_by };
             self.entries.insert(id, entry);
             self.active.insert(rank, id);
             return;
@@ -198,15 +181,9 @@ impl SchedulingQueue {
     pub fn remove(&mut self, id: PodId) {
         let Some(entry) = self.entries.remove(&id) else { return };
         match entry.part {
-            Part::Active => {
-                self.active.remove(&entry.rank);
-            }
-            Part::Backoff { until } => {
-                self.backoff.remove(&(until, id));
-            }
-            Part::Unschedulable { since } => {
-                self.unschedulable.remove(&(since, id));
-            }
+            Part::Active => _ = self.active.remove(&entry.rank),
+            Part::Backoff { until } => _ = self.backoff.remove(&(until, id)),
+            Part::Unschedulable { since } => _ = self.unschedulable.remove(&(since, id)),
             Part::InFlight => {}
         }
     }

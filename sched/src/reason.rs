@@ -153,42 +153,38 @@ impl Reason {
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Reason::Unschedulable => f.write_str("node(s) were unschedulable"),
-            Reason::OtherNodeName => f.write_str("node(s) didn't match the requested node name"),
-            Reason::Untolerated => f.write_str("node(s) had untolerated taint(s)"),
-            Reason::Affinity => f.write_str("node(s) didn't match Pod's node affinity/selector"),
-            Reason::NotNamed => f.write_str("node(s) didn't satisfy plugin(s) [NodeAffinity]"),
-            Reason::Ports => f.write_str("node(s) didn't have free ports for the requested pod ports"),
-            Reason::TooManyPods => f.write_str("Too many pods"),
-            Reason::Insufficient(resource) => write!(f, "Insufficient {resource}"),
-            Reason::Spread => f.write_str("node(s) didn't match pod topology spread constraints"),
-            Reason::SpreadLabel => {
-                f.write_str("node(s) didn't match pod topology spread constraints (missing required label)")
-            }
-            Reason::PodAffinity => f.write_str("node(s) didn't match pod affinity rules"),
-            Reason::PodAntiAffinity => f.write_str("node(s) didn't match pod anti-affinity rules"),
-            Reason::ExistingAntiAffinity => f.write_str("node(s) didn't satisfy existing pods anti-affinity rules"),
-            Reason::AddedAffinity => f.write_str("node(s) didn't match scheduler-enforced node affinity"),
-            Reason::Contradiction => f.write_str("pod affinity terms conflict"),
-            Reason::DiskConflict => f.write_str("node(s) had no available disk"),
-            Reason::ClaimInUse => f.write_str(
+        f.write_str(match self {
+            Reason::Unschedulable => "node(s) were unschedulable",
+            Reason::OtherNodeName => "node(s) didn't match the requested node name",
+            Reason::Untolerated => "node(s) had untolerated taint(s)",
+            Reason::Affinity => "node(s) didn't match Pod's node affinity/selector",
+            Reason::NotNamed => "node(s) didn't satisfy plugin(s) [NodeAffinity]",
+            Reason::Ports => "node(s) didn't have free ports for the requested pod ports",
+            Reason::TooManyPods => "Too many pods",
+            Reason::Insufficient(resource) => return write!(f, "Insufficient {resource}"),
+            Reason::Spread => "node(s) didn't match pod topology spread constraints",
+            Reason::SpreadLabel => "node(s) didn't match pod topology spread constraints (missing required label)",
+            Reason::PodAffinity => "node(s) didn't match pod affinity rules",
+            Reason::PodAntiAffinity => "node(s) didn't match pod anti-affinity rules",
+            Reason::ExistingAntiAffinity => "node(s) didn't satisfy existing pods anti-affinity rules",
+            Reason::AddedAffinity => "node(s) didn't match scheduler-enforced node affinity",
+            Reason::Contradiction => "pod affinity terms conflict",
+            Reason::DiskConflict => "node(s) had no available disk",
+            Reason::ClaimInUse => {
                 "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by \
-                 another pod",
-            ),
-            Reason::TooManyVolumes => f.write_str("node(s) exceed max volume count"),
-            Reason::VolumeAffinity => f.write_str("node(s) didn't match PersistentVolume's node affinity"),
-            Reason::NoVolumeToBind => f.write_str("node(s) didn't find available persistent volumes to bind"),
-            Reason::NotEnoughStorage => f.write_str("node(s) did not have enough free storage"),
-            Reason::NoVolume => {
-                f.write_str("node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)")
+                 another pod"
             }
-            Reason::VolumeZone => f.write_str("node(s) had no available volume zone"),
-            Reason::Devices => f.write_str("cannot allocate all claims"),
-            Reason::ClaimElsewhere => f.write_str("resourceclaim not available on the node"),
-            Reason::Features => f.write_str("node(s) didn't match Pod's required features"),
-            Reason::Refused(_, text) => f.write_str(text),
-        }
+            Reason::TooManyVolumes => "node(s) exceed max volume count",
+            Reason::VolumeAffinity => "node(s) didn't match PersistentVolume's node affinity",
+            Reason::NoVolumeToBind => "node(s) didn't find available persistent volumes to bind",
+            Reason::NotEnoughStorage => "node(s) did not have enough free storage",
+            Reason::NoVolume => "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",
+            Reason::VolumeZone => "node(s) had no available volume zone",
+            Reason::Devices => "cannot allocate all claims",
+            Reason::ClaimElsewhere => "resourceclaim not available on the node",
+            Reason::Features => "node(s) didn't match Pod's required features",
+            Reason::Refused(_, text) => text,
+        })
     }
 }
 

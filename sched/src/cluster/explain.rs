@@ -129,6 +129,7 @@ fn filter_results(
     }
     let mut cells = Vec::with_capacity(pipeline.topology.width());
     pipeline.topology.cells(id, &mut cells);
+    let volumes = pipeline.volume_filter.as_ref();
     let when = |rejects: bool, reason: Reason| if rejects { vec![reason] } else { Vec::new() };
     let mut run = |filter: Filter| match filter {
         Filter::NodeUnschedulable => when(node.unschedulable && !class.tolerates_cordon, Reason::Unschedulable),
@@ -145,25 +146,12 @@ fn filter_results(
         },
         Filter::NodePorts => when(filter::has_port_conflict(state, class, id), Reason::Ports),
         Filter::NodeResourcesFit => filter::insufficient_resources(state, class, id),
-        Filter::VolumeRestrictions => {
-            let verdict =
-                pipeline.volume_filter.as_ref().map(|volume_filter| volume_filter.check_restrictions(state, id));
-            verdict.and_then(Result::err).into_iter().collect()
-        }
+        Filter::VolumeRestrictions => Vec::from_iter(volumes.and_then(|all| all.check_restrictions(state, id).err())),
         Filter::NodeVolumeLimits => {
-            let beyond =
-                pipeline.volume_filter.as_ref().is_some_and(|volume_filter| volume_filter.exceeds_limits(state, id));
-            when(beyond, Reason::TooManyVolumes)
+            when(volumes.is_some_and(|all| all.exceeds_limits(state, id)), Reason::TooManyVolumes)
         }
-        Filter::VolumeBinding => pipeline
-            .volume_filter
-            .as_ref()
-            .and_then(|volume_filter| volume_filter.plan(state, id).err())
-            .unwrap_or_default(),
-        Filter::VolumeZone => when(
-            pipeline.volume_filter.as_ref().is_some_and(|volume_filter| volume_filter.is_outside_zones(state, id)),
-            Reason::VolumeZone,
-        ),
+        Filter::VolumeBinding => volumes.and_then(|all| all.plan(state, id).err()).unwrap_or_default(),
+        Filter::VolumeZone => when(volumes.is_some_and(|all| all.is_outside_zones(state, id)), Reason::VolumeZone),
         Filter::PodTopologySpread => pipeline.topology.check_spread(class, &cells).err().into_iter().collect(),
         Filter::InterPodAffinity if pipeline.topology.is_empty() => Vec::new(),
         Filter::InterPodAffinity => pipeline.topology.check_affinity(&cells).err().into_iter().collect(),

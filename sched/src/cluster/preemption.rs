@@ -56,19 +56,8 @@ pub struct PreemptionCost {
     pub oldest_start: Reverse<u64>,
 }
 
-/// Result of evaluating preemption on one node.
-#[derive(Clone, Debug)]
-enum PreemptionTrial {
-    PreemptionCost(PreemptionCost),
-    /// Preemption does not help, for these reasons. Empty if the node is absent, or feasible without preemption.
-    Hindered(Vec<PreemptionObstacle>),
-}
-
-impl PreemptionTrial {
-    fn none() -> PreemptionTrial {
-        PreemptionTrial::Hindered(Vec::new())
-    }
-}
+/// The cost of a preemption on a node, or why there is none. A node that is absent or fits the pod has no obstacles.
+type PreemptionTrial = Result<PreemptionCost, Vec<PreemptionObstacle>>;
 
 /// Preemption costs of all nodes for one class and priority.
 #[derive(Debug)]
@@ -84,17 +73,17 @@ pub(crate) struct PreemptionRanking {
 
 impl PreemptionRanking {
     fn put(&mut self, node: NodeId, trial: PreemptionTrial) {
-        if let PreemptionTrial::PreemptionCost(cost) = trial {
+        if let Ok(cost) = trial {
             self.sorted.insert((cost, node));
         }
         count(&mut self.hindrances, &trial);
         match std::mem::replace(&mut self.trials[node.index()], trial) {
-            PreemptionTrial::PreemptionCost(before) => {
-                if !matches!(self.trials[node.index()], PreemptionTrial::PreemptionCost(now) if now == before) {
+            Ok(before) => {
+                if !matches!(self.trials[node.index()], Ok(now) if now == before) {
                     self.sorted.remove(&(before, node));
                 }
             }
-            PreemptionTrial::Hindered(before) => {
+            Err(before) => {
                 for hindrance in before {
                     if let Entry::Occupied(mut nodes) = self.hindrances.entry(hindrance) {
                         *nodes.get_mut() -= 1;
@@ -109,7 +98,7 @@ impl PreemptionRanking {
 }
 
 fn count(hindrances: &mut BTreeMap<PreemptionObstacle, usize>, trial: &PreemptionTrial) {
-    if let PreemptionTrial::Hindered(found) = trial {
+    if let Err(found) = trial {
         for hindrance in found {
             *hindrances.entry(hindrance.clone()).or_default() += 1;
         }
@@ -194,7 +183,7 @@ impl Cluster {
             for node in self.state.ids() {
                 match self.evaluate(&mut pipeline, &pod.class, pod.priority, node) {
                     Ok((cost, _)) => best = Some((cost, node)).into_iter().chain(best).min(),
-                    Err(found) => count(&mut hindrances, &PreemptionTrial::Hindered(found)),
+                    Err(found) => count(&mut hindrances, &Err(found)),
                 }
             }
             best.ok_or(hindrances)
@@ -223,10 +212,10 @@ impl Cluster {
         let rows = self.state.nodes.len();
         let ranking = match known.filter(usable) {
             Some(mut ranking) => {
-                ranking.trials.resize(rows, PreemptionTrial::none());
+                ranking.trials.resize(rows, Err(Vec::new()));
                 while let Some(NodeChange { node, .. }) = self.state.journal.read(ranking.position) {
                     ranking.position += 1;
-                    ranking.put(node, self.trial(pipeline, class, priority, node));
+                    ranking.put(node, self.evaluate(pipeline, class, priority, node).map(|(cost, _)| cost));
                 }
                 ranking
             }
@@ -236,12 +225,12 @@ impl Cluster {
                     priority,
                     position: self.state.journal.end(),
                     budgets_epoch: self.budgets_epoch,
-                    trials: vec![PreemptionTrial::none(); rows],
+                    trials: vec![Err(Vec::new()); rows],
                     sorted: BTreeSet::new(),
                     hindrances: BTreeMap::new(),
                 };
                 for node in self.state.ids() {
-                    ranking.put(node, self.trial(pipeline, class, priority, node));
+                    ranking.put(node, self.evaluate(pipeline, class, priority, node).map(|(cost, _)| cost));
                 }
                 ranking
             }
@@ -253,19 +242,6 @@ impl Cluster {
         }
         self.preemption_rankings.push(ranking);
         best
-    }
-
-    fn trial(
-        &mut self,
-        pipeline: &mut FilterPipeline,
-        class: &PodClass,
-        priority: i32,
-        node: NodeId,
-    ) -> PreemptionTrial {
-        match self.evaluate(pipeline, class, priority, node) {
-            Ok((cost, _)) => PreemptionTrial::PreemptionCost(cost),
-            Err(hindrances) => PreemptionTrial::Hindered(hindrances),
-        }
     }
 
     /// Lists the pods on a node with a priority below `priority`, most important first.

@@ -74,7 +74,7 @@ pub(crate) struct Allocator<'a> {
     steps: usize,
 }
 
-fn refuse<T>(text: String) -> Result<T, Reason> {
+pub(super) fn refuse<T>(text: String) -> Result<T, Reason> {
     Err(Reason::Refused(Filter::DynamicResources, text.into()))
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::devices::allocator::{Allocator, UnallocatedClaim, allocation_score, full_name};
+use crate::devices::allocator::{Allocator, UnallocatedClaim, allocation_score, full_name, refuse};
 use crate::devices::objects::{
     AllocationMode, DeviceBackedResource, DevicePlan, DeviceRequest, DeviceSubRequest, EXTENDED_RESOURCE_CLAIM,
     PodResourceClaim, ResourceClaim,
@@ -26,10 +26,6 @@ pub(crate) struct DeviceFilter {
     namespace: Arc<str>,
     /// Extended resources that devices can provide, each with its column in the ledger.
     device_backed: Vec<(Option<u32>, DeviceBackedResource)>,
-}
-
-fn refuse<T>(text: String) -> Result<T, Reason> {
-    Err(Reason::Refused(Filter::DynamicResources, text.into()))
 }
 
 /// Returns a request for any devices of a class.

@@ -43,19 +43,12 @@ impl Command {
                 out.push(3);
                 encode_txn(out, txn);
             }
-            Command::Compact { revision } => {
-                out.push(4);
-                number(out, *revision);
-            }
+            Command::Compact { revision } => tagged(out, 4, *revision),
             Command::LeaseGrant { id, ttl } => {
-                out.push(5);
-                number(out, *id);
+                tagged(out, 5, *id);
                 number(out, *ttl);
             }
-            Command::LeaseRevoke { id } => {
-                out.push(6);
-                number(out, *id);
-            }
+            Command::LeaseRevoke { id } => tagged(out, 6, *id),
             Command::Alarm { action, member, alarm } => {
                 out.push(7);
                 out.push(u8::from(*action == AlarmAction::Deactivate));

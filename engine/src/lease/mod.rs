@@ -131,18 +131,16 @@ impl LeaseTable {
 
     /// Returns a lease with its keys. Keys that are attached or detached during the call may be missing or included.
     pub fn get(&self, id: i64) -> Option<LeaseInfo> {
-        let mut info: Option<LeaseInfo> = None;
+        let mut keys: Vec<Bytes> = Vec::new();
         loop {
             let leases = self.leases.read();
             // The lease was revoked during the call.
             let lease = leases.get(&id)?;
-            let info = info.get_or_insert_with(|| LeaseInfo { id, ttl: 0, remaining: 0, keys: Vec::new() });
-            (info.ttl, info.remaining) = (lease.ttl, lease.remaining);
-            let before = info.keys.len();
-            let last = info.keys.last().cloned();
-            info.keys.extend(lease.keys.after(last.as_deref()).take(CHUNK).map(Bytes::copy_from_slice));
-            if info.keys.len() - before < CHUNK {
-                return Some(std::mem::replace(info, LeaseInfo { id, ttl: 0, remaining: 0, keys: Vec::new() }));
+            let before = keys.len();
+            let last = keys.last().cloned();
+            keys.extend(lease.keys.after(last.as_deref()).take(CHUNK).map(Bytes::copy_from_slice));
+            if keys.len() - before < CHUNK {
+                return Some(LeaseInfo { id, ttl: lease.ttl, remaining: lease.remaining, keys });
             }
         }
     }

@@ -50,10 +50,6 @@ impl DataDir {
     /// Locks the directory for a restore and marks it as unfinished, on stable storage. Removes what an earlier
     /// unfinished restore has left, also in `log_dir`. An entry with the name `beside` is ignored.
     pub(crate) fn begin_import(path: &Path, log_dir: Option<&Path>, beside: Option<&str>) -> Result<Self, Error> {
-        let unusable = |what: &str, e: &io::Error| Error::Directory {
-            path: path.to_owned(),
-            reason: format!("{what}: {}", plain(e)),
-        };
         // Checked before anything is written: the directory may belong to another store.
         let foreign = |name: &std::ffi::OsStr| {
             name != LOCK && name != LOG_END && name != "lost+found" && beside.is_none_or(|beside| name != beside)
@@ -62,7 +58,7 @@ impl DataDir {
         let is_free = match fs::read_dir(path) {
             Ok(mut entries) => unfinished || !entries.any(|entry| entry.is_ok_and(|entry| foreign(&entry.file_name()))),
             Err(e) if e.kind() == io::ErrorKind::NotFound => true,
-            Err(e) => return Err(unusable("cannot read it", &e)),
+            Err(e) => return Err(unusable(path, "cannot read it", &e)),
         };
         if !is_free {
             return Err(Error::Directory { path: path.to_owned(), reason: "it is not empty".to_owned() });
@@ -74,19 +70,16 @@ impl DataDir {
             });
         }
         let dir = DataDir { log_dir: log_dir.map(Path::to_owned), ..DataDir::lock(path)? };
-        dir.remove_content().map_err(|e| unusable("cannot clear it", &e))?;
+        dir.remove_content().map_err(|e| unusable(path, "cannot clear it", &e))?;
         let mark = File::create(path.join(UNFINISHED)).and_then(|mark| mark.sync_all());
-        mark.and_then(|()| dir.sync()).map_err(|e| unusable("cannot write to it", &e))?;
+        mark.and_then(|()| dir.sync()).map_err(|e| unusable(path, "cannot write to it", &e))?;
         Ok(dir)
     }
 
     /// Ends the restore: the content is complete.
     pub(crate) fn finish_import(self) -> Result<(), Error> {
         let done = self.sync().and_then(|()| fs::remove_file(self.path.join(UNFINISHED))).and_then(|()| self.sync());
-        done.map_err(|e| Error::Directory {
-            path: self.path.clone(),
-            reason: format!("cannot complete it: {}", plain(&e)),
-        })
+        done.map_err(|e| unusable(&self.path, "cannot complete it", &e))
     }
 
     /// Removes the files of an unfinished restore as far as possible, and the mark last.
@@ -114,18 +107,14 @@ impl DataDir {
     }
 
     fn lock(path: &Path) -> Result<Self, Error> {
-        let unusable = |what: &str, e: &io::Error| Error::Directory {
-            path: path.to_owned(),
-            reason: format!("{what}: {}", plain(e)),
-        };
-        create(path).map_err(|e| unusable("cannot create it", &e))?;
+        create(path).map_err(|e| unusable(path, "cannot create it", &e))?;
         let file = path.join(LOCK);
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(file);
-        let lock = lock.map_err(|e| unusable("cannot write to it", &e))?;
+        let lock = lock.map_err(|e| unusable(path, "cannot write to it", &e))?;
         match lock.try_lock() {
             Ok(()) => Ok(DataDir { path: path.to_owned(), log_dir: None, _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(Error::InUse(path.to_owned())),
-            Err(TryLockError::Error(e)) => Err(unusable("cannot lock it", &e)),
+            Err(TryLockError::Error(e)) => Err(unusable(path, "cannot lock it", &e)),
         }
     }
 
@@ -156,10 +145,7 @@ impl DataDir {
                 .and_then(|()| fs::rename(&incoming, self.state()))
                 .and_then(|()| self.sync()),
         };
-        adopted.map(|()| received).map_err(|e| Error::Directory {
-            path: self.path.clone(),
-            reason: format!("cannot take a state that has come: {}", plain(&e)),
-        })
+        adopted.map(|()| received).map_err(|e| unusable(&self.path, "cannot take a state that has come", &e))
     }
 
     /// Creates the directory of the state on stable storage. RocksDB syncs only what is inside it.
@@ -168,10 +154,9 @@ impl DataDir {
         if self.state().join("CURRENT").exists() {
             return Ok(());
         }
-        create(&self.state()).and_then(|()| self.sync()).map_err(|e| Error::Directory {
-            path: self.path.clone(),
-            reason: format!("cannot create the state in it: {}", plain(&e)),
-        })
+        create(&self.state())
+            .and_then(|()| self.sync())
+            .map_err(|e| unusable(&self.path, "cannot create the state in it", &e))
     }
 
     /// Records that the log matches the received state.
@@ -263,6 +248,10 @@ fn plain(error: &io::Error) -> String {
     let text = error.to_string();
     let end = text.find(" (os error").unwrap_or(text.len());
     text[..end].to_lowercase()
+}
+
+fn unusable(path: &Path, what: &str, error: &io::Error) -> Error {
+    Error::Directory { path: path.to_owned(), reason: format!("{what}: {}", plain(error)) }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! (`server/storage/mvcc/hash.go` of etcd).
 
 use super::records;
+use crate::command::codec::unsigned;
 use crate::record::Record;
 use crate::snapshot::{SharedState, Snapshot};
 use crate::tree::Span;
@@ -87,7 +88,7 @@ fn put_value(out: &mut Vec<u8>, at: Revision, record: &Record) {
 fn blob(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     if !bytes.is_empty() {
         out.push(field << 3 | 2);
-        varint(out, bytes.len() as u64);
+        unsigned(out, bytes.len() as u64);
         out.extend_from_slice(bytes);
     }
 }
@@ -96,14 +97,6 @@ fn blob(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
 fn number(out: &mut Vec<u8>, field: u8, value: i64) {
     if value != 0 {
         out.push(field << 3);
-        varint(out, value as u64);
+        unsigned(out, value as u64);
     }
-}
-
-fn varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }

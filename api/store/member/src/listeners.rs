@@ -15,6 +15,7 @@ use crate::url::{Url, texts};
 pub struct ListenerAddress {
     pub serves: Serves,
     pub is_secure: bool,
+    /// Whether clients without TLS are served.
     pub is_plain: bool,
     pub address: String,
 }

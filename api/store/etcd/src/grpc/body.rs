@@ -157,7 +157,7 @@ impl http_body::Body for CountedResponse {
 /// Length of the prefix of each gRPC message: one byte of flags, four bytes of length.
 pub(crate) const PREFIX_LEN: usize = 5;
 
-/// Writes the prefix of an uncompressed message of `length` bytes.
+/// Writes the prefix of an uncompressed message of `length` bytes, which is bounded far below 4 GiB.
 pub(crate) fn put_prefix(out: &mut impl BufMut, length: usize) {
     out.put_u8(0);
     out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));

@@ -1,4 +1,4 @@
-//! String interner with reference counts: unused strings are removed.
+//! String interner with reference counts: unused strings are removed. Sets of taints are interned the same way.
 
 use std::hash::Hash;
 use std::sync::Arc;

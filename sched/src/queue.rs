@@ -53,7 +53,7 @@ impl ClusterEvents {
     /// Whether the events may change the result of one of these filters.
     pub fn may_help(self, filters: FilterSet) -> bool {
         let placement = Self::POD_REMOVED | Self::POD_COUNTED | Self::NODE_LABELS;
-        let helpful = |filter| match filter {
+        let helpful = |filter: Filter| match filter {
             Filter::NodeUnschedulable => Self::NODE_SCHEDULABLE,
             Filter::NodeName => Self::default(),
             Filter::TaintToleration => Self::NODE_TAINTS,
@@ -68,7 +68,7 @@ impl ClusterEvents {
             Filter::DynamicResources => Self::DEVICES | Self::NODE_LABELS,
             Filter::NodeDeclaredFeatures => Self::NODE_FEATURES,
         };
-        let helps = |filter| filters.contains(filter) && self.intersects(helpful(filter) | Self::NODE_ADDED);
+        let helps = |filter: Filter| filters.contains(filter) && self.intersects(helpful(filter) | Self::NODE_ADDED);
         Filter::ALL.into_iter().any(helps)
     }
 }

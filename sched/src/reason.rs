@@ -153,7 +153,7 @@ impl Reason {
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+        let text: &str = match self {
             Reason::Unschedulable => "node(s) were unschedulable",
             Reason::OtherNodeName => "node(s) didn't match the requested node name",
             Reason::Untolerated => "node(s) had untolerated taint(s)",
@@ -184,7 +184,8 @@ impl fmt::Display for Reason {
             Reason::ClaimElsewhere => "resourceclaim not available on the node",
             Reason::Features => "node(s) didn't match Pod's required features",
             Reason::Refused(_, text) => text,
-        })
+        };
+        f.write_str(text)
     }
 }
 

@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn every_operator_on_present_and_absent_labels() {
-        let mut interner = Interner::default();
+        let mut interner = Interner::<str>::default();
         let mut labels =
             [("zone", "a"), ("cores", "8")].map(|(key, value)| (interner.acquire(key), interner.acquire(value)));
         labels.sort_unstable();

@@ -492,18 +492,13 @@ fn sums(state: &ClusterState, class: &PodClass) -> Vec<DomainCounts> {
         add(TermRole::Preferred, term.key, term.match_count, term.weight);
     }
     for (match_count, term) in state.pod_counts.terms(pod_terms.label_set) {
-        match term.effect {
-            TermEffect::Forbid if existing_anti => {
-                add(TermRole::ExistingAntiAffinity, term.topology_key, match_count, 1)
-            }
-            TermEffect::Required if scores_affinity && required != 0 => {
-                add(TermRole::Preferred, term.topology_key, match_count, required)
-            }
-            TermEffect::Weight(weight) if scores_affinity => {
-                add(TermRole::Preferred, term.topology_key, match_count, i64::from(weight))
-            }
-            TermEffect::Forbid | TermEffect::Required | TermEffect::Weight(_) => {}
-        }
+        let (role, weight) = match term.effect {
+            TermEffect::Forbid if existing_anti => (TermRole::ExistingAntiAffinity, 1),
+            TermEffect::Required if scores_affinity && required != 0 => (TermRole::Preferred, required),
+            TermEffect::Weight(weight) if scores_affinity => (TermRole::Preferred, i64::from(weight)),
+            TermEffect::Forbid | TermEffect::Required | TermEffect::Weight(_) => continue,
+        };
+        add(role, term.topology_key, match_count, weight);
     }
     sums
 }

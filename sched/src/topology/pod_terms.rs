@@ -82,48 +82,36 @@ impl PodTerms {
             let query = PodQuery::Selected(template.affinity.iter().map(TermScope::of).collect());
             for term in &template.affinity {
                 let match_count = pod_counts.acquire_query(query.clone());
-                pod_terms.affinity.push(AffinityTerm {
-                    match_count,
-                    key: labels.acquire(&term.topology_key),
-                    weight: 1,
-                });
+                let key = labels.acquire(&term.topology_key);
+                pod_terms.affinity.push(AffinityTerm { match_count, key, weight: 1 });
             }
         }
         for term in template.anti_affinity.iter().filter(|_| affinity_enabled) {
             let match_count = pod_counts.acquire_query(PodQuery::Selected(vec![TermScope::of(term)]));
-            pod_terms.anti_affinity.push(AffinityTerm {
-                match_count,
-                key: labels.acquire(&term.topology_key),
-                weight: 1,
-            });
+            let key = labels.acquire(&term.topology_key);
+            pod_terms.anti_affinity.push(AffinityTerm { match_count, key, weight: 1 });
         }
+        let mut carry = |pod_counts: &mut PodCounts, term: ExistingTerm| {
+            pod_terms.carried_keys.push(term.topology_key);
+            pod_terms.carried_terms.push(pod_counts.acquire_term(term));
+        };
         let towards = template.preferred_affinity.iter().map(|(weight, term)| (*weight, term));
         let away = template.preferred_anti_affinity.iter().map(|(weight, term)| (-*weight, term));
         for (weight, term) in towards.chain(away) {
             let query = PodQuery::Selected(vec![TermScope::of(term)]);
             if profile.weights.pod_affinity != 0 {
                 let match_count = pod_counts.acquire_query(query.clone());
-                pod_terms.preferred.push(AffinityTerm {
-                    match_count,
-                    key: labels.acquire(&term.topology_key),
-                    weight: i64::from(weight),
-                });
+                let key = labels.acquire(&term.topology_key);
+                pod_terms.preferred.push(AffinityTerm { match_count, key, weight: i64::from(weight) });
             }
-            let term = ExistingTerm {
-                query,
-                topology_key: labels.acquire(&term.topology_key),
-                effect: TermEffect::Weight(weight),
-            };
-            pod_terms.carried_keys.push(term.topology_key);
-            pod_terms.carried_terms.push(pod_counts.acquire_term(term));
+            let topology_key = labels.acquire(&term.topology_key);
+            carry(pod_counts, ExistingTerm { query, topology_key, effect: TermEffect::Weight(weight) });
         }
         let affinity = template.affinity.iter().map(|term| (TermEffect::Required, term));
         let anti_affinity = template.anti_affinity.iter().map(|term| (TermEffect::Forbid, term));
         for (effect, term) in affinity.chain(anti_affinity) {
             let query = PodQuery::Selected(vec![TermScope::of(term)]);
-            let term = ExistingTerm { query, topology_key: labels.acquire(&term.topology_key), effect };
-            pod_terms.carried_keys.push(term.topology_key);
-            pod_terms.carried_terms.push(pod_counts.acquire_term(term));
+            carry(pod_counts, ExistingTerm { query, topology_key: labels.acquire(&term.topology_key), effect });
         }
         pod_terms
     }

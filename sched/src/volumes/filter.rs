@@ -220,10 +220,7 @@ impl VolumeFilter {
                 match storage.class(&claim.class) {
                     Some(class) if class.wait_for_consumer => continue,
                     Some(_) => return refused("PersistentVolume had no name"),
-                    None => {
-                        let text = format!("storageclass.storage.k8s.io {:?} not found", claim.class);
-                        return refused(&text);
-                    }
+                    None => return refused(&format!("storageclass.storage.k8s.io {:?} not found", claim.class)),
                 }
             };
             let Some(labels) = storage.volume(volume).map(|volume| &volume.labels) else {
@@ -298,13 +295,10 @@ impl VolumeFilter {
             }
             break;
         }
-        let plan = match self.match_claims(state, node) {
-            Ok(plan) => plan,
-            Err(reason) => {
-                reasons.push(reason);
-                VolumePlan::default()
-            }
-        };
+        let plan = self.match_claims(state, node).unwrap_or_else(|reason| {
+            reasons.push(reason);
+            VolumePlan::default()
+        });
         if missing {
             reasons.push(Reason::NoVolume);
         }
@@ -333,15 +327,9 @@ impl VolumeFilter {
             }
         }
         for unbound in to_provision {
-            let Some(provision) = &unbound.provision else { return Err(Reason::NoVolumeToBind) };
-            if !provision.nodes.holds(state, node) {
-                return Err(Reason::NoVolumeToBind);
-            }
-            if provision
-                .capacities
-                .as_ref()
-                .is_some_and(|capacities| !capacities.iter().any(|nodes| nodes.holds(state, node)))
-            {
+            let provision = unbound.provision.as_ref().filter(|provision| provision.nodes.holds(state, node));
+            let capacities = provision.ok_or(Reason::NoVolumeToBind)?.capacities.as_ref();
+            if capacities.is_some_and(|capacities| !capacities.iter().any(|nodes| nodes.holds(state, node))) {
                 return Err(Reason::NotEnoughStorage);
             }
             plan.provision.push(unbound.claim.clone());

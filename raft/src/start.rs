@@ -129,7 +129,7 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     let (log, log_thread) = LogStore::open(parts.disk.clone(), config.log_tail_bytes).map_err(Error::storage)?;
     let maintenance = Maintenance {
         flush: Arc::default(),
-        compaction: Arc::new(Compaction::new()),
+        compaction: Arc::new(Compaction::default()),
         retention: Arc::default(),
         states_sent: Arc::default(),
     };

@@ -48,6 +48,7 @@ pub(crate) enum CallError {
 type Answer = oneshot::Sender<Result<Bytes, Error>>;
 
 /// Connection to one member.
+#[derive(Default)]
 pub(crate) struct Link {
     target: u64,
     calls: StreamSlot,
@@ -94,14 +95,7 @@ struct PendingCalls {
 
 impl Link {
     pub(crate) fn new(target: u64) -> Self {
-        Link {
-            target,
-            calls: StreamSlot::default(),
-            batches: StreamSlot::default(),
-            receipts: AtomicU64::new(0),
-            incoming: AtomicU64::new(0),
-            probes: AtomicBool::new(false),
-        }
+        Link { target, ..Link::default() }
     }
 
     /// Records a receipt of the member for a long append.

@@ -10,16 +10,13 @@ use crate::{state::Raft, storage::defrag::Defrag};
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Shared by the state machine, which reports remaining work, and the tasks that wait for the end of a compaction.
+#[derive(Default)]
 pub(crate) struct Compaction {
     pending: watch::Sender<bool>,
     begun: Notify,
 }
 
 impl Compaction {
-    pub(crate) fn new() -> Self {
-        Compaction { pending: watch::Sender::new(false), begun: Notify::new() }
-    }
-
     /// Must be called after every change of the state.
     pub(crate) fn set_pending(&self, pending: bool) {
         let begins = self.pending.send_if_modified(|now| std::mem::replace(now, pending) != pending) && pending;

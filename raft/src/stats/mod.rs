@@ -13,34 +13,12 @@ use parking_lot::Mutex;
 pub(crate) use traffic::{CountedDial, CountedStream, Traffic};
 
 /// Upper bounds of the histogram buckets in microseconds, as in etcd: 1 ms, doubling up to 8 s.
-pub const SYNC_BUCKETS_US: [u64; 14] = {
-    let mut bounds = [1000; 14];
-    let mut i = 1;
-    while i < bounds.len() {
-        bounds[i] = bounds[i - 1] * 2;
-        i += 1;
-    }
-    bounds
-};
+pub const SYNC_BUCKETS_US: [u64; 14] = SyncHistogram::BOUNDS_US;
 
 /// Histogram of the durations of synced writes.
-#[derive(Debug, Default)]
-pub(crate) struct SyncHistogram {
-    buckets: [AtomicU64; SYNC_BUCKETS_US.len()],
-    count: AtomicU64,
-    total_us: AtomicU64,
-}
+pub(crate) type SyncHistogram = Histogram<1000, 14>;
 
 impl SyncHistogram {
-    pub(crate) fn record(&self, took: Duration) {
-        let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        if let Some(bucket) = SYNC_BUCKETS_US.iter().position(|bound| us <= *bound) {
-            self.buckets[bucket].fetch_add(1, Relaxed);
-        }
-        self.count.fetch_add(1, Relaxed);
-        self.total_us.fetch_add(us, Relaxed);
-    }
-
     pub(crate) fn snapshot(&self) -> SyncStats {
         SyncStats {
             buckets: std::array::from_fn(|i| self.buckets[i].load(Relaxed)),
@@ -60,8 +38,8 @@ pub struct SyncStats {
     pub total_us: u64,
 }
 
-/// Upper bounds in microseconds for round trips between members, as in etcd: 0.1 ms, doubling up to 3.3 s.
-pub(crate) static ROUND_TRIP_US: [u64; 16] = doubling(100);
+/// Histogram of the round trips between members. Bounds as in etcd: 0.1 ms, doubling up to 3.3 s.
+pub(crate) type RoundTripHistogram = Histogram<100, 16>;
 
 const fn doubling<const N: usize>(first: u64) -> [u64; N] {
     let mut bounds = [first; N];
@@ -73,32 +51,36 @@ const fn doubling<const N: usize>(first: u64) -> [u64; N] {
     bounds
 }
 
-/// A histogram of durations.
+/// A histogram of durations with `N` buckets, whose upper bounds double from `FIRST_US` microseconds.
 #[derive(Debug)]
-pub(crate) struct DurationHistogram {
-    bounds_us: &'static [u64],
-    buckets: Box<[AtomicU64]>,
+pub(crate) struct Histogram<const FIRST_US: u64, const N: usize> {
+    buckets: [AtomicU64; N],
     count: AtomicU64,
     total_us: AtomicU64,
 }
 
-impl DurationHistogram {
-    pub(crate) fn new(bounds_us: &'static [u64]) -> Self {
-        let buckets = bounds_us.iter().map(|_| AtomicU64::new(0)).collect();
-        DurationHistogram { bounds_us, buckets, count: AtomicU64::new(0), total_us: AtomicU64::new(0) }
+impl<const FIRST_US: u64, const N: usize> Default for Histogram<FIRST_US, N> {
+    fn default() -> Self {
+        Histogram { buckets: [const { AtomicU64::new(0) }; N], count: AtomicU64::new(0), total_us: AtomicU64::new(0) }
     }
+}
+
+impl<const FIRST_US: u64, const N: usize> Histogram<FIRST_US, N> {
+    const BOUNDS_US: [u64; N] = doubling(FIRST_US);
 
     pub(crate) fn record(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        if let Some(bucket) = self.buckets.get(self.bounds_us.partition_point(|bound| *bound < us)) {
+        if let Some(bucket) = self.buckets.get(Self::BOUNDS_US.partition_point(|bound| *bound < us)) {
             bucket.fetch_add(1, Relaxed);
         }
         self.count.fetch_add(1, Relaxed);
         self.total_us.fetch_add(us, Relaxed);
     }
+}
 
+impl RoundTripHistogram {
     pub(crate) fn snapshot(&self) -> DurationStats {
-        let buckets = self.bounds_us.iter().zip(&self.buckets).map(|(bound, count)| (*bound, count.load(Relaxed)));
+        let buckets = Self::BOUNDS_US.into_iter().zip(self.buckets.iter().map(|count| count.load(Relaxed)));
         DurationStats {
             buckets: buckets.collect(),
             count: self.count.load(Relaxed),
@@ -203,7 +185,7 @@ mod tests {
         let stats = syncs.snapshot();
         assert_eq!((stats.buckets[0], stats.buckets[1], stats.buckets[13], stats.count), (1, 1, 1, 4));
 
-        let trips = DurationHistogram::new(&ROUND_TRIP_US);
+        let trips = RoundTripHistogram::default();
         [100, 101, 3_276_800, 3_276_801].into_iter().for_each(|us| trips.record(Duration::from_micros(us)));
         let stats = trips.snapshot();
         assert_eq!((stats.buckets[0], stats.buckets[1], stats.buckets[15]), ((100, 1), (200, 1), (3_276_800, 1)));

@@ -16,7 +16,7 @@ use openraft::{RaftMetrics, async_runtime::WatchReceiver, type_config::alias::Wa
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{DurationHistogram, PeerStats, ROUND_TRIP_US};
+use super::{PeerStats, RoundTripHistogram};
 use crate::{
     peer::{Connection, Dial, Dialing},
     types::Types,
@@ -77,6 +77,7 @@ impl Traffic {
 }
 
 /// Counters of the traffic with one member.
+#[derive(Default)]
 pub(crate) struct PeerCounters {
     /// Whether the member has answered the last probe, and could be connected to since.
     active: AtomicBool,
@@ -86,26 +87,10 @@ pub(crate) struct PeerCounters {
     received_bytes: AtomicU64,
     send_failures: AtomicU64,
     receive_failures: AtomicU64,
-    round_trips: DurationHistogram,
+    round_trips: RoundTripHistogram,
     /// Number of snapshots that are being received.
     states_coming: AtomicU64,
     states_failed: AtomicU64,
-}
-
-impl Default for PeerCounters {
-    fn default() -> Self {
-        PeerCounters {
-            active: AtomicBool::default(),
-            disconnects: AtomicU64::default(),
-            sent_bytes: AtomicU64::default(),
-            received_bytes: AtomicU64::default(),
-            send_failures: AtomicU64::default(),
-            receive_failures: AtomicU64::default(),
-            round_trips: DurationHistogram::new(&ROUND_TRIP_US),
-            states_coming: AtomicU64::default(),
-            states_failed: AtomicU64::default(),
-        }
-    }
 }
 
 impl PeerCounters {

@@ -38,7 +38,7 @@ where
         let engine = Engine::open(Arc::new(MemoryBackend::new())).unwrap();
         let leases = Arc::new(Leases::new(&config(), engine.reader()));
         let thresholds = FlushThresholds { entries: 100, bytes: 1 << 20 };
-        let compaction = Arc::new(Compaction::new());
+        let compaction = Arc::new(Compaction::default());
         let wanted = Arc::new(Notify::new());
         let machine = StateMachine::new(engine, leases, compaction, thresholds, wanted).unwrap();
         Ok(((thread, guard), log, machine))

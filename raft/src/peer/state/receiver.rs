@@ -32,6 +32,7 @@ pub(super) const REPLACED: &str = "another stream has taken over";
 
 /// The snapshot that this member receives. Only one stream is active: a later one replaces an earlier one, because a
 /// sender opens a new stream only when the old one is useless. It resumes if it has the same snapshot.
+#[derive(Default)]
 pub(crate) struct Receiving {
     /// State left by the last stream. Locked by the active stream.
     left: Mutex<Handover>,
@@ -53,12 +54,6 @@ struct ActiveStream {
     number: u64,
     /// Term of the leader that sends the snapshot. A leader with an older term cannot replace the stream.
     term: u64,
-}
-
-impl Default for Receiving {
-    fn default() -> Self {
-        Receiving { left: Mutex::default(), turn: watch::Sender::new(ActiveStream::default()) }
-    }
 }
 
 impl Receiving {

@@ -71,12 +71,9 @@ fn vote(body: &mut Body) -> Parsed<LocalVote> {
 }
 
 fn put_maybe(out: &mut Vec<u8>, id: Option<&LogId>) {
-    match id {
-        None => out.push(0),
-        Some(id) => {
-            out.push(1);
-            put_log_id(out, id);
-        }
+    out.push(u8::from(id.is_some()));
+    if let Some(id) = id {
+        put_log_id(out, id);
     }
 }
 
@@ -187,9 +184,7 @@ pub(crate) fn streamed(body: Bytes) -> Parsed<Streamed> {
 }
 
 pub(crate) fn encode_vote_request(request: &VoteRequest<Types>) -> Vec<u8> {
-    let mut out = Vec::new();
-    put_vote(&mut out, &request.vote);
-    put_maybe(&mut out, request.last_log_id.as_ref());
+    let mut out = encode_mark(&request.vote, request.last_log_id.as_ref());
     out.push(u8::from(request.leadership_transfer));
     out
 }
@@ -202,9 +197,7 @@ pub(crate) fn vote_request(body: Bytes) -> Parsed<VoteRequest<Types>> {
 }
 
 pub(crate) fn encode_vote_answer(answer: &VoteResponse<Types>) -> Vec<u8> {
-    let mut out = Vec::new();
-    put_vote(&mut out, &answer.vote);
-    put_maybe(&mut out, answer.last_log_id.as_ref());
+    let mut out = encode_mark(&answer.vote, answer.last_log_id.as_ref());
     out.push(u8::from(answer.vote_granted));
     out
 }

@@ -451,4 +451,13 @@ feature-gates: PriorityRequest=true
         let missing = read(Path::new("/nonexistent/x")).unwrap_err();
         assert_eq!(missing, FileError::Invalid("open /nonexistent/x: no such file or directory".into()));
     }
+
+    #[test]
+    fn only_the_section_of_peers_can_skip_the_check_of_their_addresses() {
+        for (side, is_skipped) in [("peer", true), ("client", false)] {
+            let text = format!("{side}-transport-security:\n  skip-client-san-verification: true\n");
+            let settings = parse(text.as_bytes()).unwrap().settings;
+            assert_eq!(settings.peer_skip_client_san_verification, is_skipped, "{side}");
+        }
+    }
 }

@@ -9,7 +9,7 @@ use kelson_common::duration::GoDuration;
 use yaml::ConfigValue;
 
 use crate::flags;
-use crate::settings::{DiscoveryService, MemberSettings, Tls};
+use crate::settings::MemberSettings;
 use crate::sockets::plain;
 use crate::url::Url;
 use crate::value::{FlagKind, Value};
@@ -174,11 +174,8 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
                 "discovery-config" => "v3discovery.DiscoveryConfig",
                 _ => "embed.securityConfig",
             };
-            return Err(FileError::Invalid(mismatch(
-                &other,
-                &format!("struct field configYAML.configJSON.{name}"),
-                of,
-            )));
+            let field = format!("struct field configYAML.configJSON.{name}");
+            return Err(FileError::Invalid(mismatch(&other, &field, of)));
         }
     };
     for (key, node) in pairs {
@@ -186,8 +183,6 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
         let field = |group: &str| format!("struct field {group}.{name}.{key}");
         let asks = asks(&node);
         let known = match name {
-            "client-transport-security" => secure(&mut read.settings.client_tls, &key, node, &field)?,
-            "peer-transport-security" => secure(&mut read.settings.peer_tls, &key, node, &field)?,
             "socket-options" => {
                 let known = matches!(key.as_str(), "reuse-port" | "reuse-address");
                 let value = if known { scalar(&field("SocketOpts.Config"), FlagKind::Bool, node)? } else { None };
@@ -196,8 +191,8 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
                 }
                 known
             }
-            "discovery-config" => discover(&mut read.settings.discovery, &key, node, &field)?,
-            _ => false,
+            "discovery-config" => discover(&mut read.settings, &key, node, &field("v3discovery.DiscoveryConfig"))?,
+            _ => secure(&mut read.settings, name, &key, node)?,
         };
         if !known && asks && name.ends_with("-security") {
             // A misspelled client-cert-auth must not turn the check of certificates off.
@@ -212,18 +207,13 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
 }
 
 /// One key of the section about a discovery service, or of those inside of it; whether it is known.
-fn discover(
-    service: &mut DiscoveryService,
-    key: &str,
-    node: ConfigValue,
-    field: &dyn Fn(&str) -> String,
-) -> Result<bool, FileError> {
+fn discover(settings: &mut MemberSettings, key: &str, node: ConfigValue, field: &str) -> Result<bool, FileError> {
     let kind = match key {
         "client" | "secure" | "auth" => {
             let ConfigValue::Map(pairs) = node else { return Ok(true) };
             let mut are_known = true;
             for (key, node) in pairs {
-                are_known &= discover(service, &key.to_ascii_lowercase(), node, field)?;
+                are_known &= discover(settings, &key.to_ascii_lowercase(), node, field)?;
             }
             return Ok(are_known);
         }
@@ -233,18 +223,9 @@ fn discover(
         "token" | "cert" | "key" | "cacert" | "username" => FlagKind::Text,
         _ => return Ok(false),
     };
-    match (key, scalar(&field("v3discovery.DiscoveryConfig"), kind, node)?) {
-        ("endpoints", Some(Value::List(list))) => service.endpoints = list,
-        ("dial-timeout", Some(Value::Duration(time))) => service.dial_timeout = time,
-        ("request-timeout", Some(Value::Duration(time))) => service.request_timeout = time,
-        ("insecure-transport", Some(Value::Bool(on))) => service.is_insecure = on,
-        ("insecure-skip-tls-verify", Some(Value::Bool(on))) => service.skips_verification = on,
-        ("token", Some(Value::Text(text))) => service.token = text,
-        ("cert", Some(Value::Text(text))) => service.cert_file = text,
-        ("key", Some(Value::Text(text))) => service.key_file = text,
-        ("cacert", Some(Value::Text(text))) => service.trusted_ca_file = text,
-        ("username", Some(Value::Text(text))) => service.user = text,
-        _ => {}
+    if let Some(value) = scalar(field, kind, node)? {
+        let suffix = if key == "username" { "user" } else { key };
+        settings.assign(&format!("discovery-{suffix}"), value);
     }
     Ok(true)
 }
@@ -264,18 +245,14 @@ const SECURITY: [(&str, FlagKind); 10] = [
 ];
 
 /// One key of a TLS section; whether it is known.
-fn secure(tls: &mut Tls, key: &str, node: ConfigValue, field: &dyn Fn(&str) -> String) -> Result<bool, FileError> {
+fn secure(settings: &mut MemberSettings, section: &str, key: &str, node: ConfigValue) -> Result<bool, FileError> {
     let Some((_, kind)) = SECURITY.into_iter().find(|(known, _)| *known == key) else { return Ok(false) };
-    match (key, scalar(&field("securityConfig.configJSON"), kind, node)?) {
-        ("cert-file", Some(Value::Text(text))) => tls.cert_file = text,
-        ("key-file", Some(Value::Text(text))) => tls.key_file = text,
-        ("trusted-ca-file", Some(Value::Text(text))) => tls.trusted_ca_file = text,
-        ("client-cert-auth", Some(Value::Bool(on))) => tls.client_cert_auth = on,
-        ("client-cert-file", Some(Value::Text(text))) => tls.client_cert_file = text,
-        ("client-key-file", Some(Value::Text(text))) => tls.client_key_file = text,
-        ("auto-tls", Some(Value::Bool(on))) => tls.auto = on,
-        ("allowed-cn", Some(Value::List(list))) => tls.allowed_cn = list,
-        ("allowed-hostname", Some(Value::List(list))) => tls.allowed_hostname = list,
+    let place = format!("{section}.{key}");
+    let value = scalar(&format!("struct field securityConfig.configJSON.{place}"), kind, node)?;
+    match (IN_SECTIONS.iter().find(|(_, known)| *known == place), value) {
+        (Some((flag, _)), Some(value)) => settings.assign(flag, value),
+        // No flag sets this one.
+        (None, Some(Value::List(names))) if key == "allowed-cn" => settings.client_tls.allowed_cn = names,
         _ => {}
     }
     Ok(true)

@@ -158,7 +158,8 @@ impl MemberSettings {
         self.explicit.contains(name)
     }
 
-    fn assign(&mut self, name: &str, value: Value) {
+    /// Stores the value of a flag, without noting that it was set.
+    pub fn assign(&mut self, name: &str, value: Value) {
         match value {
             Value::Text(text) => self.assign_text(name, text),
             Value::Bool(on) => self.assign_switch(name, on),

@@ -233,7 +233,12 @@ impl Maintenance for MaintenanceService {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use kelson_raft::{Config, Data, Node};
+    use tokio_util::sync::CancellationToken;
+
     use super::*;
+    use crate::ServerOptions;
 
     #[test]
     fn versions_have_two_or_three_numbers() {
@@ -243,5 +248,21 @@ mod tests {
         for wrong in ["", "3", "3.6.x", "3.6.0.1", "a.b.c"] {
             assert_eq!(parse_version(wrong), None, "{wrong}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_cancelled_defragmentation_is_no_longer_in_flight() {
+        let node = Node::open(Config::new("test", Data::Memory)).await.unwrap();
+        let context = Arc::new(Context::new(node.clone(), ServerOptions::default(), CancellationToken::new()));
+        let service = MaintenanceService { context: context.clone() };
+        let in_flight = || context.metrics.counters().defrags.load(Relaxed);
+
+        let mut call = service.defragment(Request::new(DefragmentRequest {}));
+        let is_running = call.as_mut().now_or_never().is_none();
+        assert_eq!(in_flight(), u64::from(is_running));
+
+        drop(call);
+        assert_eq!(in_flight(), 0);
+        node.shutdown().await.unwrap();
     }
 }

@@ -1,7 +1,7 @@
 //! The Maintenance service of etcd: status, alarms, hashes, snapshots and defragmentation.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use kelson_engine::command::{Command, Outcome};
@@ -80,6 +80,15 @@ impl MaintenanceService {
     }
 }
 
+/// Lowers a gauge when a call ends or is cancelled.
+struct InFlight<'a>(&'a AtomicU64);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
 /// Major and minor number of a semantic version.
 fn parse_version(text: &str) -> Option<(u64, u64)> {
     let core = text.split(['-', '+']).next()?;
@@ -148,21 +157,16 @@ impl Maintenance for MaintenanceService {
         self.context.require_admin(&Caller::of(&request)).await?;
         let counters = self.context.metrics.counters();
         counters.defrags.fetch_add(1, Relaxed);
+        let _in_flight = InFlight(&counters.defrags);
         tracing::info!("starting defragment");
         let start = Instant::now();
-        let done = self.context.node.defragment().await;
-        counters.defrags.fetch_sub(1, Relaxed);
-        match done {
-            Ok(()) => {
-                counters.defrag_seconds.observe_duration(start.elapsed());
-                tracing::info!("finished defragment");
-                Ok(Response::new(DefragmentResponse { header: None }))
-            }
-            Err(error) => {
-                tracing::warn!("failed to defragment: {error}");
-                Err(rpc_errors::from_raft(&error))
-            }
+        if let Err(error) = self.context.node.defragment().await {
+            tracing::warn!("failed to defragment: {error}");
+            return Err(rpc_errors::from_raft(&error));
         }
+        counters.defrag_seconds.observe_duration(start.elapsed());
+        tracing::info!("finished defragment");
+        Ok(Response::new(DefragmentResponse { header: None }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> RpcResult<HashResponse> {

@@ -14,9 +14,8 @@ use crate::auth::Caller;
 use crate::context::Context;
 use crate::rpc_errors::{self, RpcResult};
 
-#[derive(Clone)]
 pub(crate) struct ClusterService {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
 /// Whether all URLs are valid peer URLs for etcd: `http` or `https` with host and port but no path, or a Unix socket.
@@ -36,10 +35,6 @@ fn are_peer_urls(urls: &[String]) -> bool {
 }
 
 impl ClusterService {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     fn members(&self) -> Vec<Member> {
         let member = |member: kelson_raft::Member| Member {
             id: member.id,

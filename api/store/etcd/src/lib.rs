@@ -7,6 +7,7 @@ mod auth;
 mod background;
 pub mod backup;
 mod cluster;
+mod cold_services;
 mod concurrency;
 mod connection_context;
 mod context;

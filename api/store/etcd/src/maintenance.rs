@@ -27,16 +27,11 @@ use crate::{backup, rpc_errors};
 const MAJOR: u64 = 3;
 const MINOR: u64 = 7;
 
-#[derive(Clone)]
 pub(crate) struct MaintenanceService {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
 impl MaintenanceService {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     async fn do_alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Status> {
         let kind = match AlarmType::try_from(request.alarm) {
             Ok(AlarmType::Nospace) => Some(AlarmKind::NoSpace),

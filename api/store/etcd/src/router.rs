@@ -4,25 +4,17 @@ use std::sync::Arc;
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Request, Response};
-use kelson_wire::pb::etcdserverpb::auth_server::AuthServer;
-use kelson_wire::pb::etcdserverpb::cluster_server::ClusterServer;
 use kelson_wire::pb::etcdserverpb::kv_server::KvServer;
 use kelson_wire::pb::etcdserverpb::lease_server::LeaseServer;
-use kelson_wire::pb::etcdserverpb::maintenance_server::MaintenanceServer;
 use kelson_wire::pb::etcdserverpb::watch_server::WatchServer;
-use kelson_wire::pb::health::health_server::HealthServer;
-use kelson_wire::pb::v3electionpb::election_server::ElectionServer;
-use kelson_wire::pb::v3lockpb::lock_server::LockServer;
 use tokio::time::Instant;
 use tonic::body::Body;
+use tonic::server::Grpc;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::auth::AuthService;
-use crate::cluster::ClusterService;
-use crate::concurrency::internal_client::Services;
+use crate::cold_services::{ColdMethod, ColdServices, RawCodec};
 use crate::context::Context;
-use crate::endpoints::health::HealthService;
 use crate::endpoints::{access_control, peers, response};
 use crate::gateway::Gateway;
 use crate::grpc::body::{CountedRequest, CountedResponse, RequestBody};
@@ -32,7 +24,6 @@ use crate::grpc::{compression, deadline};
 use crate::kv::KvService;
 use crate::lease::LeaseService;
 use crate::listener::Serves;
-use crate::maintenance::MaintenanceService;
 use crate::server::BrowserFilter;
 use crate::tls::PeerCertificates;
 use crate::watch::WatchService;
@@ -49,12 +40,7 @@ pub(crate) struct Router {
     kv: KvServer<KvService>,
     watch: WatchServer<WatchService>,
     lease: LeaseServer<LeaseService>,
-    cluster: ClusterServer<ClusterService>,
-    maintenance: MaintenanceServer<MaintenanceService>,
-    auth: AuthServer<AuthService>,
-    health: HealthServer<HealthService>,
-    lock: LockServer<Services>,
-    election: ElectionServer<Services>,
+    cold: Arc<ColdServices>,
 }
 
 impl Router {
@@ -62,30 +48,15 @@ impl Router {
     /// [`Error::Gateway`] if the built-in descriptors are incomplete, which is a bug.
     pub(crate) fn new(context: Arc<Context>) -> Result<Self, Error> {
         let most = context.options.max_message_bytes();
-        let services = Services::new(context.clone());
-        // Responses have no size limit: their size follows from the request.
+        // tonic sets no limit for responses: their size follows from the request.
         Ok(Self {
             browsers: None,
             gateway: Gateway::new(most).map_err(Error::Gateway)?,
             kv_service: KvService::new(context.clone()),
-            kv: KvServer::new(KvService::new(context.clone()))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
-            watch: WatchServer::new(WatchService::new(context.clone()))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
-            lease: LeaseServer::new(LeaseService::new(context.clone()))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
-            cluster: ClusterServer::new(ClusterService::new(context.clone())).max_decoding_message_size(most),
-            maintenance: MaintenanceServer::new(MaintenanceService::new(context.clone()))
-                .max_decoding_message_size(most),
-            auth: AuthServer::new(AuthService::new(context.clone())).max_decoding_message_size(most),
-            health: HealthServer::new(HealthService::new(context.clone())).max_decoding_message_size(most),
-            lock: LockServer::new(services.clone()).max_decoding_message_size(most),
-            election: ElectionServer::new(services)
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
+            kv: KvServer::new(KvService::new(context.clone())).max_decoding_message_size(most),
+            watch: WatchServer::new(WatchService::new(context.clone())).max_decoding_message_size(most),
+            lease: LeaseServer::new(LeaseService::new(context.clone())).max_decoding_message_size(most),
+            cold: Arc::new(ColdServices::new(&context)),
             context,
         })
     }
@@ -197,26 +168,24 @@ impl Router {
             Ok(is_compressed) => is_compressed,
             Err(refused) => return *refused,
         };
+        let most = self.context.options.max_message_bytes();
         if is_compressed {
-            let most = self.context.options.max_message_bytes();
             request = request.map(|source| compression::decompress(source, most));
         }
-        let (service, ..) = metrics::METHODS[method];
+        let (service, name, _) = metrics::METHODS[method];
         let call = Arc::new(self.context.metrics.call(method));
-        let unknown = || Status::unimplemented(format!("unknown service {service}")).into_http();
         let request = request.map(|source| CountedRequest::new(source, call.clone()));
         let answering = async {
             match service {
                 "etcdserverpb.KV" => self.kv.clone().call(request).await,
                 "etcdserverpb.Watch" => self.watch.clone().call(request).await,
                 "etcdserverpb.Lease" => self.lease.clone().call(request).await,
-                "etcdserverpb.Cluster" => self.cluster.clone().call(request).await,
-                "etcdserverpb.Maintenance" => self.maintenance.clone().call(request).await,
-                "etcdserverpb.Auth" => self.auth.clone().call(request).await,
-                "v3lockpb.Lock" => self.lock.clone().call(request).await,
-                "v3electionpb.Election" => self.election.clone().call(request).await,
-                "grpc.health.v1.Health" => self.health.clone().call(request).await,
-                _ => Ok(unknown()),
+                _ => {
+                    let method = ColdMethod { services: self.cold.clone(), name };
+                    let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(most);
+                    // Boxed, so that the futures of the other calls stay small.
+                    Ok(Box::pin(grpc.server_streaming(method, request)).await)
+                }
             }
         };
         let response = match deadline {

@@ -31,14 +31,10 @@ const NO_PASSWORD: &str = "auth: authentication failed, password was given for n
 
 #[derive(Clone)]
 pub(crate) struct AuthService {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
 impl AuthService {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     /// Proposes a change on behalf of the caller and returns the response header.
     async fn change(&self, caller: &Caller, change: AuthCommand) -> Result<Option<ResponseHeader>, Status> {
         match self.context.propose_as(caller, Command::Auth(change)).await? {

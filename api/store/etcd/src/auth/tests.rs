@@ -29,7 +29,7 @@ async fn puts_complete_while_every_password_worker_is_held() {
     let node = Node::open(Config::new("test", Data::Memory)).await.unwrap();
     let options = ServerOptions { auth, ..ServerOptions::default() };
     let context = Arc::new(Context::new(node.clone(), options, CancellationToken::new()));
-    let service = AuthService::new(context.clone());
+    let service = AuthService { context: context.clone() };
     let kv = KvService::new(context.clone());
     let root = AuthUserAddRequest { name: "root".into(), password: "pw".into(), ..Default::default() };
     service.user_add(Request::new(root)).await.unwrap();

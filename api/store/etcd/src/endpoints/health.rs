@@ -89,16 +89,11 @@ pub(crate) async fn read(context: &Context, serializable: bool) -> Result<(), St
 }
 
 /// The standard gRPC health service. It knows one service, with the empty name: the whole server.
-#[derive(Clone)]
 pub(crate) struct HealthService {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
 impl HealthService {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     fn serving(&self) -> HealthCheckResponse {
         let stopped = self.context.shutdown.is_cancelled() || self.context.node.status().failure.is_some();
         let status = if stopped { ServingStatus::NotServing } else { ServingStatus::Serving };

@@ -190,6 +190,13 @@ fn the_remedies_for_a_cut_log_start_the_member_with_what_is_left() {
 }
 
 #[test]
+fn a_forced_new_cluster_is_logged_at_the_start() {
+    let member = killed_member();
+    let running = member.start(&["--force-new-cluster"]).expect("a start");
+    assert!(running.output().contains(r#""force-new-cluster":true"#), "{}", running.output());
+}
+
+#[test]
 fn a_log_that_was_cut_before_the_last_elections_takes_writes_again() {
     let member = Member::alone();
     let mut first_end = None;

@@ -72,9 +72,9 @@ async fn start(settings: &mut MemberSettings) -> Result<StartedMember, String> {
     let peers = peers.map(|listener| &listener.socket);
     let config = first_start::refusing_connections(peers, member_config::raft_config(settings, found)).await?;
     options.corruption.dial = config.dial.clone();
+    log_start(settings, found);
     // A restart within this process must not discard the members again.
     settings.force_new_cluster = false;
-    log_start(settings, found);
     let node = Node::open(config).await.map_err(|error| error.to_string())?;
     Ok(StartedMember { node, listeners, addresses, options })
 }

@@ -159,7 +159,7 @@ impl Maintenance for MaintenanceService {
             tracing::warn!("failed to defragment: {error}");
             return Err(rpc_errors::from_raft(&error));
         }
-        counters.defrag_seconds.observe_duration(start.elapsed());
+        counters.histograms.defrag_seconds.observe_duration(start.elapsed());
         tracing::info!("finished defragment");
         Ok(Response::new(DefragmentResponse { header: None }))
     }
@@ -168,7 +168,7 @@ impl Maintenance for MaintenanceService {
         self.context.require_admin(&Caller::of(&request)).await?;
         let start = Instant::now();
         let (hash, revision) = self.read_all(|reader| Ok(reader.hash()?)).await?;
-        self.context.metrics.counters().hash_seconds.observe_duration(start.elapsed());
+        self.context.metrics.counters().histograms.hash_seconds.observe_duration(start.elapsed());
         Ok(Response::new(HashResponse { header: self.context.header(revision), hash }))
     }
 
@@ -177,7 +177,7 @@ impl Maintenance for MaintenanceService {
         let request = request.into_inner();
         let start = Instant::now();
         let hash = self.read_all(move |reader| Ok(reader.hash_kv(request.revision)?)).await?;
-        self.context.metrics.counters().hash_kv_seconds.observe_duration(start.elapsed());
+        self.context.metrics.counters().histograms.hash_kv_seconds.observe_duration(start.elapsed());
         Ok(Response::new(HashKvResponse {
             header: self.context.header(hash.revision),
             hash: hash.hash,

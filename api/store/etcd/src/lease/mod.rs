@@ -122,7 +122,7 @@ impl Lease for LeaseService {
         let granted = granted.map_err(|error| rpc_errors::from_raft(&error))?;
         let counters = self.context.metrics.counters();
         counters.leases_granted.fetch_add(1, Relaxed);
-        counters.lease_ttls.observe(granted.ttl as f64);
+        counters.histograms.lease_ttls.observe(granted.ttl as f64);
         let header = self.context.header(granted.revision);
         Ok(Response::new(LeaseGrantResponse { header, id: granted.id, ttl: granted.ttl, error: String::new() }))
     }

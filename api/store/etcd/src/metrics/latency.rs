@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kelson_common::prometheus::{Labels, TextWriter};
 
-use super::METHODS;
 use super::histogram::seconds;
+use super::{METHODS, PerMethod};
 
 /// Upper bounds in microseconds. etcd uses these defaults of Prometheus' Go library.
 const BOUNDS_US: [u64; 11] =
@@ -16,10 +16,12 @@ const BOUNDS_US: [u64; 11] =
 const SHARDS: usize = 8;
 
 /// Histograms of all methods.
+#[derive(Default)]
 pub(crate) struct Latencies(Box<[Shard; SHARDS]>);
 
+#[derive(Default)]
 #[repr(align(128))]
-struct Shard([MethodHistogram; METHODS.len()]);
+struct Shard(PerMethod<MethodHistogram>);
 
 #[derive(Default)]
 struct MethodHistogram {
@@ -36,17 +38,11 @@ thread_local! {
     };
 }
 
-impl Default for Latencies {
-    fn default() -> Self {
-        Self(Box::new(std::array::from_fn(|_| Shard(std::array::from_fn(|_| MethodHistogram::default())))))
-    }
-}
-
 impl Latencies {
     /// Records a call. `index`: index of the method in [`METHODS`].
     pub(crate) fn record(&self, index: usize, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let method = &self.0[SHARD.with(|set| *set)].0[index];
+        let method = &self.0[SHARD.with(|set| *set)].0.0[index];
         method.buckets[BOUNDS_US.partition_point(|bound| *bound < us)].fetch_add(1, Relaxed);
         method.total_us.fetch_add(us, Relaxed);
     }
@@ -55,7 +51,7 @@ impl Latencies {
     pub(crate) fn render(&self, page: &mut TextWriter, name: &str) {
         for (index, (service, method, kind)) in METHODS.iter().enumerate() {
             let labels: Labels = &[("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
-            let shards = || self.0.iter().map(|shard| &shard.0[index]);
+            let shards = || self.0.iter().map(|shard| &shard.0.0[index]);
             let count = |bucket: usize| shards().map(|method| method.buckets[bucket].load(Relaxed)).sum::<u64>();
             let buckets = BOUNDS_US.iter().enumerate().map(|(bucket, us)| (seconds(*us), count(bucket)));
             let total = (0..=BOUNDS_US.len()).map(count).sum();

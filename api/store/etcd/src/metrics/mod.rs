@@ -107,8 +107,18 @@ pub(crate) struct MethodMetrics {
     pub(crate) handled: [AtomicU64; CODES.len()],
 }
 
+/// One value for each of [`METHODS`].
+struct PerMethod<T>([T; METHODS.len()]);
+
+impl<T: Default> Default for PerMethod<T> {
+    fn default() -> Self {
+        PerMethod(std::array::from_fn(|_| T::default()))
+    }
+}
+
+#[derive(Default)]
 pub(crate) struct Counters {
-    pub(crate) calls: [MethodMetrics; METHODS.len()],
+    calls: PerMethod<MethodMetrics>,
     /// Only with [`ServerOptions::extensive_metrics`](crate::ServerOptions::extensive_metrics).
     pub(crate) latencies: Option<Latencies>,
     pub(crate) connections: AtomicU64,
@@ -137,6 +147,10 @@ pub(crate) struct Counters {
     pub(crate) leases_revoked: AtomicU64,
     pub(crate) leases_renewed: AtomicU64,
     pub(crate) defrags: AtomicU64,
+    pub(crate) histograms: Histograms,
+}
+
+pub(crate) struct Histograms {
     pub(crate) lease_ttls: Histogram,
     pub(crate) defrag_seconds: Histogram,
     pub(crate) hash_seconds: Histogram,
@@ -144,33 +158,9 @@ pub(crate) struct Counters {
     pub(crate) snapshot_seconds: Histogram,
 }
 
-impl Default for Counters {
+impl Default for Histograms {
     fn default() -> Self {
         Self {
-            calls: std::array::from_fn(|_| MethodMetrics::default()),
-            latencies: None,
-            connections: AtomicU64::default(),
-            watch_streams: AtomicU64::default(),
-            watchers: AtomicU64::default(),
-            slow_watchers: AtomicU64::default(),
-            slow: WarningLimiter::default(),
-            events: AtomicU64::default(),
-            health_successes: AtomicU64::default(),
-            health_failures: AtomicU64::default(),
-            checks: Default::default(),
-            scrapes: AtomicU64::default(),
-            received_bytes: AtomicU64::default(),
-            sent_bytes: AtomicU64::default(),
-            ranges: AtomicU64::default(),
-            puts: AtomicU64::default(),
-            put_bytes: AtomicU64::default(),
-            deletes: AtomicU64::default(),
-            txns: AtomicU64::default(),
-            failed_proposals: AtomicU64::default(),
-            leases_granted: AtomicU64::default(),
-            leases_revoked: AtomicU64::default(),
-            leases_renewed: AtomicU64::default(),
-            defrags: AtomicU64::default(),
             lease_ttls: Histogram::new(&histogram::LEASE_TTL),
             defrag_seconds: Histogram::new(&histogram::DEFRAG),
             hash_seconds: Histogram::new(&histogram::HASH),
@@ -221,7 +211,7 @@ pub(crate) struct CallMetrics {
 
 impl CallMetrics {
     fn calls(&self) -> &MethodMetrics {
-        &self.counters.calls[self.index]
+        &self.counters.calls.0[self.index]
     }
 
     /// Counts received messages.
@@ -299,7 +289,7 @@ impl Drop for CallMetrics {
         let code = self.code.load(Relaxed);
         self.calls().handled[usize::from(code)].fetch_add(1, Relaxed);
         if METHODS[self.index].1 == "Snapshot" && code == Code::Ok as u8 {
-            self.counters.snapshot_seconds.observe_duration(took);
+            self.counters.histograms.snapshot_seconds.observe_duration(took);
         }
     }
 }
@@ -319,8 +309,9 @@ mod tests {
             metrics.call(put).record_status(&status(code));
         }
         drop(metrics.call(put));
-        let counted: Vec<u64> = metrics.counters().calls[put].handled.iter().map(|count| count.load(Relaxed)).collect();
-        assert_eq!(metrics.counters().calls[put].started.load(Relaxed), 5);
+        let counted: Vec<u64> =
+            metrics.counters().calls.0[put].handled.iter().map(|count| count.load(Relaxed)).collect();
+        assert_eq!(metrics.counters().calls.0[put].started.load(Relaxed), 5);
         assert_eq!((counted[0], counted[5], CODES[5]), (1, 1, "NotFound"));
         assert_eq!((counted[1], CODES[1]), (3, "Canceled"), "an end that was not told");
     }

@@ -81,7 +81,7 @@ fn server(page: &mut TextWriter, context: &Context, stats: &Stats) {
 
 fn promotions(counters: &Counters) -> u64 {
     let index = metrics::method_index("/etcdserverpb.Cluster/MemberPromote");
-    index.map_or(0, |index| counters.calls[index].handled[0].load(Relaxed))
+    index.map_or(0, |index| counters.calls.0[index].handled[0].load(Relaxed))
 }
 
 fn raft(page: &mut TextWriter, context: &Context, stats: &Stats) {
@@ -90,24 +90,12 @@ fn raft(page: &mut TextWriter, context: &Context, stats: &Stats) {
     page.gauge("etcd_server_proposals_committed_total", "Index of the newest committed log entry.", status.committed);
     page.gauge("etcd_server_proposals_applied_total", "Index of the newest applied log entry.", status.applied);
     page.gauge("etcd_server_proposals_pending", "Commands that wait for a place in the log.", status.pending);
-    atomic_counter(
-        page,
-        "etcd_server_proposals_failed_total",
-        "Commands that were not ordered, or of unknown fate.",
-        &counters.failed_proposals,
-    );
-    atomic_counter(
-        page,
-        "etcd_server_read_indexes_failed_total",
-        "Linearizable reads that the cluster did not confirm.",
-        &context.reads.failed,
-    );
-    atomic_counter(
-        page,
-        "etcd_server_slow_read_indexes_total",
-        "Linearizable reads that were confirmed after more than half a second.",
-        &context.reads.slow,
-    );
+    let help = "Commands that were not ordered, or of unknown fate.";
+    atomic_counter(page, "etcd_server_proposals_failed_total", help, &counters.failed_proposals);
+    let help = "Linearizable reads that the cluster did not confirm.";
+    atomic_counter(page, "etcd_server_read_indexes_failed_total", help, &context.reads.failed);
+    let help = "Linearizable reads that were confirmed after more than half a second.";
+    atomic_counter(page, "etcd_server_slow_read_indexes_total", help, &context.reads.slow);
     page.gauge("etcd_debugging_raft_log_size_in_bytes", "Bytes of the log.", status.log_size);
     if !status.states_sent.is_empty() {
         let name = "etcd_network_snapshot_send_success";
@@ -116,44 +104,25 @@ fn raft(page: &mut TextWriter, context: &Context, stats: &Stats) {
             page.sample(name, &[("To", &format_args!("{to:x}"))], count);
         }
     }
-    page.counter(
-        "etcd_server_heartbeat_send_failures_total",
-        "Heartbeats that this member, as the leader, has sent too late.",
-        stats.late_heartbeats,
-    );
-    page.counter(
-        "etcd_server_slow_apply_total",
-        "Log entries and reads that took longer than 100 ms.",
-        stats.slow_applies + context.reads.slow_ranges.load(Relaxed),
-    );
-    page.gauge(
-        "etcd_server_snapshot_apply_in_progress_total",
-        "Whether another member's state is being taken: 1 or 0.",
-        u8::from(stats.peers.iter().any(|peer| peer.states_coming > 0)),
-    );
-    sync_durations(
-        page,
-        "etcd_disk_wal_fsync_duration_seconds",
-        "How long synced writes of the log took.",
-        &status.syncs,
-    );
+    let help = "Heartbeats that this member, as the leader, has sent too late.";
+    page.counter("etcd_server_heartbeat_send_failures_total", help, stats.late_heartbeats);
+    let help = "Log entries and reads that took longer than 100 ms.";
+    page.counter("etcd_server_slow_apply_total", help, stats.slow_applies + context.reads.slow_ranges.load(Relaxed));
+    let is_receiving = stats.peers.iter().any(|peer| peer.states_coming > 0);
+    let help = "Whether another member's state is being taken: 1 or 0.";
+    page.gauge("etcd_server_snapshot_apply_in_progress_total", help, u8::from(is_receiving));
+    let help = "How long synced writes of the log took.";
+    sync_durations(page, "etcd_disk_wal_fsync_duration_seconds", help, &status.syncs);
 }
 
 fn storage(page: &mut TextWriter, context: &Context, stats: &Stats) {
     let reader = context.node.reader();
     let counters = context.metrics.counters();
-    sync_durations(
-        page,
-        "etcd_disk_backend_commit_duration_seconds",
-        "How long it took to write applied entries to the state.",
-        &stats.commits,
-    );
+    let help = "How long it took to write applied entries to the state.";
+    sync_durations(page, "etcd_disk_backend_commit_duration_seconds", help, &stats.commits);
     page.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes of the state, on disk or in memory.", reader.size_bytes());
-    page.gauge(
-        "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "Bytes of the state without what compaction has left to be reused.",
-        reader.in_use_bytes(),
-    );
+    let help = "Bytes of the state without what compaction has left to be reused.";
+    page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", help, reader.in_use_bytes());
     let reads = context.reads.active_large_reads();
     page.gauge("etcd_mvcc_db_open_read_transactions", "Large reads under way.", reads);
     page.gauge("etcd_debugging_mvcc_current_revision", "The store's revision.", reader.revision());
@@ -164,9 +133,8 @@ fn storage(page: &mut TextWriter, context: &Context, stats: &Stats) {
     if context.reads.durations.iter().any(|took| took.count() > 0) {
         let name = "etcd_server_range_duration_seconds";
         page.describe(name, Kind::Histogram, "How long it took to read ranges.");
-        for (took, success) in
-            context.reads.durations.iter().zip(["false", "true"]).filter(|(took, _)| took.count() > 0)
-        {
+        let by_success = context.reads.durations.iter().zip(["false", "true"]);
+        for (took, success) in by_success.filter(|(took, _)| took.count() > 0) {
             took.render(page, name, &[("success", &success)]);
         }
     }
@@ -175,44 +143,26 @@ fn storage(page: &mut TextWriter, context: &Context, stats: &Stats) {
     atomic_counter(page, "etcd_mvcc_put_total", "Puts made for clients.", &counters.puts);
     atomic_counter(page, "etcd_mvcc_delete_total", "Deletions made for clients.", &counters.deletes);
     atomic_counter(page, "etcd_mvcc_txn_total", "Transactions of more than one operation.", &counters.txns);
-    atomic_gauge(
-        page,
-        "etcd_debugging_mvcc_total_put_size_in_bytes",
-        "Bytes of keys and values put by clients.",
-        &counters.put_bytes,
-    );
+    let help = "Bytes of keys and values put by clients.";
+    atomic_gauge(page, "etcd_debugging_mvcc_total_put_size_in_bytes", help, &counters.put_bytes);
     atomic_gauge(page, "etcd_disk_defrag_inflight", "Defragmentations under way.", &counters.defrags);
-    histogram(
-        page,
-        "etcd_disk_backend_defrag_duration_seconds",
-        "How long defragmentations took.",
-        &counters.defrag_seconds,
-    );
-    histogram(
-        page,
-        "etcd_disk_backend_snapshot_duration_seconds",
-        "How long it took to send snapshots.",
-        &counters.snapshot_seconds,
-    );
-    histogram(page, "etcd_mvcc_hash_duration_seconds", "How long hashing the state took.", &counters.hash_seconds);
-    histogram(
-        page,
-        "etcd_mvcc_hash_rev_duration_seconds",
-        "How long hashing the history took.",
-        &counters.hash_kv_seconds,
-    );
+
+    let histograms = &counters.histograms;
+    let help = "How long defragmentations took.";
+    histogram(page, "etcd_disk_backend_defrag_duration_seconds", help, &histograms.defrag_seconds);
+    let help = "How long it took to send snapshots.";
+    histogram(page, "etcd_disk_backend_snapshot_duration_seconds", help, &histograms.snapshot_seconds);
+    histogram(page, "etcd_mvcc_hash_duration_seconds", "How long hashing the state took.", &histograms.hash_seconds);
+    let help = "How long hashing the history took.";
+    histogram(page, "etcd_mvcc_hash_rev_duration_seconds", help, &histograms.hash_kv_seconds);
 }
 
 fn watches(page: &mut TextWriter, context: &Context) {
     let counters = context.metrics.counters();
     atomic_gauge(page, "etcd_debugging_mvcc_watch_stream_total", "Open watch streams.", &counters.watch_streams);
     atomic_gauge(page, "etcd_debugging_mvcc_watcher_total", "Open watches.", &counters.watchers);
-    atomic_gauge(
-        page,
-        "etcd_debugging_mvcc_slow_watcher_total",
-        "Watches that had events to tell when they were last asked.",
-        &counters.slow_watchers,
-    );
+    let help = "Watches that had events to tell when they were last asked.";
+    atomic_gauge(page, "etcd_debugging_mvcc_slow_watcher_total", help, &counters.slow_watchers);
     atomic_counter(page, "etcd_debugging_mvcc_events_total", "Events sent to watches.", &counters.events);
 }
 
@@ -221,13 +171,10 @@ fn leases(page: &mut TextWriter, context: &Context) {
     page.gauge("etcd_debugging_lease_leases_total", "Leases that exist.", context.node.reader().lease_count());
     atomic_counter(page, "etcd_debugging_lease_granted_total", "Leases granted.", &counters.leases_granted);
     atomic_counter(page, "etcd_debugging_lease_renewed_total", "Renewals of leases.", &counters.leases_renewed);
-    atomic_counter(
-        page,
-        "etcd_debugging_lease_revoked_total",
-        "Leases that clients revoked.",
-        &counters.leases_revoked,
-    );
-    histogram(page, "etcd_debugging_lease_ttl_total", "Seconds to live of granted leases.", &counters.lease_ttls);
+    let help = "Leases that clients revoked.";
+    atomic_counter(page, "etcd_debugging_lease_revoked_total", help, &counters.leases_revoked);
+    let ttls = &counters.histograms.lease_ttls;
+    histogram(page, "etcd_debugging_lease_ttl_total", "Seconds to live of granted leases.", ttls);
 }
 
 fn probes(page: &mut TextWriter, context: &Context) {
@@ -266,18 +213,10 @@ fn probes(page: &mut TextWriter, context: &Context) {
 
 fn services(page: &mut TextWriter, context: &Context) {
     let counters = context.metrics.counters();
-    atomic_counter(
-        page,
-        "etcd_network_client_grpc_received_bytes_total",
-        "Bytes of clients' messages.",
-        &counters.received_bytes,
-    );
-    atomic_counter(
-        page,
-        "etcd_network_client_grpc_sent_bytes_total",
-        "Bytes of messages to clients.",
-        &counters.sent_bytes,
-    );
+    let help = "Bytes of clients' messages.";
+    atomic_counter(page, "etcd_network_client_grpc_received_bytes_total", help, &counters.received_bytes);
+    let help = "Bytes of messages to clients.";
+    atomic_counter(page, "etcd_network_client_grpc_sent_bytes_total", help, &counters.sent_bytes);
     type Column = fn(&MethodMetrics) -> &AtomicU64;
     let columns: [(&str, &str, Column); 3] = [
         ("grpc_server_started_total", "Calls that began.", |calls| &calls.started),
@@ -286,13 +225,13 @@ fn services(page: &mut TextWriter, context: &Context) {
     ];
     for (name, help, column) in columns {
         page.describe(name, Kind::Counter, help);
-        for ((service, method, kind), calls) in METHODS.iter().zip(&counters.calls) {
+        for ((service, method, kind), calls) in METHODS.iter().zip(&counters.calls.0) {
             let labels: Labels = &[("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
             page.sample(name, labels, column(calls).load(Relaxed));
         }
     }
     page.describe("grpc_server_handled_total", Kind::Counter, "Calls that ended, by code.");
-    for ((service, method, kind), calls) in METHODS.iter().zip(&counters.calls) {
+    for ((service, method, kind), calls) in METHODS.iter().zip(&counters.calls.0) {
         for (code, count) in CODES.iter().zip(&calls.handled) {
             let labels: Labels =
                 &[("grpc_code", code), ("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
 use super::resolver;
 use crate::Error;
@@ -80,36 +81,27 @@ impl PeerDial {
     async fn open(&self, url: &str) -> io::Result<Box<dyn Connection>> {
         let invalid_input = |why: &str| io::Error::new(io::ErrorKind::InvalidInput, why.to_owned());
         let (scheme, address) = url.split_once("://").ok_or_else(|| invalid_input("not a URL"))?;
-        if scheme.starts_with("unix") {
+        let stream = if scheme.starts_with("unix") {
             // The address is the path of the socket.
-            return self.encrypt(url, scheme == "unixs", address, UnixStream::connect(address).await?).await;
-        }
-        let stream = self.connect(address).await?;
-        stream.set_nodelay(true)?;
-        // Closing an abandoned stream discards its send buffer. Otherwise the kernel would deliver it after the network
-        // recovers, including commands that failed long ago.
-        stream.set_zero_linger()?;
-        self.encrypt(url, scheme == "https", address, stream).await
-    }
-
-    /// Adds TLS to a stream if the URL asks for it.
-    async fn encrypt<S: Stream>(
-        &self,
-        url: &str,
-        is_secure: bool,
-        address: &str,
-        stream: S,
-    ) -> io::Result<Box<dyn Connection>> {
-        if !is_secure {
+            Either::Right(UnixStream::connect(address).await?)
+        } else {
+            let stream = self.connect(address).await?;
+            stream.set_nodelay(true)?;
+            // Closing an abandoned stream discards its send buffer. Otherwise the kernel would deliver it after the
+            // network recovers, including commands that failed long ago.
+            stream.set_zero_linger()?;
+            Either::Left(stream)
+        };
+        if !matches!(scheme, "https" | "unixs") {
             return Ok(Box::new(stream));
         }
-        let no_tls = || io::Error::new(io::ErrorKind::InvalidInput, "no TLS for other members is set up here");
+        let no_tls = || invalid_input("no TLS for other members is set up here");
         let secured = self.secure(self.tls.as_ref().ok_or_else(no_tls)?, address, stream).await;
         let stream = secured.map_err(|error| failed(&self.failures, url, &error))?;
         Ok(Box::new(TlsPeerStream { stream, url: url.to_owned(), failures: self.failures.clone() }))
     }
 
-    async fn secure<S: Stream>(&self, tls: &PeerTls, address: &str, stream: S) -> io::Result<TlsStream<S>> {
+    async fn secure(&self, tls: &PeerTls, address: &str, stream: Stream) -> io::Result<TlsStream<Stream>> {
         let config = self.config(tls).map_err(io::Error::other)?;
         // In the URL of a socket the host ends at the first slash.
         let address = address.split('/').next().unwrap_or_default();
@@ -154,19 +146,17 @@ fn failed(failures: &LogLimiter, url: &str, error: &io::Error) -> io::Error {
 }
 
 /// What TLS can be added to.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for S {}
+type Stream = Either<TcpStream, UnixStream>;
 
 /// A stream with TLS. In TLS 1.3 the server verifies the client's certificate after the handshake, so its error arrives
 /// with the first read.
-struct TlsPeerStream<S> {
-    stream: TlsStream<S>,
+struct TlsPeerStream {
+    stream: TlsStream<Stream>,
     url: String,
     failures: Arc<LogLimiter>,
 }
 
-impl<S: Stream> AsyncRead for TlsPeerStream<S> {
+impl AsyncRead for TlsPeerStream {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut self.stream).poll_read(context, into);
         read.map_err(|error| match error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) {
@@ -176,7 +166,7 @@ impl<S: Stream> AsyncRead for TlsPeerStream<S> {
     }
 }
 
-impl<S: Stream> AsyncWrite for TlsPeerStream<S> {
+impl AsyncWrite for TlsPeerStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }

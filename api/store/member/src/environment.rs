@@ -18,7 +18,7 @@ pub enum Note {
 
 /// What was found.
 #[derive(Debug, Default)]
-pub struct DirectoryState {
+pub struct Environment {
     pub given: Given,
     pub notes: Vec<Note>,
     /// A value that could not be read.
@@ -28,9 +28,9 @@ pub struct DirectoryState {
 }
 
 /// Reads `variables` beside the flags that the command line has set already.
-pub fn read(variables: &BTreeMap<String, String>, given: &Given) -> DirectoryState {
+pub fn read(variables: &BTreeMap<String, String>, given: &Given) -> Environment {
     let set: BTreeSet<String> = given.iter().map(|(flag, _)| flags::variable(flag.name)).collect();
-    let mut found = DirectoryState::default();
+    let mut found = Environment::default();
     let mut used = BTreeSet::new();
     if let Some(value) = variables.get("ETCD_VERSION").filter(|value| !value.is_empty()) {
         used.insert("ETCD_VERSION".to_owned());
@@ -73,7 +73,7 @@ mod tests {
     use crate::commandline;
     use crate::value::Value;
 
-    fn read_with(variables: &[(&str, &str)], line: &[&str]) -> DirectoryState {
+    fn read_with(variables: &[(&str, &str)], line: &[&str]) -> Environment {
         let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         let line: Vec<_> = line.iter().map(ToString::to_string).collect();
         read(&variables, &commandline::parse(&line).unwrap())

@@ -28,7 +28,6 @@ pub fn bind(settings: &mut MemberSettings) -> Result<(Vec<Listener>, Vec<Listene
     tls::generate(settings, TlsSide::Peer)?;
     tls::generate(settings, TlsSide::Client)?;
     let settings = &*settings;
-    let options = sockets::Options { reuse_port: settings.reuse_port };
     let split = !settings.listen_client_http_urls.is_empty();
     let clients = if split { Serves::Grpc } else { Serves::Everything };
     let taken = settings.listen_client_urls.iter().map(Url::address).collect::<Vec<_>>();
@@ -50,7 +49,7 @@ pub fn bind(settings: &mut MemberSettings) -> Result<(Vec<Listener>, Vec<Listene
         let tls = if urls.iter().any(Url::is_secure) { tls::source(settings, side)? } else { None };
         let are_shared = matches!(serves, Serves::Everything | Serves::Grpc | Serves::Http);
         for Port { url, is_secure, is_plain } in sockets::ports(urls, are_shared) {
-            let (socket, address) = sockets::listen(url, options)?;
+            let (socket, address) = sockets::listen(url, settings.reuse_port)?;
             let tls = tls.clone().filter(|_| is_secure).map(|tls| match is_plain {
                 true => Arc::new(OptionalTls(tls)),
                 false => tls,

@@ -208,8 +208,7 @@ impl<S: tracing::Subscriber> Layer<S> for Forward {
         let mut collected = Collected::default();
         event.record(&mut collected);
         let caller = caller(metadata.file().unwrap_or_else(|| metadata.target()), metadata.line().unwrap_or(0));
-        let fields: Vec<_> = collected.fields.iter().map(|(name, value)| (*name, value.clone())).collect();
-        logger.write(level, &caller, &collected.message, &fields);
+        logger.write(level, &caller, &collected.message, &collected.fields);
     }
 }
 

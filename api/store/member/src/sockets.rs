@@ -21,12 +21,6 @@ const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// Connections that wait to be accepted; more are refused by the system.
 const BACKLOG: i32 = 4096;
 
-/// How sockets are bound.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
-    pub reuse_port: bool,
-}
-
 /// One address to listen on, and what is spoken there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port<'a> {
@@ -35,17 +29,11 @@ pub struct Port<'a> {
     pub is_plain: bool,
 }
 
-impl<'a> Port<'a> {
-    fn new(url: &'a Url) -> Self {
-        Port { url, is_secure: url.is_secure(), is_plain: !url.is_secure() }
-    }
-}
-
 /// The ports of URLs. Where clients are served, `http` and `https` can share an address, as in etcd.
 pub fn ports(urls: &[Url], are_shared: bool) -> Vec<Port<'_>> {
     let mut ports: Vec<Port<'_>> = Vec::new();
     for url in urls {
-        let port = Port::new(url);
+        let port = Port { url, is_secure: url.is_secure(), is_plain: !url.is_secure() };
         match ports.iter_mut().find(|known| are_shared && known.url.address() == url.address()) {
             Some(known) => {
                 known.is_secure |= port.is_secure;
@@ -61,7 +49,7 @@ pub fn ports(urls: &[Url], are_shared: bool) -> Vec<Port<'_>> {
 ///
 /// # Errors
 /// Go's text: what could not be done at which address.
-pub fn listen(url: &Url, options: Options) -> Result<(Socket, String), String> {
+pub fn listen(url: &Url, reuse_port: bool) -> Result<(Socket, String), String> {
     if url.is_unix() {
         let path = url.address();
         let socket = unix(Path::new(&path)).map_err(|error| format!("listen unix {path}: bind: {}", plain(&error)))?;
@@ -76,16 +64,16 @@ pub fn listen(url: &Url, options: Options) -> Result<(Socket, String), String> {
     // A name with addresses of both kinds is listened to on the older one, as Go does.
     resolved.sort_by_key(SocketAddr::is_ipv6);
     let address = *resolved.first().ok_or_else(|| format!("listen tcp: lookup {host}: no such host"))?;
-    let bound = tcp(address, options).and_then(|listener| Ok((listener.local_addr()?, listener)));
+    let bound = tcp(address, reuse_port).and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (local, listener) = bound.map_err(|error| format!("listen tcp {address}: bind: {}", plain(&error)))?;
     Ok((Socket::Tcp(listener), local.to_string()))
 }
 
-fn tcp(address: SocketAddr, options: Options) -> io::Result<TcpListener> {
+fn tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // Go sets it on every listener, so that a restart need not wait for connections of before to be forgotten.
     socket.set_reuse_address(true)?;
-    if options.reuse_port {
+    if reuse_port {
         socket.set_reuse_port(true)?;
     }
     if address.is_ipv6() && !address.ip().is_unspecified() {
@@ -123,7 +111,7 @@ mod tests {
     use super::*;
 
     fn at(text: &str) -> Result<(Socket, String), String> {
-        listen(&Url::parse(text).unwrap(), Options::default())
+        listen(&Url::parse(text).unwrap(), false)
     }
 
     #[tokio::test]
@@ -140,15 +128,15 @@ mod tests {
     fn urls_of_one_address_are_one_port() {
         let urls = Url::parse_list("http://127.0.0.1:1,https://127.0.0.1:1,https://127.0.0.1:2").unwrap();
         let both = Port { url: &urls[0], is_secure: true, is_plain: true };
-        assert_eq!(ports(&urls, true), [both, Port::new(&urls[2])]);
+        assert_eq!(ports(&urls, true), [both, Port { url: &urls[2], is_secure: true, is_plain: false }]);
         assert_eq!(ports(&urls, false).len(), 3);
     }
 
     #[tokio::test]
     async fn ports_can_be_shared_where_that_is_wanted() {
-        let options = Options { reuse_port: true };
-        let (_first, address) = listen(&Url::parse("http://127.0.0.1:0").unwrap(), options).unwrap();
-        listen(&Url::parse(&format!("http://{address}")).unwrap(), options).unwrap();
+        let reuse_port = true;
+        let (_first, address) = listen(&Url::parse("http://127.0.0.1:0").unwrap(), reuse_port).unwrap();
+        listen(&Url::parse(&format!("http://{address}")).unwrap(), reuse_port).unwrap();
     }
 
     #[tokio::test]

@@ -33,20 +33,17 @@ impl Url {
         }
         let (scheme, rest) = split_scheme(text)?;
         let scheme = scheme.to_ascii_lowercase();
+        let bad_address = || format!("URL address does not have the form \"host:port\": {text}");
+        let url = |host: &str, path: &str| {
+            let text = format!("{scheme}:{rest}");
+            Url { text, scheme: scheme.clone(), host: host.to_owned(), path: path.to_owned() }
+        };
         let Some(after) = rest.strip_prefix("//") else {
-            if matches!(scheme.as_str(), "unix" | "unixs") {
-                let path = if rest.starts_with('/') { rest } else { "" };
-                return Ok(Url {
-                    text: format!("{scheme}:{rest}"),
-                    scheme,
-                    host: String::new(),
-                    path: path.to_owned(),
-                });
-            }
-            if matches!(scheme.as_str(), "http" | "https") {
-                return Err(format!("URL address does not have the form \"host:port\": {text}"));
-            }
-            return Err(bad_scheme());
+            return match scheme.as_str() {
+                "unix" | "unixs" => Ok(url("", if rest.starts_with('/') { rest } else { "" })),
+                "http" | "https" => Err(bad_address()),
+                _ => Err(bad_scheme()),
+            };
         };
         let end = after.find(['/', '?', '#']).unwrap_or(after.len());
         let (authority, tail) = after.split_at(end);
@@ -56,18 +53,11 @@ impl Url {
             return Err(format!("parse {text:?}: invalid port {:?} after host", format!(":{port}")));
         }
         match scheme.as_str() {
-            "unix" | "unixs" => {}
-            "http" | "https" => {
-                if split_host_port(host).is_err() {
-                    return Err(format!("URL address does not have the form \"host:port\": {text}"));
-                }
-                if !path.is_empty() {
-                    return Err(format!("URL must not contain a path: {text}"));
-                }
-            }
-            _ => return Err(bad_scheme()),
+            "http" | "https" if split_host_port(host).is_err() => Err(bad_address()),
+            "http" | "https" if !path.is_empty() => Err(format!("URL must not contain a path: {text}")),
+            "http" | "https" | "unix" | "unixs" => Ok(url(host, path)),
+            _ => Err(bad_scheme()),
         }
-        Ok(Url { text: format!("{scheme}:{rest}"), host: host.to_owned(), path: path.to_owned(), scheme })
     }
 
     /// Reads several, separated by commas: sorted, each once.
@@ -113,11 +103,9 @@ impl Url {
             return Ok(());
         }
         let (host, _) = self.host_port()?;
-        if host == "localhost" || without_zone(host).parse::<IpAddr>().is_ok() {
-            Ok(())
-        } else {
-            Err(format!("expected IP in URL for binding ({self})"))
-        }
+        let without_zone = host.split_once('%').map_or(host, |(address, _)| address);
+        let can_bind = host == "localhost" || without_zone.parse::<IpAddr>().is_ok();
+        if can_bind { Ok(()) } else { Err(format!("expected IP in URL for binding ({self})")) }
     }
 
     /// Refuses URLs without a host, which cannot be connected to (etcd's `checkHostURLs`).
@@ -131,10 +119,6 @@ impl Url {
         let (host, _) = self.host_port()?;
         if host.is_empty() { Err(format!("unexpected empty host ({self})")) } else { Ok(()) }
     }
-}
-
-fn without_zone(host: &str) -> &str {
-    host.split_once('%').map_or(host, |(address, _)| address)
 }
 
 /// Go's rules for where a scheme ends.

@@ -72,9 +72,8 @@ fn is_merge(key: &YamlNode) -> bool {
 /// Merges one map, or several of which the first wins.
 fn merge(into: &mut BTreeMap<String, ConfigValue>, value: ConfigValue) -> Result<(), String> {
     let maps = match value {
-        ConfigValue::Map(map) => vec![ConfigValue::Map(map)],
         ConfigValue::List(items) => items,
-        _ => Vec::from([ConfigValue::Null]),
+        single => vec![single],
     };
     for map in maps.into_iter().rev() {
         let ConfigValue::Map(map) = map else {

@@ -258,16 +258,11 @@ fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipel
         let before = into.keys.len();
         into.keys.extend([i64::from(shape.soft_taints), shape.affinity_weight]);
         topology.cells(id, &mut into.keys);
-        if topology.check(class, &into.keys[before + CELLS..]).is_err() {
+        let score_devices = || device_filter.as_ref().map_or(Ok(0), |filter| filter.score(state, id)).ok();
+        let is_feasible = topology.check(class, &into.keys[before + CELLS..]).is_ok();
+        let Some(devices) = is_feasible.then(score_devices).flatten() else {
             into.keys.truncate(before);
             return;
-        }
-        let devices = match device_filter.as_ref().map_or(Ok(0), |device_filter| device_filter.score(state, id)) {
-            Ok(devices) => devices,
-            Err(_) => {
-                into.keys.truncate(before);
-                return;
-            }
         };
         let node_local = plugins::node_local(&state.ledger, id, class, node_filter.image_score(class, node));
         into.nodes.push(ScannedNode { id, node_local, devices });
@@ -314,11 +309,9 @@ pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, 
         };
         let (spread_score, affinity_score) = normalizer.raw(at);
         let devices = pipeline.device_filter.as_ref().map(|_| candidate.devices);
-        (
-            candidate.id,
-            scores,
-            RawPluginScores { soft_taints: key[0], affinity_weight: key[1], spread_score, affinity_score, devices },
-        )
+        let raw =
+            RawPluginScores { soft_taints: key[0], affinity_weight: key[1], spread_score, affinity_score, devices };
+        (candidate.id, scores, raw)
     };
     let mut scored: Vec<_> = scan.nodes.iter().zip(scan.keys()).enumerate().map(scores).collect();
     scored.sort_unstable_by_key(|(id, ..)| *id);

@@ -63,12 +63,8 @@ pub struct NodeUsage {
     pub pods: i64,
 }
 
-/// A pod class for which no node was feasible in the current batch.
-#[derive(Debug)]
-struct FailedClass {
-    /// Number of placed pods at the time of the last attempt.
-    pods: usize,
-}
+/// The classes without a feasible node in the current batch, each with the number of placed pods at its last attempt.
+type FailedClasses = FxHashMap<u64, usize>;
 
 /// Nodes, placed pods, and everything else that scheduling decisions depend on. It does no I/O and reads no clock.
 #[derive(Debug)]
@@ -205,14 +201,8 @@ impl Cluster {
     fn remove_unused_classes(&mut self) {
         let mut alive = FxHashSet::default();
         let state = &mut self.state;
-        self.classes.remove_unused(
-            |id| {
-                alive.insert(id);
-            },
-            |class| {
-                class.pod_terms.release(&mut state.pod_counts, &mut state.labels);
-            },
-        );
+        let release = |class: &PodClass| class.pod_terms.release(&mut state.pod_counts, &mut state.labels);
+        self.classes.remove_unused(|id| _ = alive.insert(id), release);
         self.workers.iter_mut().for_each(|worker| worker.retain_classes(&alive));
     }
 
@@ -291,7 +281,7 @@ impl Cluster {
         if self.workers.len() > 1 && pods.len() >= MIN_PARALLEL_BATCH && independent() {
             self.place_in_parallel(pods, &mut chosen);
         }
-        let mut failed: FxHashMap<u64, FailedClass> = FxHashMap::default();
+        let mut failed = FailedClasses::default();
         for (pod, chosen) in pods.iter().zip(&mut chosen) {
             if chosen.is_none() {
                 // A worker can fail because of a concurrent claim that is rolled back later, so the pod is tried again
@@ -317,13 +307,12 @@ impl Cluster {
 
     /// Places one pod. A class without a feasible node is not tried again in the batch, because free capacity only
     /// shrinks. Classes with constraints on other pods are tried again after each placement.
-    fn place_one(&mut self, pod: &Pod, failed: &mut FxHashMap<u64, FailedClass>) -> Option<NodeId> {
+    fn place_one(&mut self, pod: &Pod, failed: &mut FailedClasses) -> Option<NodeId> {
         if let Some(placed) = self.pods.get(pod.id) {
             return Some(placed.node);
         }
-        let hopeless = |failure: &FailedClass| {
-            failure.pods == self.pods.len() || !domains::has_pod_constraints(&self.state, &pod.class)
-        };
+        let hopeless =
+            |pods: &usize| *pods == self.pods.len() || !domains::has_pod_constraints(&self.state, &pod.class);
         let is_nominated = self.nominees.contains_key(&pod.id);
         if !is_nominated && failed.get(&pod.class.id).is_some_and(hopeless) {
             return None;
@@ -344,9 +333,7 @@ impl Cluster {
             // Which nominated pods are hidden depends on the pod, so this failure says nothing about other pods of the
             // class.
             None if !hidden.is_empty() => {}
-            None => {
-                failed.insert(pod.class.id, FailedClass { pods: self.pods.len() });
-            }
+            None => _ = failed.insert(pod.class.id, self.pods.len()),
         }
         self.restore_nominees(hidden);
         node

@@ -235,13 +235,10 @@ impl<'a> Allocator<'a> {
         let Some(asked) = wanted.requests.get(request) else { return self.assign_from(claim + 1, 0) };
         for (at, choice) in asked.choices.iter().enumerate() {
             let before = self.assignments.len();
+            let first = Assignment { claim, request, choice: at, candidate: 0 };
             let done = match choice.amount {
-                AllocationMode::Exactly(count) => {
-                    let room = self.assignments.iter().filter(|assignment| assignment.claim == claim).count() + count
-                        <= MAX_RESULTS;
-                    room && self.assign_exactly(Assignment { claim, request, choice: at, candidate: 0 }, count)?
-                }
-                AllocationMode::All => self.assign_all(Assignment { claim, request, choice: at, candidate: 0 })?,
+                AllocationMode::Exactly(count) => self.has_room(claim, count) && self.assign_exactly(first, count)?,
+                AllocationMode::All => self.assign_all(first)?,
             };
             if done {
                 return Ok(true);
@@ -280,9 +277,7 @@ impl<'a> Allocator<'a> {
         let (request, choice) = self.choice(from);
         let all = self.matching_devices(from.claim, request, choice)?;
         let before = self.assignments.len();
-        let room = self.assignments.iter().filter(|assignment| assignment.claim == from.claim).count() + all.len()
-            <= MAX_RESULTS;
-        let mut fits = room && !all.is_empty();
+        let mut fits = self.has_room(from.claim, all.len()) && !all.is_empty();
         for candidate in all {
             let assignment = Assignment { candidate, ..from };
             fits = fits && self.is_free(assignment) && self.assign(assignment, true)?;
@@ -294,6 +289,10 @@ impl<'a> Allocator<'a> {
             self.unassign();
         }
         Ok(false)
+    }
+
+    fn has_room(&self, claim: usize, more: usize) -> bool {
+        self.assignments.iter().filter(|assignment| assignment.claim == claim).count() + more <= MAX_RESULTS
     }
 
     fn choice(&self, assignment: Assignment) -> (&'a DeviceRequest, &'a DeviceSubRequest) {
@@ -447,18 +446,12 @@ impl<'a> Allocator<'a> {
         };
         let constraints = &self.claims[new.claim].1.constraints;
         !constraints.iter().filter(|constraint| covers(constraint, new)).all(|constraint| {
-            let others = self.assignments.iter().filter(|have| have.claim == new.claim && covers(constraint, **have));
-            match &constraint.rule {
-                DeviceRule::Match(name) => {
-                    let new = value(new, name);
-                    new.is_some() && others.into_iter().all(|have| value(*have, name) == new)
-                }
-                DeviceRule::Distinct(name) => {
-                    let new = value(new, name);
-                    new.is_some() && others.into_iter().all(|have| value(*have, name) != new)
-                }
-                DeviceRule::Unknown => false,
-            }
+            let (DeviceRule::Match(name) | DeviceRule::Distinct(name)) = &constraint.rule else { return false };
+            let must_match = matches!(constraint.rule, DeviceRule::Match(_));
+            let own = value(new, name);
+            let mut others =
+                self.assignments.iter().filter(|have| have.claim == new.claim && covers(constraint, **have));
+            own.is_some() && others.all(|have| (value(*have, name) == own) == must_match)
         })
     }
 

@@ -124,7 +124,7 @@ struct MatchCount {
     references: u32,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LabelSet {
     namespace: Arc<str>,
     labels: Labels,
@@ -174,15 +174,8 @@ impl PodCounts {
             self.label_set_mut(id).references += 1;
             return id;
         }
-        let mut label_set = LabelSet {
-            namespace: namespace.clone(),
-            labels: labels.clone(),
-            locations: PodLocations::default(),
-            queries: Vec::new(),
-            terms: Vec::new(),
-            epoch: 0,
-            references: 1,
-        };
+        let mut label_set =
+            LabelSet { namespace: namespace.clone(), labels: labels.clone(), references: 1, ..LabelSet::default() };
         let paired = labels.iter().filter_map(|pair| self.by_label.get(pair)).flatten();
         for &id in paired.chain(&self.without_label) {
             let match_count = self.match_count(id);

@@ -89,11 +89,8 @@ impl Shared {
         if state.leases.remove(&id).is_none() {
             return;
         }
-        let doomed: Vec<Bytes> = state
-            .versions
-            .iter()
-            .filter_map(|(key, v)| newest(v).filter(|o| o.lease == id).map(|_| key.clone()))
-            .collect();
+        let current = state.versions.values().filter_map(|versions| newest(versions));
+        let doomed: Vec<Bytes> = current.filter(|object| object.lease == id).map(|object| object.key.clone()).collect();
         if !doomed.is_empty() {
             state.revision += 1;
             for key in doomed {
@@ -216,15 +213,9 @@ impl Store for ModelStore {
         let changed = self.shared.changed.subscribe();
         let state = self.shared.state.lock();
         let next = if start_revision > 0 { start_revision } else { state.revision + 1 };
-        let cursor = Cursor {
-            shared: self.shared.clone(),
-            changed,
-            prefix,
-            next,
-            progress_seen: state.progress_requests,
-            failed: false,
-        };
+        let progress_seen = state.progress_requests;
         drop(state);
+        let cursor = Cursor { shared: self.shared.clone(), changed, prefix, next, progress_seen, failed: false };
         Ok(Box::pin(stream::unfold(cursor, |mut cursor| async move { Some((cursor.next().await?, cursor)) })))
     }
 

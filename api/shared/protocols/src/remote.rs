@@ -127,7 +127,8 @@ impl RemoteStore {
         let mut page = FIRST_PAGE.min(wanted);
         let mut pinned = options.revision;
         let mut weight = 0;
-        let mut listed: Option<Listed> = None;
+        let mut objects: Vec<Object> = Vec::new();
+        let mut first_page = None;
         loop {
             let request = RangeRequest {
                 key: start,
@@ -137,22 +138,16 @@ impl RemoteStore {
                 ..Default::default()
             };
             let answer = self.range(&request).await?;
-            let revision = answer.header.map_or(0, |header| header.revision);
-            let into = listed.get_or_insert_with(|| Listed {
-                revision,
-                objects: Vec::new(),
-                more: false,
-                count: answer.count,
-            });
-            into.objects.reserve(answer.kvs.len());
+            let newest = answer.header.map_or(0, |header| header.revision);
+            let (revision, count) = *first_page.get_or_insert((newest, answer.count));
+            objects.reserve(answer.kvs.len());
             for kv in answer.kvs {
                 weight += kv.key.len() + kv.value.len();
-                into.objects.push(object(kv));
+                objects.push(object(kv));
             }
-            let have = into.objects.len() as i64;
-            let Some(last) = into.objects.last().filter(|_| answer.more && have < wanted) else {
-                into.more = answer.more;
-                break;
+            let have = objects.len() as i64;
+            let Some(last) = objects.last().filter(|_| answer.more && have < wanted) else {
+                return Ok(Listed { revision, objects, more: answer.more, count });
             };
             // The smallest key above the last one.
             start = [&last.key[..], &[0]].concat().into();
@@ -160,10 +155,9 @@ impl RemoteStore {
             if pinned <= 0 {
                 pinned = revision;
             }
-            let fitting = PAGE_BYTES / (weight / into.objects.len()).max(1);
+            let fitting = PAGE_BYTES / (weight / objects.len()).max(1);
             page = i64::try_from(fitting).unwrap_or(MAX_PAGE).clamp(1, MAX_PAGE).min(wanted - have);
         }
-        Ok(listed.unwrap_or(Listed { revision: 0, objects: Vec::new(), more: false, count: 0 }))
     }
 
     /// Asks the watches with this prefix, or all.

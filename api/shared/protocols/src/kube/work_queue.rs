@@ -173,27 +173,24 @@ impl WorkQueue {
 
     /// Adds a failed key with a delay that grows with each consecutive failure. Returns the delay.
     pub fn retry(&self, key: &Key) -> Duration {
-        let failures = {
-            let mut state = self.state.lock();
-            let failures = state.failures.entry(key.clone()).or_default();
-            *failures += 1;
-            let failures = *failures;
-            state.statistics.retries += 1;
-            failures
-        };
-        let delay = backoff(failures);
+        self.retry_at_least(key, 1)
+    }
+
+    /// Counts a failure, as the `least`th or a later one.
+    fn retry_at_least(&self, key: &Key, least: u32) -> Duration {
+        let mut state = self.state.lock();
+        state.statistics.retries += 1;
+        let failures = state.failures.entry(key.clone()).or_default();
+        *failures = least.max(*failures + 1);
+        let delay = backoff(*failures);
+        drop(state);
         self.add_after(key.clone(), delay);
         delay
     }
 
     /// Like [`WorkQueue::retry`] with a longer first delay, because a panic rarely depends on timing.
     pub fn retry_after_panic(&self, key: &Key) -> Duration {
-        {
-            let mut state = self.state.lock();
-            let failures = state.failures.entry(key.clone()).or_default();
-            *failures = (*failures).max(PANIC_FAILURES - 1);
-        }
-        self.retry(key)
+        self.retry_at_least(key, PANIC_FAILURES)
     }
 
     /// Returns the figures for metrics.
@@ -283,10 +280,7 @@ impl State {
     }
 
     fn fire(&mut self, now: Instant) {
-        while let Some(entry) = self.timers.first_entry() {
-            if entry.key().0 > now {
-                break;
-            }
+        while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= now) {
             let key = entry.remove();
             self.timed.remove(&key);
             self.push(key, now);

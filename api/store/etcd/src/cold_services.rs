@@ -176,7 +176,7 @@ mod tests {
 
     use super::*;
     use crate::ServerOptions;
-    use crate::metrics::METHODS;
+    use crate::methods::METHODS;
 
     #[tokio::test]
     async fn every_method_is_dispatched_and_refuses_a_malformed_message() {
@@ -184,7 +184,7 @@ mod tests {
         let context = Arc::new(Context::new(node.clone(), ServerOptions::default(), CancellationToken::new()));
         let services = ColdServices::new(&context);
 
-        for (service, name, _) in METHODS {
+        for (service, name, ..) in METHODS {
             if matches!(service, "etcdserverpb.KV" | "etcdserverpb.Watch" | "etcdserverpb.Lease") {
                 continue;
             }

@@ -28,6 +28,7 @@ mod lease;
 mod listener;
 mod local;
 mod maintenance;
+mod methods;
 mod metrics;
 mod options;
 mod panics;

@@ -27,7 +27,7 @@ use crate::listener::Serves;
 use crate::server::BrowserFilter;
 use crate::tls::PeerCertificates;
 use crate::watch::WatchService;
-use crate::{Error, endpoints, metrics, rpc_errors};
+use crate::{Error, endpoints, methods, rpc_errors};
 
 /// All services of a port.
 pub(crate) struct Router {
@@ -84,7 +84,7 @@ impl Router {
             Serves::Metrics => return endpoints::metrics(&self.context, &request.map(drop)).await,
             Serves::Peers => return peers::serve(&self.context, request).await,
         }
-        let method = metrics::method_index(request.uri().path());
+        let method = methods::method_index(request.uri().path());
         if method.is_some() || is_grpc(request.headers()) {
             return self.serve_grpc(method, request).await;
         }
@@ -137,13 +137,13 @@ impl Router {
         response
     }
 
-    /// Handles a gRPC request. `method`: index in [`metrics::METHODS`]; `None` for an unknown method.
+    /// Handles a gRPC request. `method`: index in [`methods::METHODS`]; `None` for an unknown method.
     pub(crate) async fn serve_grpc(&self, method: Option<usize>, mut request: Request<RequestBody>) -> Response<Body> {
         let mut path = request.uri().path().splitn(3, '/').skip(1);
         let service = path.next().unwrap_or_default();
         let name = path.next().unwrap_or_default();
         let Some(method) = method else {
-            return Status::unimplemented(match metrics::is_service(service) {
+            return Status::unimplemented(match methods::is_service(service) {
                 true => format!("unknown method {name} for service {service}"),
                 false => format!("unknown service {service}"),
             })
@@ -172,7 +172,7 @@ impl Router {
         if is_compressed {
             request = request.map(|source| compression::decompress(source, most));
         }
-        let (service, name, _) = metrics::METHODS[method];
+        let (service, name, ..) = methods::METHODS[method];
         let call = Arc::new(self.context.metrics.call(method));
         let request = request.map(|source| CountedRequest::new(source, call.clone()));
         let answering = async {

@@ -3,7 +3,6 @@
 
 mod json;
 mod objects;
-mod routes;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, TE, WWW_AUTHENTICATE};
-use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use kelson_wire::pb;
@@ -25,7 +24,7 @@ use crate::grpc::body::{PREFIX_LEN, RequestBody, put_prefix};
 use crate::grpc::send_budget::SendPermit;
 use crate::kv::read_executor::ReadExecutor;
 use crate::router::Router;
-use crate::{metrics, rpc_errors};
+use crate::{methods, rpc_errors};
 use objects::{JsonObjects, too_large};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -49,13 +48,28 @@ pub(crate) struct Gateway {
 
 struct Route {
     /// Path of the gRPC method.
-    path: &'static str,
-    /// Index in [`metrics::METHODS`].
+    path: Uri,
+    /// Index in [`methods::METHODS`].
     method: usize,
     input: MessageDescriptor,
     output: MessageDescriptor,
     takes_stream: bool,
     gives_stream: bool,
+}
+
+impl Route {
+    fn new(pool: &DescriptorPool, index: usize) -> Option<Route> {
+        let (service, name, ..) = methods::METHODS[index];
+        let method = pool.get_service_by_name(service)?.methods().find(|known| known.name() == name)?;
+        Some(Route {
+            path: format!("/{service}/{name}").parse().ok()?,
+            method: index,
+            input: method.input(),
+            output: method.output(),
+            takes_stream: method.is_client_streaming(),
+            gives_stream: method.is_server_streaming(),
+        })
+    }
 }
 
 impl Gateway {
@@ -65,23 +79,15 @@ impl Gateway {
     /// A method is missing in the built-in descriptors.
     pub(crate) fn new(max_bytes: usize) -> Result<Self, String> {
         let pool = DescriptorPool::decode(pb::DESCRIPTORS).map_err(|error| error.to_string())?;
-        let route = |(from, to): &(&'static str, &'static str)| {
-            let (service, method) = to[1..].split_once('/')?;
-            let service = pool.get_service_by_name(service)?;
-            let method = service.methods().find(|known| known.name() == method)?;
-            let route = Route {
-                path: to,
-                method: metrics::method_index(to)?,
-                input: method.input(),
-                output: method.output(),
-                takes_stream: method.is_client_streaming(),
-                gives_stream: method.is_server_streaming(),
-            };
-            Some((*from, route))
-        };
-        let routes = routes::ROUTES.iter().map(|pair| route(pair).ok_or_else(|| format!("no method {}", pair.1)));
+        let mut routes = HashMap::new();
+        for (index, (service, name, _, paths)) in methods::METHODS.into_iter().enumerate() {
+            for path in paths {
+                let route = Route::new(&pool, index).ok_or_else(|| format!("no method /{service}/{name}"))?;
+                routes.insert(*path, route);
+            }
+        }
         // Base64 grows data by a third; field names and the rest get as much again.
-        Ok(Self { routes: routes.collect::<Result<_, _>>()?, max_bytes: max_bytes.saturating_mul(2) })
+        Ok(Self { routes, max_bytes: max_bytes.saturating_mul(2) })
     }
 
     /// Maximum JSON size of one request, in bytes.
@@ -129,7 +135,7 @@ impl Gateway {
             let message = json::to_message(&route.input, &self.read(body).await?)?;
             Body::new(Full::new(prefixed(&message)))
         };
-        let answer = router.serve_grpc(Some(route.method), inside(route.path, &head.headers, body)).await;
+        let answer = router.serve_grpc(Some(route.method), inside(&route.path, &head.headers, body)).await;
         let permit = answer.extensions().get::<Arc<SendPermit>>().cloned();
         let mut messages = ResponseMessages::new(answer)?;
         if route.gives_stream {
@@ -195,11 +201,11 @@ fn prefixed(message: &[u8]) -> Bytes {
 }
 
 /// Creates the gRPC request. Only a token identifies the user: the certificate of the connection does not count here.
-fn inside(path: &'static str, from: &HeaderMap, body: Body) -> Request<RequestBody> {
+fn inside(path: &Uri, from: &HeaderMap, body: Body) -> Request<RequestBody> {
     let mut request = Request::new(RequestBody::Internal(body));
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
-    *request.uri_mut() = http::Uri::from_static(path);
+    *request.uri_mut() = path.clone();
     let headers = request.headers_mut();
     for (name, value) in from {
         let inner = name.as_str().strip_prefix(METADATA).and_then(|name| HeaderName::from_bytes(name.as_bytes()).ok());
@@ -337,15 +343,14 @@ pub(crate) fn check(data: &[u8]) {
     let [route, piece, text @ ..] = data else { return };
     let whole = objects::cut(text, text.len().max(1));
     assert_eq!(objects::cut(text, usize::from(*piece) + 1), whole);
-    let (_, path) = routes::ROUTES[usize::from(*route) % routes::ROUTES.len()];
-    let (service, method) = path[1..].split_once('/').expect("a path of gRPC");
-    let service = POOL.get_service_by_name(service).expect("a service");
-    let method = service.methods().find(|known| known.name() == method).expect("a method");
+    let by_path = methods::METHODS.iter().enumerate().flat_map(|(index, (.., paths))| vec![index; paths.len()]);
+    let index = by_path.cycle().nth(usize::from(*route)).expect("a path");
+    let input = Route::new(&POOL, index).expect("a method").input;
     for text in std::iter::once(Bytes::copy_from_slice(text)).chain(whole.0) {
-        let Ok(message) = json::to_message(&method.input(), &text) else { continue };
-        let written = json::of_message(&method.input(), message.into()).expect("what was read can be written");
-        let again = json::to_message(&method.input(), &written).expect("what was written can be read");
-        let again = json::of_message(&method.input(), again.into()).expect("and written");
+        let Ok(message) = json::to_message(&input, &text) else { continue };
+        let written = json::of_message(&input, message.into()).expect("what was read can be written");
+        let again = json::to_message(&input, &written).expect("what was written can be read");
+        let again = json::of_message(&input, again.into()).expect("and written");
         assert_eq!(String::from_utf8(again), String::from_utf8(written));
     }
 }
@@ -384,12 +389,12 @@ mod tests {
     #[test]
     fn every_path_leads_somewhere() {
         let gateway = Gateway::new(1000).unwrap();
-        assert_eq!(gateway.routes.len(), routes::ROUTES.len());
+        assert_eq!(gateway.routes.len(), methods::METHODS.iter().map(|(.., paths)| paths.len()).sum::<usize>());
         let watch = &gateway.routes["/v3/watch"];
         assert!(watch.takes_stream && watch.gives_stream);
         // The gateway has no path for these methods.
         let apart = ["RangeStream", "Check", "Watch"];
-        for (index, (service, method, _)) in metrics::METHODS.iter().enumerate() {
+        for (index, (service, method, ..)) in methods::METHODS.iter().enumerate() {
             let reached = gateway.routes.values().any(|route| route.method == index);
             assert!(reached || apart.contains(method), "{service}/{method}");
         }

@@ -32,7 +32,7 @@ impl KvMethod {
         (http_method == b"POST").then_some(method)
     }
 
-    /// Index in [`crate::metrics::METHODS`].
+    /// Index in [`crate::methods::METHODS`].
     pub(super) const fn method_index(self) -> usize {
         match self {
             KvMethod::Range => 0,
@@ -86,7 +86,7 @@ mod tests {
     use kelson_wire::http2::session::FieldSink;
 
     use super::*;
-    use crate::metrics;
+    use crate::methods;
 
     fn head(headers: &[(&str, &str)]) -> Option<CallHeaders> {
         let mut fields = HeaderFields::default();
@@ -102,8 +102,8 @@ mod tests {
         for name in ["Range", "Put", "DeleteRange", "Txn", "Compact"] {
             let path = format!("/etcdserverpb.KV/{name}");
             let method = of("POST", &path).unwrap();
-            assert_eq!(metrics::method_index(&path), Some(method.method_index()));
-            assert_eq!(metrics::METHODS[method.method_index()].1, format!("{method:?}"));
+            assert_eq!(methods::method_index(&path), Some(method.method_index()));
+            assert_eq!(methods::METHODS[method.method_index()].1, format!("{method:?}"));
             assert_eq!(of("GET", &path), None);
         }
         for path in ["/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/", "/etcdserverpb.Lease/Range", "/"] {

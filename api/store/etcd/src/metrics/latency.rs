@@ -49,7 +49,7 @@ impl Latencies {
 
     /// Writes the samples of all methods. As in etcd, methods without calls are included.
     pub(crate) fn render(&self, page: &mut TextWriter, name: &str) {
-        for (index, (service, method, kind)) in METHODS.iter().enumerate() {
+        for (index, (service, method, kind, _)) in METHODS.iter().enumerate() {
             let labels: Labels = &[("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
             let shards = || self.0.iter().map(|shard| &shard.0.0[index]);
             let count = |bucket: usize| shards().map(|method| method.buckets[bucket].load(Relaxed)).sum::<u64>();

@@ -4,9 +4,8 @@ pub(crate) mod histogram;
 mod latency;
 pub(crate) mod prometheus;
 
-use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use http::HeaderMap;
@@ -14,78 +13,8 @@ use kelson_wire::grpc::CODES;
 use latency::Latencies;
 use tonic::Code;
 
+use crate::methods::METHODS;
 use histogram::Histogram;
-
-/// Service, method and type of all gRPC methods.
-pub(crate) const METHODS: [(&str, &str, &str); 51] = [
-    ("etcdserverpb.KV", "Range", "unary"),
-    ("etcdserverpb.KV", "RangeStream", "server_stream"),
-    ("etcdserverpb.KV", "Put", "unary"),
-    ("etcdserverpb.KV", "DeleteRange", "unary"),
-    ("etcdserverpb.KV", "Txn", "unary"),
-    ("etcdserverpb.KV", "Compact", "unary"),
-    ("etcdserverpb.Watch", "Watch", "bidi_stream"),
-    ("etcdserverpb.Lease", "LeaseGrant", "unary"),
-    ("etcdserverpb.Lease", "LeaseRevoke", "unary"),
-    ("etcdserverpb.Lease", "LeaseKeepAlive", "bidi_stream"),
-    ("etcdserverpb.Lease", "LeaseTimeToLive", "unary"),
-    ("etcdserverpb.Lease", "LeaseLeases", "unary"),
-    ("etcdserverpb.Cluster", "MemberAdd", "unary"),
-    ("etcdserverpb.Cluster", "MemberRemove", "unary"),
-    ("etcdserverpb.Cluster", "MemberUpdate", "unary"),
-    ("etcdserverpb.Cluster", "MemberList", "unary"),
-    ("etcdserverpb.Cluster", "MemberPromote", "unary"),
-    ("etcdserverpb.Maintenance", "Alarm", "unary"),
-    ("etcdserverpb.Maintenance", "Status", "unary"),
-    ("etcdserverpb.Maintenance", "Defragment", "unary"),
-    ("etcdserverpb.Maintenance", "Hash", "unary"),
-    ("etcdserverpb.Maintenance", "HashKV", "unary"),
-    ("etcdserverpb.Maintenance", "Snapshot", "server_stream"),
-    ("etcdserverpb.Maintenance", "MoveLeader", "unary"),
-    ("etcdserverpb.Maintenance", "Downgrade", "unary"),
-    ("etcdserverpb.Auth", "AuthEnable", "unary"),
-    ("etcdserverpb.Auth", "AuthDisable", "unary"),
-    ("etcdserverpb.Auth", "AuthStatus", "unary"),
-    ("etcdserverpb.Auth", "Authenticate", "unary"),
-    ("etcdserverpb.Auth", "UserAdd", "unary"),
-    ("etcdserverpb.Auth", "UserGet", "unary"),
-    ("etcdserverpb.Auth", "UserList", "unary"),
-    ("etcdserverpb.Auth", "UserDelete", "unary"),
-    ("etcdserverpb.Auth", "UserChangePassword", "unary"),
-    ("etcdserverpb.Auth", "UserGrantRole", "unary"),
-    ("etcdserverpb.Auth", "UserRevokeRole", "unary"),
-    ("etcdserverpb.Auth", "RoleAdd", "unary"),
-    ("etcdserverpb.Auth", "RoleGet", "unary"),
-    ("etcdserverpb.Auth", "RoleList", "unary"),
-    ("etcdserverpb.Auth", "RoleDelete", "unary"),
-    ("etcdserverpb.Auth", "RoleGrantPermission", "unary"),
-    ("etcdserverpb.Auth", "RoleRevokePermission", "unary"),
-    ("v3lockpb.Lock", "Lock", "unary"),
-    ("v3lockpb.Lock", "Unlock", "unary"),
-    ("v3electionpb.Election", "Campaign", "unary"),
-    ("v3electionpb.Election", "Proclaim", "unary"),
-    ("v3electionpb.Election", "Leader", "unary"),
-    ("v3electionpb.Election", "Observe", "server_stream"),
-    ("v3electionpb.Election", "Resign", "unary"),
-    ("grpc.health.v1.Health", "Check", "unary"),
-    ("grpc.health.v1.Health", "Watch", "server_stream"),
-];
-
-/// Index in [`METHODS`] by path.
-static METHOD_INDEX: LazyLock<HashMap<String, usize>> = LazyLock::new(|| {
-    let path = |(index, (service, method, _)): (usize, &(&str, &str, &str))| (format!("/{service}/{method}"), index);
-    METHODS.iter().enumerate().map(path).collect()
-});
-
-/// Index of a method in [`METHODS`].
-pub(crate) fn method_index(path: &str) -> Option<usize> {
-    METHOD_INDEX.get(path).copied()
-}
-
-/// Whether a service exists.
-pub(crate) fn is_service(name: &str) -> bool {
-    METHODS.iter().any(|(service, ..)| *service == name)
-}
 
 /// Maximum number of warnings about slow calls per second.
 const MAX_WARNINGS_PER_SECOND: u64 = 100;
@@ -185,7 +114,7 @@ impl Metrics {
     /// Starts to count a call. `index`: index of the method in [`METHODS`]. Dropping the result ends the call.
     pub(crate) fn call(&self, index: usize) -> CallMetrics {
         // Locks, elections and streams wait by design.
-        let (service, _, kind) = METHODS[index];
+        let (service, _, kind, _) = METHODS[index];
         let timed = !self.slow.is_zero() && kind == "unary" && service.starts_with("etcdserverpb.");
         let call = CallMetrics {
             counters: self.counters.clone(),
@@ -243,7 +172,7 @@ impl CallMetrics {
     fn warn_if_slow(&self, took: Duration) {
         let Some(limit) = self.limit else { return };
         if took > limit && self.counters.slow.admits() {
-            let (service, method, _) = METHODS[self.index];
+            let (service, method, ..) = METHODS[self.index];
             tracing::warn!(
                 "time spent" = ?took,
                 "expected-duration" = ?limit,
@@ -297,12 +226,13 @@ impl Drop for CallMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::methods::method_index;
 
     #[test]
     fn calls_are_counted_by_their_codes() {
         let metrics = Metrics::default();
         let put = method_index("/etcdserverpb.KV/Put").unwrap();
-        assert_eq!(METHODS[put], ("etcdserverpb.KV", "Put", "unary"));
+        assert_eq!(METHODS[put], ("etcdserverpb.KV", "Put", "unary", &["/v3/kv/put"][..]));
         let status =
             |code: &'static str| HeaderMap::from_iter([("grpc-status".parse().unwrap(), code.parse().unwrap())]);
         for code in ["0", "5", "99", "x"] {
@@ -317,13 +247,6 @@ mod tests {
     }
 
     #[test]
-    fn methods_are_distinct_and_found() {
-        assert_eq!(METHOD_INDEX.len(), METHODS.len());
-        assert!(is_service("v3lockpb.Lock") && !is_service("v3lockpb.Other"));
-        assert_eq!(method_index("/etcdserverpb.KV/Other"), None);
-    }
-
-    #[test]
     fn warnings_of_slow_calls_are_bounded() {
         let sampler = WarningLimiter::default();
         let admitted = (0..10 * MAX_WARNINGS_PER_SECOND).filter(|_| sampler.admits()).count() as u64;
@@ -333,7 +256,7 @@ mod tests {
         let timed = Metrics::new(Duration::from_millis(300), false);
         assert!(timed.call(0).limit.is_some());
         let is_timed =
-            |name: &str| timed.call(METHODS.iter().position(|(_, method, _)| *method == name).unwrap()).limit;
+            |name: &str| timed.call(METHODS.iter().position(|(_, method, ..)| *method == name).unwrap()).limit;
         assert!(is_timed("Watch").is_none() && is_timed("Lock").is_none());
     }
 }

@@ -12,7 +12,7 @@ use super::histogram::{Histogram, seconds};
 use super::{CODES, Counters, METHODS, MethodMetrics};
 use crate::context::Context;
 use crate::endpoints::health::Check;
-use crate::metrics;
+use crate::methods;
 use crate::version::{CLUSTER_VERSION, ETCD_VERSION};
 
 /// Renders all metrics.
@@ -80,7 +80,7 @@ fn server(page: &mut TextWriter, context: &Context, stats: &Stats) {
 }
 
 fn promotions(counters: &Counters) -> u64 {
-    let index = metrics::method_index("/etcdserverpb.Cluster/MemberPromote");
+    let index = methods::method_index("/etcdserverpb.Cluster/MemberPromote");
     index.map_or(0, |index| counters.calls.0[index].handled[0].load(Relaxed))
 }
 
@@ -225,13 +225,13 @@ fn services(page: &mut TextWriter, context: &Context) {
     ];
     for (name, help, column) in columns {
         page.describe(name, Kind::Counter, help);
-        for ((service, method, kind), calls) in METHODS.iter().zip(&counters.calls.0) {
+        for ((service, method, kind, _), calls) in METHODS.iter().zip(&counters.calls.0) {
             let labels: Labels = &[("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
             page.sample(name, labels, column(calls).load(Relaxed));
         }
     }
     page.describe("grpc_server_handled_total", Kind::Counter, "Calls that ended, by code.");
-    for ((service, method, kind), calls) in METHODS.iter().zip(&counters.calls.0) {
+    for ((service, method, kind, _), calls) in METHODS.iter().zip(&counters.calls.0) {
         for (code, count) in CODES.iter().zip(&calls.handled) {
             let labels: Labels =
                 &[("grpc_code", code), ("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::frame::{CANCEL, Frame, FrameEncoder, FrameReader, REFUSED};
 use super::headers::Headers;
+use crate::proxy::ByteStream;
 
 /// Maximum number of open streams of a connection. Further ones are refused.
 const MAX_STREAMS: usize = 512;
@@ -55,15 +56,15 @@ impl Session {
     /// Starts a connection as its client.
     pub fn client<IO: AsyncRead + AsyncWrite + Send + 'static>(io: IO) -> Session {
         // A client gets no streams that it did not open.
-        Session::start(io, 1).0
+        Session::start(Box::new(Box::pin(io)), 1).0
     }
 
     /// Starts a connection as its server. The receiver yields the client's streams.
     pub fn server<IO: AsyncRead + AsyncWrite + Send + 'static>(io: IO) -> (Session, mpsc::Receiver<Stream>) {
-        Session::start(io, 2)
+        Session::start(Box::new(Box::pin(io)), 2)
     }
 
-    fn start<IO: AsyncRead + AsyncWrite + Send + 'static>(io: IO, first: u32) -> (Session, mpsc::Receiver<Stream>) {
+    fn start(io: Box<dyn ByteStream>, first: u32) -> (Session, mpsc::Receiver<Stream>) {
         let (frames, queue) = mpsc::channel(QUEUED_FRAMES);
         let (accepted, incoming) = mpsc::channel(RECEIVED_CHUNKS);
         let streams = Streams::default();

@@ -35,7 +35,7 @@ pub struct NodeSpec {
 }
 
 /// Node data that is not in the ledger.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Node {
     pub name: Arc<str>,
     /// False if only pods of the node are known. Pods can arrive before their node and outlive it.
@@ -149,16 +149,7 @@ impl ClusterState {
         if let Some(id) = self.find(name) {
             return id;
         }
-        let node = Node {
-            name: name.clone(),
-            present: false,
-            unschedulable: false,
-            labels: Box::default(),
-            taints: self.taint_sets.acquire(&[]),
-            images: Box::default(),
-            extended: Box::default(),
-            features: Box::default(),
-        };
+        let node = Node { name: name.clone(), taints: self.taint_sets.acquire(&[]), ..Node::default() };
         let id = match self.free_rows.pop() {
             Some(id) => {
                 self.nodes[id.index()] = node;
@@ -189,19 +180,15 @@ impl ClusterState {
         if capacity_grew {
             events |= ClusterEvents::NODE_ALLOCATABLE;
         }
-        events |= self.set_filtered_fields(id, spec);
+        let filtered = self.set_filtered_fields(id, spec);
+        events |= filtered;
         let cordon = &mut self.nodes[id.index()].unschedulable;
         let cordoned_before = std::mem::replace(cordon, spec.unschedulable);
         if cordoned_before && !spec.unschedulable {
             events |= ClusterEvents::NODE_SCHEDULABLE;
         }
-        let filters_affected = cordoned_before != spec.unschedulable
-            || events.intersects(
-                ClusterEvents::NODE_ADDED
-                    | ClusterEvents::NODE_LABELS
-                    | ClusterEvents::NODE_TAINTS
-                    | ClusterEvents::NODE_FEATURES,
-            );
+        let filters_affected =
+            cordoned_before != spec.unschedulable || events.intersects(ClusterEvents::NODE_ADDED | filtered);
         if self.set_images(id, spec) {
             self.image_epoch += 1;
         }
@@ -234,13 +221,9 @@ impl ClusterState {
         let mut changed = false;
         let mut grew = false;
         for &(column, amount) in &wanted {
-            match self.ledger.set_capacity(column, id, amount) {
-                std::cmp::Ordering::Equal => {}
-                ordering => {
-                    changed = true;
-                    grew |= ordering.is_gt();
-                }
-            }
+            let ordering = self.ledger.set_capacity(column, id, amount);
+            changed |= ordering.is_ne();
+            grew |= ordering.is_gt();
         }
         // Released last, because the last reference frees the column.
         for column in before {

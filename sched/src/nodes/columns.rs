@@ -218,13 +218,9 @@ impl ResourceColumns {
         for (kind, amount) in port_kinds(ports) {
             amounts.push(ColumnAmount { column: self.acquire(ledger, kind), amount });
         }
-        amounts.retain(|take| {
-            let keep = take.amount > 0;
-            if !keep && take.column >= FIXED {
-                self.release(ledger, take.column);
-            }
-            keep
-        });
+        for take in amounts.extract_if(.., |take| take.amount <= 0).filter(|take| take.column >= FIXED) {
+            self.release(ledger, take.column);
+        }
         amounts.sort_unstable_by_key(|take| take.column);
         let demand = PodDemand {
             amounts,
@@ -251,14 +247,10 @@ impl ResourceColumns {
     pub fn remove_unused(&mut self, ledger: &mut ResourceLedger) {
         let mut gone = Vec::new();
         self.demands.retain(|_, same| {
-            same.retain(|demand| {
-                let held = Arc::strong_count(demand) > 1;
-                if !held {
-                    gone.extend(demand.amounts.iter().map(|take| take.column).filter(|column| *column >= FIXED));
-                    self.demand_count -= 1;
-                }
-                held
-            });
+            for demand in same.extract_if(.., |demand| Arc::strong_count(demand) == 1) {
+                gone.extend(demand.amounts.iter().map(|take| take.column).filter(|column| *column >= FIXED));
+                self.demand_count -= 1;
+            }
             !same.is_empty()
         });
         for column in gone {

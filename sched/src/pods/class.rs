@@ -139,13 +139,7 @@ impl PodClasses {
     pub fn remove_unused(&mut self, mut alive: impl FnMut(u64), mut gone: impl FnMut(&PodClass)) {
         self.count = 0;
         self.by_hash.retain(|_, classes| {
-            classes.retain(|class| {
-                let held = Arc::strong_count(class) > 1;
-                if !held {
-                    gone(class);
-                }
-                held
-            });
+            classes.extract_if(.., |class| Arc::strong_count(class) == 1).for_each(|class| gone(&class));
             self.count += classes.len();
             classes.iter().for_each(|class| alive(class.id));
             !classes.is_empty()

@@ -34,6 +34,10 @@ impl NodeLabelFilter {
         NodeLabelFilter(terms.map(|terms| terms.iter().map(|term| CompiledTerm::compile(term, labels)).collect()))
     }
 
+    fn of_volume(volume: &Volume, state: &ClusterState) -> NodeLabelFilter {
+        NodeLabelFilter::new(volume.affinity.as_deref(), &state.labels)
+    }
+
     /// Creates a filter from a label selector. An empty selector selects all nodes.
     fn selected(selector: &LabelSelector, labels: &Interner) -> NodeLabelFilter {
         if selector.requirements.is_empty() {
@@ -64,7 +68,7 @@ struct Provisioning {
 }
 
 /// Claim without a volume, in a storage class with `WaitForFirstConsumer`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct UnboundClaim {
     claim: Arc<str>,
     size: i64,
@@ -189,9 +193,7 @@ impl VolumeFilter {
             let class_of = storage.class(&claim.class).filter(|class| class.wait_for_consumer);
             match (&claim.volume, claim.bind_completed, class_of) {
                 (Some(volume), true, _) => {
-                    let volume = storage.volume(volume);
-                    let nodes = |volume: &Volume| NodeLabelFilter::new(volume.affinity.as_deref(), &state.labels);
-                    self.bound.push(volume.map(nodes));
+                    self.bound.push(storage.volume(volume).map(|volume| NodeLabelFilter::of_volume(volume, state)));
                 }
                 (None, _, Some(class)) => self.unbound.push(unbound(state, &key, claim, class)),
                 _ => has_immediate = true,
@@ -340,7 +342,7 @@ impl VolumeFilter {
 
 /// Whether the node affinity of a volume allows a node.
 pub(crate) fn reaches(state: &ClusterState, volume: &Volume, id: NodeId) -> bool {
-    NodeLabelFilter::new(volume.affinity.as_deref(), &state.labels).holds(state, state.node(id))
+    NodeLabelFilter::of_volume(volume, state).holds(state, state.node(id))
 }
 
 fn claim_not_found(filter: Filter, name: &str) -> Reason {
@@ -365,17 +367,11 @@ fn unbound(state: &ClusterState, key: &Key, claim: &VolumeClaim, class: &Storage
         Some(VolumeReservation::Node(node)) => Some(node.clone()),
         _ => None,
     });
-    let mut unbound = UnboundClaim {
-        claim: key.1.clone(),
-        size: claim.size.unwrap_or(0),
-        selected,
-        prebound: None,
-        candidates: Vec::new(),
-        provision: None,
-    };
+    let size = claim.size.unwrap_or(0);
+    let mut unbound = UnboundClaim { claim: key.1.clone(), size, selected, ..UnboundClaim::default() };
     if let Some(VolumeReservation::Volume(name)) = reservation {
         // A claim that several pods use keeps the volume that was reserved for the first pod.
-        let nodes = |volume: &Volume| NodeLabelFilter::new(volume.affinity.as_deref(), &state.labels);
+        let nodes = |volume: &Volume| NodeLabelFilter::of_volume(volume, state);
         unbound.prebound =
             storage.volume(name).map(|volume| VolumeCandidate { volume: name.clone(), nodes: nodes(volume) });
         return unbound;
@@ -389,7 +385,7 @@ fn unbound(state: &ClusterState, key: &Key, claim: &VolumeClaim, class: &Storage
         if named == Some(false) || !fits {
             continue;
         }
-        let nodes = || NodeLabelFilter::new(volume.affinity.as_deref(), &state.labels);
+        let nodes = || NodeLabelFilter::of_volume(volume, state);
         if named == Some(true) {
             unbound.prebound.get_or_insert_with(|| VolumeCandidate { volume: name.clone(), nodes: nodes() });
             continue;
@@ -404,11 +400,8 @@ fn unbound(state: &ClusterState, key: &Key, claim: &VolumeClaim, class: &Storage
         let capacities = claim.size.and_then(|size| {
             let capacities = storage.capacities(&claim.class, &class.provisioner)?;
             let enough = capacities.into_iter().filter(move |one| one.limit.is_some_and(|limit| limit >= size));
-            Some(
-                enough
-                    .filter_map(|one| Some(NodeLabelFilter::selected(one.topology.as_ref()?, &state.labels)))
-                    .collect(),
-            )
+            let selectors = enough.filter_map(|one| one.topology.as_ref());
+            Some(selectors.map(|selector| NodeLabelFilter::selected(selector, &state.labels)).collect())
         });
         unbound.provision = Some(Provisioning { nodes: NodeLabelFilter::new(topologies, &state.labels), capacities });
     }

@@ -95,7 +95,7 @@ fn parse_version(text: &str) -> Option<(u64, u64)> {
     numbers.next().is_none().then_some((major, minor))
 }
 
-fn alarm_type(kind: AlarmKind) -> AlarmType {
+pub(crate) fn alarm_type(kind: AlarmKind) -> AlarmType {
     match kind {
         AlarmKind::NoSpace => AlarmType::Nospace,
         AlarmKind::Corrupt => AlarmType::Corrupt,

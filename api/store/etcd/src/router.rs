@@ -54,7 +54,7 @@ impl Router {
             gateway: Gateway::new(most).map_err(Error::Gateway)?,
             kv_service: KvService::new(context.clone()),
             kv: KvServer::new(KvService::new(context.clone())).max_decoding_message_size(most),
-            watch: WatchServer::new(WatchService::new(context.clone())).max_decoding_message_size(most),
+            watch: WatchServer::new(WatchService { context: context.clone() }).max_decoding_message_size(most),
             lease: LeaseServer::new(LeaseService::new(context.clone())).max_decoding_message_size(most),
             cold: Arc::new(ColdServices::new(&context)),
             context,

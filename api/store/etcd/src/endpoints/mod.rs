@@ -9,11 +9,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
-use kelson_engine::{Alarm, AlarmKind};
+use kelson_engine::Alarm;
 use tonic::body::Body;
 
 use crate::context::Context;
 use crate::grpc::compression;
+use crate::maintenance::alarm_type;
 use crate::metrics::prometheus;
 use crate::rpc_errors;
 use health::Check;
@@ -94,19 +95,12 @@ fn variables(context: &Context) -> String {
     format!("{variables:#}\n")
 }
 
-fn alarm_name(kind: AlarmKind) -> &'static str {
-    match kind {
-        AlarmKind::NoSpace => "NOSPACE",
-        AlarmKind::Corrupt => "CORRUPT",
-    }
-}
-
 async fn health(context: &Context, query: &str) -> Response<Body> {
     let serializable = values(query, "serializable").next() == Some("true");
-    let excluded = |alarm: &&Alarm| values(query, "exclude").any(|name| name == alarm_name(alarm.kind));
+    let excluded = |alarm: &&Alarm| values(query, "exclude").any(|name| name == alarm_type(alarm.kind).as_str_name());
     let alarms = context.node.reader().alarms();
     let reason = if let Some(alarm) = alarms.iter().find(|alarm| !excluded(alarm)) {
-        Err(format!("ALARM {}", alarm_name(alarm.kind)))
+        Err(format!("ALARM {}", alarm_type(alarm.kind).as_str_name()))
     } else if !serializable && context.node.status().leader == 0 {
         Err("RAFT NO LEADER".to_owned())
     } else {

@@ -23,15 +23,8 @@ use crate::grpc::encoded_body::EncodedBody;
 use crate::rpc_errors::RpcResult;
 use session::WatchSession;
 
-#[derive(Clone)]
 pub(crate) struct WatchService {
-    context: Arc<Context>,
-}
-
-impl WatchService {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
+    pub(crate) context: Arc<Context>,
 }
 
 #[tonic::async_trait]

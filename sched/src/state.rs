@@ -35,7 +35,7 @@ pub struct NodeSpec {
 }
 
 /// Node data that is not in the ledger.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Node {
     pub name: Arc<str>,
     /// False if only pods of the node are known. Pods can arrive before their node and outlive it.
@@ -49,45 +49,6 @@ pub(crate) struct Node {
     pub images: Box<[(Symbol, i64)]>,
     extended: Box<[u32]>,
     pub features: Box<[Arc<str>]>,
-}
-
-/// Distinct sets of taints with reference counts. Set 0 is empty and always exists.
-#[derive(Debug)]
-struct TaintSets {
-    by_set: FxHashMap<Arc<[Taint]>, u32>,
-    sets: Vec<(Arc<[Taint]>, u32)>,
-    free_rows: Vec<u32>,
-}
-
-impl TaintSets {
-    fn acquire(&mut self, taints: &[Taint]) -> u32 {
-        if let Some(&set) = self.by_set.get(taints) {
-            self.sets[set as usize].1 += 1;
-            return set;
-        }
-        let taints: Arc<[Taint]> = taints.into();
-        let set = match self.free_rows.pop() {
-            Some(set) => {
-                self.sets[set as usize] = (taints.clone(), 1);
-                set
-            }
-            None => {
-                self.sets.push((taints.clone(), 1));
-                (self.sets.len() - 1) as u32
-            }
-        };
-        self.by_set.insert(taints, set);
-        set
-    }
-
-    fn release(&mut self, set: u32) {
-        let (taints, references) = &mut self.sets[set as usize];
-        *references -= 1;
-        if *references == 0 {
-            self.by_set.remove(taints);
-            self.free_rows.push(set);
-        }
-    }
 }
 
 /// Data that all workers share. During a batch they write only to the ledger and the journal.
@@ -108,7 +69,8 @@ pub(crate) struct ClusterState {
     pub image_epoch: u64,
     /// Number of present nodes.
     pub present: usize,
-    taint_sets: TaintSets,
+    /// The distinct sets of taints. Set 0 is the empty one, and is never released.
+    taint_sets: Interner<[Taint]>,
     rows: FxHashMap<Arc<str>, NodeId>,
     free_rows: Vec<NodeId>,
 }
@@ -120,7 +82,8 @@ impl ClusterState {
     pub fn new() -> ClusterState {
         let mut ledger = ResourceLedger::default();
         let columns = ResourceColumns::new(&mut ledger);
-        let empty: Arc<[Taint]> = Arc::new([]);
+        let mut taint_sets = Interner::<[Taint]>::default();
+        taint_sets.acquire(&[]);
         ClusterState {
             ledger,
             columns,
@@ -134,11 +97,7 @@ impl ClusterState {
             images: Interner::default(),
             image_epoch: 0,
             present: 0,
-            taint_sets: TaintSets {
-                by_set: FxHashMap::from_iter([(empty.clone(), 0)]),
-                sets: vec![(empty, 1)],
-                free_rows: Vec::new(),
-            },
+            taint_sets,
             rows: FxHashMap::default(),
             free_rows: Vec::new(),
         }
@@ -166,12 +125,12 @@ impl ClusterState {
 
     /// Returns the taints of a set.
     pub fn taints(&self, set: u32) -> &[Taint] {
-        &self.taint_sets.sets[set as usize].0
+        self.taint_sets.text(set)
     }
 
     /// Number of taint sets, including free ones.
     pub fn taint_set_count(&self) -> usize {
-        self.taint_sets.sets.len()
+        self.taint_sets.symbol_limit()
     }
 
     /// Makes room for `more` journal entries.
@@ -190,16 +149,7 @@ impl ClusterState {
         if let Some(id) = self.find(name) {
             return id;
         }
-        let node = Node {
-            name: name.clone(),
-            present: false,
-            unschedulable: false,
-            labels: Box::default(),
-            taints: self.taint_sets.acquire(&[]),
-            images: Box::default(),
-            extended: Box::default(),
-            features: Box::default(),
-        };
+        let node = Node { name: name.clone(), taints: self.taint_sets.acquire(&[]), ..Node::default() };
         let id = match self.free_rows.pop() {
             Some(id) => {
                 self.nodes[id.index()] = node;
@@ -230,19 +180,15 @@ impl ClusterState {
         if capacity_grew {
             events |= ClusterEvents::NODE_ALLOCATABLE;
         }
-        events |= self.set_filtered_fields(id, spec);
+        let filtered = self.set_filtered_fields(id, spec);
+        events |= filtered;
         let cordon = &mut self.nodes[id.index()].unschedulable;
         let cordoned_before = std::mem::replace(cordon, spec.unschedulable);
         if cordoned_before && !spec.unschedulable {
             events |= ClusterEvents::NODE_SCHEDULABLE;
         }
-        let filters_affected = cordoned_before != spec.unschedulable
-            || events.intersects(
-                ClusterEvents::NODE_ADDED
-                    | ClusterEvents::NODE_LABELS
-                    | ClusterEvents::NODE_TAINTS
-                    | ClusterEvents::NODE_FEATURES,
-            );
+        let filters_affected =
+            cordoned_before != spec.unschedulable || events.intersects(ClusterEvents::NODE_ADDED | filtered);
         if self.set_images(id, spec) {
             self.image_epoch += 1;
         }
@@ -275,13 +221,9 @@ impl ClusterState {
         let mut changed = false;
         let mut grew = false;
         for &(column, amount) in &wanted {
-            match self.ledger.set_capacity(column, id, amount) {
-                std::cmp::Ordering::Equal => {}
-                ordering => {
-                    changed = true;
-                    grew |= ordering.is_gt();
-                }
-            }
+            let ordering = self.ledger.set_capacity(column, id, amount);
+            changed |= ordering.is_ne();
+            grew |= ordering.is_gt();
         }
         // Released last, because the last reference frees the column.
         for column in before {

@@ -2,29 +2,19 @@
 
 use std::sync::Arc;
 
-use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{Method, Request, Response};
-use kelson_wire::pb::etcdserverpb::auth_server::AuthServer;
-use kelson_wire::pb::etcdserverpb::cluster_server::ClusterServer;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Method, Request, Response};
 use kelson_wire::pb::etcdserverpb::kv_server::KvServer;
 use kelson_wire::pb::etcdserverpb::lease_server::LeaseServer;
-use kelson_wire::pb::etcdserverpb::maintenance_server::MaintenanceServer;
 use kelson_wire::pb::etcdserverpb::watch_server::WatchServer;
-use kelson_wire::pb::health::health_server::HealthServer;
-use kelson_wire::pb::v3electionpb::election_server::ElectionServer;
-use kelson_wire::pb::v3lockpb::lock_server::LockServer;
 use tokio::time::Instant;
 use tonic::body::Body;
+use tonic::server::Grpc;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::auth::AuthService;
-use crate::cluster::ClusterService;
-use crate::concurrency::election::ElectionService;
-use crate::concurrency::internal_client::Services;
-use crate::concurrency::lock::LockService;
+use crate::cold_services::{ColdMethod, ColdServices, RawCodec};
 use crate::context::Context;
-use crate::endpoints::health::HealthService;
 use crate::endpoints::{access_control, peers, response};
 use crate::gateway::Gateway;
 use crate::grpc::body::{CountedRequest, CountedResponse, RequestBody};
@@ -34,11 +24,10 @@ use crate::grpc::{compression, deadline};
 use crate::kv::KvService;
 use crate::lease::LeaseService;
 use crate::listener::Serves;
-use crate::maintenance::MaintenanceService;
 use crate::server::BrowserFilter;
 use crate::tls::PeerCertificates;
 use crate::watch::WatchService;
-use crate::{Error, endpoints, metrics, rpc_errors};
+use crate::{Error, endpoints, methods, rpc_errors};
 
 /// All services of a port.
 pub(crate) struct Router {
@@ -51,12 +40,7 @@ pub(crate) struct Router {
     kv: KvServer<KvService>,
     watch: WatchServer<WatchService>,
     lease: LeaseServer<LeaseService>,
-    cluster: ClusterServer<ClusterService>,
-    maintenance: MaintenanceServer<MaintenanceService>,
-    auth: AuthServer<AuthService>,
-    health: HealthServer<HealthService>,
-    lock: LockServer<LockService>,
-    election: ElectionServer<ElectionService>,
+    cold: Arc<ColdServices>,
 }
 
 impl Router {
@@ -64,30 +48,15 @@ impl Router {
     /// [`Error::Gateway`] if the built-in descriptors are incomplete, which is a bug.
     pub(crate) fn new(context: Arc<Context>) -> Result<Self, Error> {
         let most = context.options.max_message_bytes();
-        let services = Services::new(context.clone());
-        // Responses have no size limit: their size follows from the request.
+        // tonic sets no limit for responses: their size follows from the request.
         Ok(Self {
             browsers: None,
             gateway: Gateway::new(most).map_err(Error::Gateway)?,
             kv_service: KvService::new(context.clone()),
-            kv: KvServer::new(KvService::new(context.clone()))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
-            watch: WatchServer::new(WatchService::new(context.clone()))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
-            lease: LeaseServer::new(LeaseService::new(context.clone()))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
-            cluster: ClusterServer::new(ClusterService::new(context.clone())).max_decoding_message_size(most),
-            maintenance: MaintenanceServer::new(MaintenanceService::new(context.clone()))
-                .max_decoding_message_size(most),
-            auth: AuthServer::new(AuthService::new(context.clone())).max_decoding_message_size(most),
-            health: HealthServer::new(HealthService::new(context.clone())).max_decoding_message_size(most),
-            lock: LockServer::new(LockService::new(services.clone())).max_decoding_message_size(most),
-            election: ElectionServer::new(ElectionService::new(services))
-                .max_decoding_message_size(most)
-                .max_encoding_message_size(usize::MAX),
+            kv: KvServer::new(KvService::new(context.clone())).max_decoding_message_size(most),
+            watch: WatchServer::new(WatchService { context: context.clone() }).max_decoding_message_size(most),
+            lease: LeaseServer::new(LeaseService::new(context.clone())).max_decoding_message_size(most),
+            cold: Arc::new(ColdServices::new(&context)),
             context,
         })
     }
@@ -109,14 +78,14 @@ impl Router {
         }
         match serves {
             Serves::Everything => {}
-            Serves::Grpc if is_grpc(request.headers().get(CONTENT_TYPE)) => {}
+            Serves::Grpc if is_grpc(request.headers()) => {}
             Serves::Grpc => return response::not_grpc(),
             Serves::Http => return self.serve_http(is_encrypted, request).await,
             Serves::Metrics => return endpoints::metrics(&self.context, &request.map(drop)).await,
             Serves::Peers => return peers::serve(&self.context, request).await,
         }
-        let method = metrics::method_index(request.uri().path());
-        if method.is_some() || is_grpc(request.headers().get(CONTENT_TYPE)) {
+        let method = methods::method_index(request.uri().path());
+        if method.is_some() || is_grpc(request.headers()) {
             return self.serve_grpc(method, request).await;
         }
         self.serve_http(is_encrypted, request).await
@@ -141,7 +110,7 @@ impl Router {
     /// Refuses a request of a web page, if the port serves none.
     pub(crate) fn refuse_browser<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         let browsers = self.browsers.as_ref()?;
-        browsers.refuse(request, request.method() == Method::POST && is_grpc(request.headers().get(CONTENT_TYPE)))
+        browsers.refuse(request, request.method() == Method::POST && is_grpc(request.headers()))
     }
 
     /// Refuses a request for a host that is not allowed.
@@ -168,13 +137,13 @@ impl Router {
         response
     }
 
-    /// Handles a gRPC request. `method`: index in [`metrics::METHODS`]; `None` for an unknown method.
+    /// Handles a gRPC request. `method`: index in [`methods::METHODS`]; `None` for an unknown method.
     pub(crate) async fn serve_grpc(&self, method: Option<usize>, mut request: Request<RequestBody>) -> Response<Body> {
         let mut path = request.uri().path().splitn(3, '/').skip(1);
         let service = path.next().unwrap_or_default();
         let name = path.next().unwrap_or_default();
         let Some(method) = method else {
-            return Status::unimplemented(match metrics::is_service(service) {
+            return Status::unimplemented(match methods::is_service(service) {
                 true => format!("unknown method {name} for service {service}"),
                 false => format!("unknown service {service}"),
             })
@@ -199,27 +168,24 @@ impl Router {
             Ok(is_compressed) => is_compressed,
             Err(refused) => return *refused,
         };
+        let most = self.context.options.max_message_bytes();
         if is_compressed {
-            let most = self.context.options.max_message_bytes();
             request = request.map(|source| compression::decompress(source, most));
         }
-        let (service, ..) = metrics::METHODS[method];
+        let (service, name, ..) = methods::METHODS[method];
         let call = Arc::new(self.context.metrics.call(method));
-        let unknown = || Status::unimplemented(format!("unknown service {service}")).into_http();
-        let request_of =
-            |request: Request<RequestBody>| request.map(|source| CountedRequest::new(source, call.clone()));
+        let request = request.map(|source| CountedRequest::new(source, call.clone()));
         let answering = async {
             match service {
-                "etcdserverpb.KV" => self.kv.clone().call(request_of(request)).await,
-                "etcdserverpb.Watch" => self.watch.clone().call(request_of(request)).await,
-                "etcdserverpb.Lease" => self.lease.clone().call(request_of(request)).await,
-                "etcdserverpb.Cluster" => self.cluster.clone().call(request_of(request)).await,
-                "etcdserverpb.Maintenance" => self.maintenance.clone().call(request_of(request)).await,
-                "etcdserverpb.Auth" => self.auth.clone().call(request_of(request)).await,
-                "v3lockpb.Lock" => self.lock.clone().call(request_of(request)).await,
-                "v3electionpb.Election" => self.election.clone().call(request_of(request)).await,
-                "grpc.health.v1.Health" => self.health.clone().call(request_of(request)).await,
-                _ => Ok(unknown()),
+                "etcdserverpb.KV" => self.kv.clone().call(request).await,
+                "etcdserverpb.Watch" => self.watch.clone().call(request).await,
+                "etcdserverpb.Lease" => self.lease.clone().call(request).await,
+                _ => {
+                    let method = ColdMethod { services: self.cold.clone(), name };
+                    let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(most);
+                    // Boxed, so that the futures of the other calls stay small.
+                    Ok(Box::pin(grpc.server_streaming(method, request)).await)
+                }
             }
         };
         let response = match deadline {
@@ -242,8 +208,8 @@ impl Router {
     }
 }
 
-fn is_grpc(kind: Option<&HeaderValue>) -> bool {
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Converts tonic's errors for unreadable messages to those of Go's gRPC library.

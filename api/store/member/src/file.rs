@@ -9,7 +9,8 @@ use kelson_common::duration::GoDuration;
 use yaml::ConfigValue;
 
 use crate::flags;
-use crate::settings::{DiscoveryService, MemberSettings, Tls};
+use crate::settings::MemberSettings;
+use crate::sockets::plain;
 use crate::url::Url;
 use crate::value::{FlagKind, Value};
 
@@ -86,12 +87,8 @@ const IN_SECTIONS: &[(&str, &str)] = &[
 /// # Errors
 /// etcd's text for what is wrong.
 pub fn read(path: &Path) -> Result<Read, FileError> {
-    let content = std::fs::read(path).map_err(|error| {
-        let text = error.to_string();
-        let end = text.find(" (os error").unwrap_or(text.len());
-        FileError::Invalid(format!("open {}: {}", path.display(), text[..end].to_lowercase()))
-    })?;
-    parse(&content)
+    let content = std::fs::read(path);
+    parse(&content.map_err(|error| FileError::Invalid(format!("open {}: {}", path.display(), plain(&error))))?)
 }
 
 fn parse(content: &[u8]) -> Result<Read, FileError> {
@@ -102,7 +99,7 @@ fn parse(content: &[u8]) -> Result<Read, FileError> {
         ConfigValue::Map(pairs) => pairs,
         other => return Err(FileError::Invalid(mismatch(&other, "value", "embed.configYAML"))),
     };
-    let mut read = Read { settings: MemberSettings::default(), unknown: Vec::new() };
+    let mut read = Read { settings: MemberSettings::initial(), unknown: Vec::new() };
     for (key, node) in pairs {
         // Go's JSON decoder finds its fields in any case.
         let name = key.to_ascii_lowercase();
@@ -135,10 +132,9 @@ fn entry(read: &mut Read, key: &str, name: &str, node: ConfigValue) -> Result<()
                 (FlagKind::Urls, Value::Text(text)) => Url::parse_list(&text)
                     .map(Value::Urls)
                     .map_err(|why| FileError::Plain(format!("unexpected error setting up {}: {why}", flag.name)))?,
-                (FlagKind::Origins | FlagKind::Features, Value::Text(text)) => {
+                (FlagKind::Origins | FlagKind::Features | FlagKind::Set, Value::Text(text)) => {
                     flag.kind.parse(&text).map_err(FileError::Invalid)?
                 }
-                (FlagKind::Set, Value::Text(text)) => flag.kind.parse(&text).map_err(FileError::Invalid)?,
                 (_, value) => value,
             };
             read.settings.set(flag, value);
@@ -178,11 +174,8 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
                 "discovery-config" => "v3discovery.DiscoveryConfig",
                 _ => "embed.securityConfig",
             };
-            return Err(FileError::Invalid(mismatch(
-                &other,
-                &format!("struct field configYAML.configJSON.{name}"),
-                of,
-            )));
+            let field = format!("struct field configYAML.configJSON.{name}");
+            return Err(FileError::Invalid(mismatch(&other, &field, of)));
         }
     };
     for (key, node) in pairs {
@@ -190,8 +183,6 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
         let field = |group: &str| format!("struct field {group}.{name}.{key}");
         let asks = asks(&node);
         let known = match name {
-            "client-transport-security" => secure(&mut read.settings.client_tls, &key, node, &field)?,
-            "peer-transport-security" => secure(&mut read.settings.peer_tls, &key, node, &field)?,
             "socket-options" => {
                 let known = matches!(key.as_str(), "reuse-port" | "reuse-address");
                 let value = if known { scalar(&field("SocketOpts.Config"), FlagKind::Bool, node)? } else { None };
@@ -200,12 +191,13 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
                 }
                 known
             }
-            "discovery-config" => discover(&mut read.settings.discovery, &key, node, &field)?,
-            _ => false,
+            "discovery-config" => discover(&mut read.settings, &key, node, &field("v3discovery.DiscoveryConfig"))?,
+            _ => secure(&mut read.settings, name, &key, node)?,
         };
         if !known && asks && name.ends_with("-security") {
             // A misspelled client-cert-auth must not turn the check of certificates off.
-            return Err(FileError::Invalid(format!("unknown key {name}.{key}: there are {}", SECURITY.join(", "))));
+            let keys = SECURITY.map(|(key, _)| key).join(", ");
+            return Err(FileError::Invalid(format!("unknown key {name}.{key}: there are {keys}")));
         }
         if !known {
             read.unknown.push(format!("{name}.{key}"));
@@ -215,18 +207,13 @@ fn section(read: &mut Read, name: &'static str, node: ConfigValue) -> Result<(),
 }
 
 /// One key of the section about a discovery service, or of those inside of it; whether it is known.
-fn discover(
-    service: &mut DiscoveryService,
-    key: &str,
-    node: ConfigValue,
-    field: &dyn Fn(&str) -> String,
-) -> Result<bool, FileError> {
+fn discover(settings: &mut MemberSettings, key: &str, node: ConfigValue, field: &str) -> Result<bool, FileError> {
     let kind = match key {
         "client" | "secure" | "auth" => {
             let ConfigValue::Map(pairs) = node else { return Ok(true) };
             let mut are_known = true;
             for (key, node) in pairs {
-                are_known &= discover(service, &key.to_ascii_lowercase(), node, field)?;
+                are_known &= discover(settings, &key.to_ascii_lowercase(), node, field)?;
             }
             return Ok(are_known);
         }
@@ -236,54 +223,36 @@ fn discover(
         "token" | "cert" | "key" | "cacert" | "username" => FlagKind::Text,
         _ => return Ok(false),
     };
-    match (key, scalar(&field("v3discovery.DiscoveryConfig"), kind, node)?) {
-        ("endpoints", Some(Value::List(list))) => service.endpoints = list,
-        ("dial-timeout", Some(Value::Duration(time))) => service.dial_timeout = time,
-        ("request-timeout", Some(Value::Duration(time))) => service.request_timeout = time,
-        ("insecure-transport", Some(Value::Bool(on))) => service.is_insecure = on,
-        ("insecure-skip-tls-verify", Some(Value::Bool(on))) => service.skips_verification = on,
-        ("token", Some(Value::Text(text))) => service.token = text,
-        ("cert", Some(Value::Text(text))) => service.cert_file = text,
-        ("key", Some(Value::Text(text))) => service.key_file = text,
-        ("cacert", Some(Value::Text(text))) => service.trusted_ca_file = text,
-        ("username", Some(Value::Text(text))) => service.user = text,
-        _ => {}
+    if let Some(value) = scalar(field, kind, node)? {
+        let suffix = if key == "username" { "user" } else { key };
+        settings.assign(&format!("discovery-{suffix}"), value);
     }
     Ok(true)
 }
 
 /// Keys of the TLS sections.
-const SECURITY: &[&str] = &[
-    "cert-file",
-    "key-file",
-    "client-cert-file",
-    "client-key-file",
-    "client-cert-auth",
-    "trusted-ca-file",
-    "auto-tls",
-    "allowed-cn",
-    "allowed-hostname",
-    "skip-client-san-verification",
+const SECURITY: [(&str, FlagKind); 10] = [
+    ("cert-file", FlagKind::Text),
+    ("key-file", FlagKind::Text),
+    ("client-cert-file", FlagKind::Text),
+    ("client-key-file", FlagKind::Text),
+    ("client-cert-auth", FlagKind::Bool),
+    ("trusted-ca-file", FlagKind::Text),
+    ("auto-tls", FlagKind::Bool),
+    ("allowed-cn", FlagKind::List),
+    ("allowed-hostname", FlagKind::List),
+    ("skip-client-san-verification", FlagKind::Bool),
 ];
 
 /// One key of a TLS section; whether it is known.
-fn secure(tls: &mut Tls, key: &str, node: ConfigValue, field: &dyn Fn(&str) -> String) -> Result<bool, FileError> {
-    let kind = match key {
-        "cert-file" | "key-file" | "trusted-ca-file" | "client-cert-file" | "client-key-file" => FlagKind::Text,
-        "client-cert-auth" | "auto-tls" | "skip-client-san-verification" => FlagKind::Bool,
-        "allowed-cn" | "allowed-hostname" => FlagKind::List,
-        _ => return Ok(false),
-    };
-    match (key, scalar(&field("securityConfig.configJSON"), kind, node)?) {
-        ("cert-file", Some(Value::Text(text))) => tls.cert_file = text,
-        ("key-file", Some(Value::Text(text))) => tls.key_file = text,
-        ("trusted-ca-file", Some(Value::Text(text))) => tls.trusted_ca_file = text,
-        ("client-cert-auth", Some(Value::Bool(on))) => tls.client_cert_auth = on,
-        ("client-cert-file", Some(Value::Text(text))) => tls.client_cert_file = text,
-        ("client-key-file", Some(Value::Text(text))) => tls.client_key_file = text,
-        ("auto-tls", Some(Value::Bool(on))) => tls.auto = on,
-        ("allowed-cn", Some(Value::List(list))) => tls.allowed_cn = list,
-        ("allowed-hostname", Some(Value::List(list))) => tls.allowed_hostname = list,
+fn secure(settings: &mut MemberSettings, section: &str, key: &str, node: ConfigValue) -> Result<bool, FileError> {
+    let Some((_, kind)) = SECURITY.into_iter().find(|(known, _)| *known == key) else { return Ok(false) };
+    let place = format!("{section}.{key}");
+    let value = scalar(&format!("struct field securityConfig.configJSON.{place}"), kind, node)?;
+    match (IN_SECTIONS.iter().find(|(_, known)| *known == place), value) {
+        (Some((flag, _)), Some(value)) => settings.assign(flag, value),
+        // No flag sets this one.
+        (None, Some(Value::List(names))) if key == "allowed-cn" => settings.client_tls.allowed_cn = names,
         _ => {}
     }
     Ok(true)
@@ -382,7 +351,7 @@ feature-gates: PriorityRequest=true
     #[test]
     fn json_is_yaml_and_nothing_is_the_defaults() {
         assert_eq!(parse(b"{\"name\": \"a\", \"MAX-TXN-OPS\": 7}").unwrap().settings.max_txn_ops, 7);
-        assert_eq!(parse(b"").unwrap().settings, MemberSettings::default());
+        assert_eq!(parse(b"").unwrap().settings, MemberSettings::initial());
         assert_eq!(parse(b"name: a\nname: b\n").unwrap().settings.name, "b");
         // The spelling that comes last in the order of bytes, and keys of one section from both of its spellings.
         assert_eq!(parse(b"name: a\nNAME: b\nName: c\n").unwrap().settings.name, "a");
@@ -458,5 +427,14 @@ feature-gates: PriorityRequest=true
         assert!(error.starts_with("error converting YAML to JSON: yaml: "), "{error}");
         let missing = read(Path::new("/nonexistent/x")).unwrap_err();
         assert_eq!(missing, FileError::Invalid("open /nonexistent/x: no such file or directory".into()));
+    }
+
+    #[test]
+    fn only_the_section_of_peers_can_skip_the_check_of_their_addresses() {
+        for (side, is_skipped) in [("peer", true), ("client", false)] {
+            let text = format!("{side}-transport-security:\n  skip-client-san-verification: true\n");
+            let settings = parse(text.as_bytes()).unwrap().settings;
+            assert_eq!(settings.peer_skip_client_san_verification, is_skipped, "{side}");
+        }
     }
 }

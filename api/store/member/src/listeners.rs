@@ -11,39 +11,23 @@ use crate::sockets::{self, Port};
 use crate::tls::{self, TlsSide};
 use crate::url::{Url, texts};
 
-/// A listener, and its log fields.
-pub struct BoundListener {
-    pub listener: Listener,
-    address: String,
-    /// Whether clients without TLS are served.
-    is_plain: bool,
-}
-
 /// Log fields of a listener that has started to serve.
 pub struct ListenerAddress {
     pub serves: Serves,
     pub is_secure: bool,
+    /// Whether clients without TLS are served.
     pub is_plain: bool,
     pub address: String,
-}
-
-impl BoundListener {
-    pub fn address(&self) -> ListenerAddress {
-        let Listener { serves, tls, .. } = &self.listener;
-        let is_secure = tls.is_some();
-        ListenerAddress { serves: *serves, is_secure, is_plain: self.is_plain, address: self.address.clone() }
-    }
 }
 
 /// Binds every URL. Peers come first, as in etcd, so that what is reported of several mistakes is the same.
 ///
 /// # Errors
 /// etcd's text for a URL that cannot be bound, or lacks its certificate.
-pub fn bind(settings: &mut MemberSettings) -> Result<Vec<BoundListener>, String> {
+pub fn bind(settings: &mut MemberSettings) -> Result<(Vec<Listener>, Vec<ListenerAddress>), String> {
     tls::generate(settings, TlsSide::Peer)?;
     tls::generate(settings, TlsSide::Client)?;
     let settings = &*settings;
-    let options = sockets::Options { reuse_port: settings.reuse_port };
     let split = !settings.listen_client_http_urls.is_empty();
     let clients = if split { Serves::Grpc } else { Serves::Everything };
     let taken = settings.listen_client_urls.iter().map(Url::address).collect::<Vec<_>>();
@@ -53,6 +37,7 @@ pub fn bind(settings: &mut MemberSettings) -> Result<Vec<BoundListener>, String>
         ));
     }
     let mut listeners = Vec::new();
+    let mut addresses = Vec::new();
     for (urls, side, serves) in [
         (&settings.listen_peer_urls, TlsSide::Peer, Serves::Peers),
         (&settings.listen_client_urls, TlsSide::Client, clients),
@@ -64,15 +49,16 @@ pub fn bind(settings: &mut MemberSettings) -> Result<Vec<BoundListener>, String>
         let tls = if urls.iter().any(Url::is_secure) { tls::source(settings, side)? } else { None };
         let are_shared = matches!(serves, Serves::Everything | Serves::Grpc | Serves::Http);
         for Port { url, is_secure, is_plain } in sockets::ports(urls, are_shared) {
-            let (socket, address) = sockets::listen(url, options)?;
+            let (socket, address) = sockets::listen(url, settings.reuse_port)?;
             let tls = tls.clone().filter(|_| is_secure).map(|tls| match is_plain {
                 true => Arc::new(OptionalTls(tls)),
                 false => tls,
             });
-            listeners.push(BoundListener { listener: Listener { socket, serves, tls }, address, is_plain });
+            addresses.push(ListenerAddress { serves, is_secure: tls.is_some(), is_plain, address });
+            listeners.push(Listener { socket, serves, tls });
         }
     }
-    Ok(listeners)
+    Ok((listeners, addresses))
 }
 
 /// A URL with TLS needs a certificate; a certificate without such a URL gives a warning.

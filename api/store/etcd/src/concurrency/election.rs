@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use kelson_engine::EventKind;
 use kelson_wire::pb::etcdserverpb::request_op::Request as Op;
-use kelson_wire::pb::etcdserverpb::{DeleteRangeRequest, ResponseHeader, TxnRequest, TxnResponse};
+use kelson_wire::pb::etcdserverpb::{DeleteRangeRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse};
 use kelson_wire::pb::mvccpb::KeyValue;
 use kelson_wire::pb::v3electionpb::election_server::Election;
 use kelson_wire::pb::v3electionpb::{
@@ -19,21 +19,11 @@ use tonic::{Request, Response, Status};
 
 use super::internal_client::{self, CleanupGuard, InternalClient, InternalWatch, Services};
 use crate::kv::convert;
+use crate::rpc_errors::RpcResult;
 
 const NO_LEADER: &str = "election: no leader";
 const NOT_LEADER: &str = "election: not leader";
 const MISSING_LEADER: &str = "\"leader\" field must be provided";
-
-#[derive(Clone)]
-pub(crate) struct ElectionService {
-    services: Services,
-}
-
-impl ElectionService {
-    pub(crate) fn new(services: Services) -> Self {
-        Self { services }
-    }
-}
 
 /// Create revision of the candidate's key.
 fn candidate_revision(entered: &TxnResponse) -> i64 {
@@ -86,26 +76,20 @@ async fn campaign(client: &InternalClient, request: CampaignRequest) -> Result<C
 }
 
 async fn proclaim(client: &InternalClient, leader: LeaderKey, value: Bytes) -> Result<Option<ResponseHeader>, Status> {
-    let proclaimed = client
-        .txn(TxnRequest {
-            compare: vec![internal_client::created_at(&leader.key, leader.rev)],
-            success: vec![internal_client::put(&leader.key, value, leader.lease)],
-            failure: Vec::new(),
-        })
-        .await?;
+    let proclaimed = client.txn(if_leader(&leader, internal_client::put(&leader.key, value, leader.lease))).await?;
     if proclaimed.succeeded { Ok(proclaimed.header) } else { Err(Status::unknown(NOT_LEADER)) }
 }
 
 async fn resign(client: &InternalClient, leader: LeaderKey) -> Result<Option<ResponseHeader>, Status> {
     let delete = DeleteRangeRequest { key: leader.key.clone(), ..Default::default() };
-    let resigned = client
-        .txn(TxnRequest {
-            compare: vec![internal_client::created_at(&leader.key, leader.rev)],
-            success: vec![internal_client::op(Op::RequestDeleteRange(delete))],
-            failure: Vec::new(),
-        })
-        .await?;
+    let resigned = client.txn(if_leader(&leader, internal_client::op(Op::RequestDeleteRange(delete)))).await?;
     Ok(resigned.header)
+}
+
+/// Performs `write` only if the candidacy still exists.
+fn if_leader(leader: &LeaderKey, write: RequestOp) -> TxnRequest {
+    let compare = vec![internal_client::created_at(&leader.key, leader.rev)];
+    TxnRequest { compare, success: vec![write], failure: Vec::new() }
 }
 
 /// Stream of the values that leaders proclaim.
@@ -170,22 +154,22 @@ fn given(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 }
 
 #[tonic::async_trait]
-impl Election for ElectionService {
-    async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
-        let (client, request) = self.services.client(request);
+impl Election for Services {
+    async fn campaign(&self, request: Request<CampaignRequest>) -> RpcResult<CampaignResponse> {
+        let (client, request) = self.client(request);
         campaign(&client, request).await.map(Response::new)
     }
 
-    async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn proclaim(&self, request: Request<ProclaimRequest>) -> RpcResult<ProclaimResponse> {
+        let (client, request) = self.client(request);
         let leader = given(request.leader)?;
         let leader = LeaderKey { lease: client.session_lease(leader.lease).await?, ..leader };
         let header = proclaim(&client, leader, request.value).await?;
         Ok(Response::new(ProclaimResponse { header }))
     }
 
-    async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn leader(&self, request: Request<LeaderRequest>) -> RpcResult<LeaderResponse> {
+        let (client, request) = self.client(request);
         let found = client.oldest_key(&internal_client::prefix(&request.name)).await?;
         let Some(kv) = found.kvs.into_iter().next() else { return Err(Status::unknown(NO_LEADER)) };
         Ok(Response::new(LeaderResponse { header: found.header, kv: Some(kv) }))
@@ -193,8 +177,8 @@ impl Election for ElectionService {
 
     type ObserveStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn observe(&self, request: Request<LeaderRequest>) -> RpcResult<Self::ObserveStream> {
+        let (client, request) = self.client(request);
         let prefix = internal_client::prefix(&request.name);
         let observation = Observation { client, prefix, leader: None, pending: VecDeque::new() };
         let responses = stream::unfold(observation, |mut observation| async move {
@@ -203,8 +187,8 @@ impl Election for ElectionService {
         Ok(Response::new(Box::pin(responses)))
     }
 
-    async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let (client, request) = self.services.client(request);
+    async fn resign(&self, request: Request<ResignRequest>) -> RpcResult<ResignResponse> {
+        let (client, request) = self.client(request);
         let leader = given(request.leader)?;
         let leader = LeaderKey { lease: client.session_lease(leader.lease).await?, ..leader };
         let header = resign(&client, leader).await?;

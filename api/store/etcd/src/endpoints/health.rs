@@ -13,7 +13,7 @@ use kelson_wire::pb::health::{HealthCheckRequest, HealthCheckResponse};
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::rpc_errors;
+use crate::rpc_errors::{self, RpcResult};
 
 /// One health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,19 +71,8 @@ pub(crate) async fn read(context: &Context, serializable: bool) -> Result<(), St
     if let Some(failure) = context.node.status().failure {
         return Err(failure);
     }
-    let request = RangeRequest {
-        range: KeyRange { start: "health".into(), end: Default::default() },
-        limit: 1,
-        revision: 0,
-        sort_order: Default::default(),
-        sort_target: Default::default(),
-        keys_only: true,
-        count_only: false,
-        min_mod_revision: 0,
-        max_mod_revision: 0,
-        min_create_revision: 0,
-        max_create_revision: 0,
-    };
+    let range = KeyRange { start: "health".into(), end: Default::default() };
+    let request = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::whole(range, 0) };
     let reads = &context.reads;
     // etcd's linearizable reads wait for a running sync. Those of clients do not here, so the check asks the storage.
     let confirmed = match serializable {
@@ -100,37 +89,29 @@ pub(crate) async fn read(context: &Context, serializable: bool) -> Result<(), St
 }
 
 /// The standard gRPC health service. It knows one service, with the empty name: the whole server.
-#[derive(Clone)]
 pub(crate) struct HealthService {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
 impl HealthService {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context }
-    }
-
     fn serving(&self) -> HealthCheckResponse {
         let stopped = self.context.shutdown.is_cancelled() || self.context.node.status().failure.is_some();
         let status = if stopped { ServingStatus::NotServing } else { ServingStatus::Serving };
         HealthCheckResponse { status: status.into() }
     }
-
-    async fn do_check(&self, request: HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
-        if request.service.is_empty() { Ok(self.serving()) } else { Err(Status::not_found("unknown service")) }
-    }
 }
 
 #[tonic::async_trait]
 impl Health for HealthService {
-    async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
-        self.do_check(request.into_inner()).await.map(Response::new)
+    async fn check(&self, request: Request<HealthCheckRequest>) -> RpcResult<HealthCheckResponse> {
+        let is_known = request.get_ref().service.is_empty();
+        if is_known { Ok(Response::new(self.serving())) } else { Err(Status::not_found("unknown service")) }
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
     /// Sends the current status, and ends the stream when the server stops.
-    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> RpcResult<Self::WatchStream> {
         let first = if request.into_inner().service.is_empty() {
             self.serving()
         } else {

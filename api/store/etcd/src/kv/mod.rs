@@ -3,7 +3,7 @@
 pub(crate) mod convert;
 mod operation_metrics;
 pub(crate) mod quota;
-mod range_entry;
+pub(crate) mod range_entry;
 mod range_stream;
 pub(crate) mod read_executor;
 mod read_txn;
@@ -32,7 +32,7 @@ use crate::auth::Caller;
 use crate::context::Context;
 use crate::grpc::backlog::{Admission, ReadGate};
 use crate::grpc::encoded_body::EncodedBody;
-use crate::rpc_errors::{self, mismatch};
+use crate::rpc_errors::{self, RpcResult, mismatch};
 use read_executor::RangeRead;
 use reserved::{LARGE_WITHOUT_GATE, Reserved};
 use streamed_range::{RangeResult, StreamedRange};
@@ -57,13 +57,8 @@ impl SubmittedWrite {
         match self {
             SubmittedWrite::Put { bytes } => bytes,
             SubmittedWrite::DeleteRange => 0,
-            SubmittedWrite::Txn { bytes: [success, failure] } => {
-                if succeeded {
-                    success
-                } else {
-                    failure
-                }
-            }
+            SubmittedWrite::Txn { bytes: [success, _] } if succeeded => success,
+            SubmittedWrite::Txn { bytes: [_, failure] } => failure,
         }
     }
 }
@@ -259,15 +254,11 @@ impl KvService {
 
     /// The response to a put of `bytes` bytes of key and value.
     pub(crate) fn put_response(&self, outcome: Outcome, bytes: usize) -> Result<PutResponse, Status> {
-        match outcome {
-            Outcome::Put { revision, prev_kv } => {
-                let counters = self.context.metrics.counters();
-                counters.puts.fetch_add(1, Relaxed);
-                counters.put_bytes.fetch_add(bytes as u64, Relaxed);
-                Ok(PutResponse { header: self.context.header(revision), prev_kv: prev_kv.map(convert::key_value) })
-            }
-            other => Err(mismatch(&other)),
-        }
+        let Outcome::Put { revision, prev_kv } = outcome else { return Err(mismatch(&outcome)) };
+        let counters = self.context.metrics.counters();
+        counters.puts.fetch_add(1, Relaxed);
+        counters.put_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(PutResponse { header: self.context.header(revision), prev_kv: prev_kv.map(convert::key_value) })
     }
 
     pub(crate) async fn do_delete(
@@ -281,14 +272,10 @@ impl KvService {
     }
 
     pub(crate) fn delete_response(&self, outcome: Outcome) -> Result<DeleteRangeResponse, Status> {
-        match outcome {
-            Outcome::DeleteRange { revision, deleted, prev_kvs } => {
-                self.context.metrics.counters().deletes.fetch_add(1, Relaxed);
-                let prev_kvs = convert::key_values(prev_kvs);
-                Ok(DeleteRangeResponse { header: self.context.header(revision), deleted, prev_kvs })
-            }
-            other => Err(mismatch(&other)),
-        }
+        let Outcome::DeleteRange { revision, deleted, prev_kvs } = outcome else { return Err(mismatch(&outcome)) };
+        self.context.metrics.counters().deletes.fetch_add(1, Relaxed);
+        let prev_kvs = convert::key_values(prev_kvs);
+        Ok(DeleteRangeResponse { header: self.context.header(revision), deleted, prev_kvs })
     }
 
     /// `gate`: as for [`KvService::do_range`].
@@ -343,14 +330,10 @@ impl KvService {
         outcome: Outcome,
         write: SubmittedWrite,
     ) -> Result<TxnResponse, Status> {
-        match outcome {
-            Outcome::Txn { revision, response } => {
-                let bytes = write.put_bytes(response.succeeded);
-                self.context.metrics.counters().put_bytes.fetch_add(bytes as u64, Relaxed);
-                Ok(self.txn_response(revision, response))
-            }
-            other => Err(mismatch(&other)),
-        }
+        let Outcome::Txn { revision, response } = outcome else { return Err(mismatch(&outcome)) };
+        let bytes = write.put_bytes(response.succeeded);
+        self.context.metrics.counters().put_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(self.txn_response(revision, response))
     }
 
     fn txn_response(&self, revision: i64, answer: kelson_engine::command::TxnResponse) -> TxnResponse {
@@ -383,7 +366,7 @@ impl KvService {
 
 #[tonic::async_trait]
 impl Kv for KvService {
-    async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+    async fn range(&self, request: Request<RangeRequest>) -> RpcResult<RangeResponse> {
         self.context.require_leader(request.metadata())?;
         match self.do_range(&Caller::of(&request), request.into_inner(), None).await? {
             RangeResult::Small(answer) => {
@@ -401,7 +384,7 @@ impl Kv for KvService {
 
     type RangeStreamStream = range_stream::Chunks;
 
-    async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(&self, request: Request<RangeRequest>) -> RpcResult<Self::RangeStreamStream> {
         self.context.require_leader(request.metadata())?;
         let caller = Caller::of(&request);
         let request = request.into_inner();
@@ -415,26 +398,23 @@ impl Kv for KvService {
         Ok(response)
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+    async fn put(&self, request: Request<PutRequest>) -> RpcResult<PutResponse> {
         self.context.require_leader(request.metadata())?;
         self.do_put(&Caller::of(&request), request.into_inner()).await.map(Response::new)
     }
 
-    async fn delete_range(
-        &self,
-        request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
+    async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> RpcResult<DeleteRangeResponse> {
         self.context.require_leader(request.metadata())?;
         let answer = self.do_delete(&Caller::of(&request), request.into_inner()).await?;
         Reserved::for_write(answer, LARGE_WITHOUT_GATE, &self.context.send_budget).await.map(Reserved::into_response)
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+    async fn txn(&self, request: Request<TxnRequest>) -> RpcResult<TxnResponse> {
         self.context.require_leader(request.metadata())?;
         self.do_txn(&Caller::of(&request), request.into_inner(), None).await.map(Reserved::into_response)
     }
 
-    async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
+    async fn compact(&self, request: Request<CompactionRequest>) -> RpcResult<CompactionResponse> {
         self.context.require_leader(request.metadata())?;
         self.do_compact(&Caller::of(&request), request.into_inner()).await.map(Response::new)
     }

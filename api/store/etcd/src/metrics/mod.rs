@@ -4,108 +4,17 @@ pub(crate) mod histogram;
 mod latency;
 pub(crate) mod prometheus;
 
-use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use http::HeaderMap;
+use kelson_wire::grpc::CODES;
 use latency::Latencies;
 use tonic::Code;
 
+use crate::methods::METHODS;
 use histogram::Histogram;
-
-/// Service, method and type of all gRPC methods.
-pub(crate) const METHODS: [(&str, &str, &str); 51] = [
-    ("etcdserverpb.KV", "Range", "unary"),
-    ("etcdserverpb.KV", "RangeStream", "server_stream"),
-    ("etcdserverpb.KV", "Put", "unary"),
-    ("etcdserverpb.KV", "DeleteRange", "unary"),
-    ("etcdserverpb.KV", "Txn", "unary"),
-    ("etcdserverpb.KV", "Compact", "unary"),
-    ("etcdserverpb.Watch", "Watch", "bidi_stream"),
-    ("etcdserverpb.Lease", "LeaseGrant", "unary"),
-    ("etcdserverpb.Lease", "LeaseRevoke", "unary"),
-    ("etcdserverpb.Lease", "LeaseKeepAlive", "bidi_stream"),
-    ("etcdserverpb.Lease", "LeaseTimeToLive", "unary"),
-    ("etcdserverpb.Lease", "LeaseLeases", "unary"),
-    ("etcdserverpb.Cluster", "MemberAdd", "unary"),
-    ("etcdserverpb.Cluster", "MemberRemove", "unary"),
-    ("etcdserverpb.Cluster", "MemberUpdate", "unary"),
-    ("etcdserverpb.Cluster", "MemberList", "unary"),
-    ("etcdserverpb.Cluster", "MemberPromote", "unary"),
-    ("etcdserverpb.Maintenance", "Alarm", "unary"),
-    ("etcdserverpb.Maintenance", "Status", "unary"),
-    ("etcdserverpb.Maintenance", "Defragment", "unary"),
-    ("etcdserverpb.Maintenance", "Hash", "unary"),
-    ("etcdserverpb.Maintenance", "HashKV", "unary"),
-    ("etcdserverpb.Maintenance", "Snapshot", "server_stream"),
-    ("etcdserverpb.Maintenance", "MoveLeader", "unary"),
-    ("etcdserverpb.Maintenance", "Downgrade", "unary"),
-    ("etcdserverpb.Auth", "AuthEnable", "unary"),
-    ("etcdserverpb.Auth", "AuthDisable", "unary"),
-    ("etcdserverpb.Auth", "AuthStatus", "unary"),
-    ("etcdserverpb.Auth", "Authenticate", "unary"),
-    ("etcdserverpb.Auth", "UserAdd", "unary"),
-    ("etcdserverpb.Auth", "UserGet", "unary"),
-    ("etcdserverpb.Auth", "UserList", "unary"),
-    ("etcdserverpb.Auth", "UserDelete", "unary"),
-    ("etcdserverpb.Auth", "UserChangePassword", "unary"),
-    ("etcdserverpb.Auth", "UserGrantRole", "unary"),
-    ("etcdserverpb.Auth", "UserRevokeRole", "unary"),
-    ("etcdserverpb.Auth", "RoleAdd", "unary"),
-    ("etcdserverpb.Auth", "RoleGet", "unary"),
-    ("etcdserverpb.Auth", "RoleList", "unary"),
-    ("etcdserverpb.Auth", "RoleDelete", "unary"),
-    ("etcdserverpb.Auth", "RoleGrantPermission", "unary"),
-    ("etcdserverpb.Auth", "RoleRevokePermission", "unary"),
-    ("v3lockpb.Lock", "Lock", "unary"),
-    ("v3lockpb.Lock", "Unlock", "unary"),
-    ("v3electionpb.Election", "Campaign", "unary"),
-    ("v3electionpb.Election", "Proclaim", "unary"),
-    ("v3electionpb.Election", "Leader", "unary"),
-    ("v3electionpb.Election", "Observe", "server_stream"),
-    ("v3electionpb.Election", "Resign", "unary"),
-    ("grpc.health.v1.Health", "Check", "unary"),
-    ("grpc.health.v1.Health", "Watch", "server_stream"),
-];
-
-/// Index in [`METHODS`] by path.
-static METHOD_INDEX: LazyLock<HashMap<String, usize>> = LazyLock::new(|| {
-    let path = |(index, (service, method, _)): (usize, &(&str, &str, &str))| (format!("/{service}/{method}"), index);
-    METHODS.iter().enumerate().map(path).collect()
-});
-
-/// Index of a method in [`METHODS`].
-pub(crate) fn method_index(path: &str) -> Option<usize> {
-    METHOD_INDEX.get(path).copied()
-}
-
-/// Whether a service exists.
-pub(crate) fn is_service(name: &str) -> bool {
-    METHODS.iter().any(|(service, ..)| *service == name)
-}
-
-/// Names of the gRPC codes in Go's library, by number.
-pub(crate) const CODES: [&str; 17] = [
-    "OK",
-    "Canceled",
-    "Unknown",
-    "InvalidArgument",
-    "DeadlineExceeded",
-    "NotFound",
-    "AlreadyExists",
-    "PermissionDenied",
-    "ResourceExhausted",
-    "FailedPrecondition",
-    "Aborted",
-    "OutOfRange",
-    "Unimplemented",
-    "Internal",
-    "Unavailable",
-    "DataLoss",
-    "Unauthenticated",
-];
 
 /// Maximum number of warnings about slow calls per second.
 const MAX_WARNINGS_PER_SECOND: u64 = 100;
@@ -127,8 +36,18 @@ pub(crate) struct MethodMetrics {
     pub(crate) handled: [AtomicU64; CODES.len()],
 }
 
+/// One value for each of [`METHODS`].
+struct PerMethod<T>([T; METHODS.len()]);
+
+impl<T: Default> Default for PerMethod<T> {
+    fn default() -> Self {
+        PerMethod(std::array::from_fn(|_| T::default()))
+    }
+}
+
+#[derive(Default)]
 pub(crate) struct Counters {
-    pub(crate) calls: [MethodMetrics; METHODS.len()],
+    calls: PerMethod<MethodMetrics>,
     /// Only with [`ServerOptions::extensive_metrics`](crate::ServerOptions::extensive_metrics).
     pub(crate) latencies: Option<Latencies>,
     pub(crate) connections: AtomicU64,
@@ -157,6 +76,10 @@ pub(crate) struct Counters {
     pub(crate) leases_revoked: AtomicU64,
     pub(crate) leases_renewed: AtomicU64,
     pub(crate) defrags: AtomicU64,
+    pub(crate) histograms: Histograms,
+}
+
+pub(crate) struct Histograms {
     pub(crate) lease_ttls: Histogram,
     pub(crate) defrag_seconds: Histogram,
     pub(crate) hash_seconds: Histogram,
@@ -164,33 +87,9 @@ pub(crate) struct Counters {
     pub(crate) snapshot_seconds: Histogram,
 }
 
-impl Default for Counters {
+impl Default for Histograms {
     fn default() -> Self {
         Self {
-            calls: std::array::from_fn(|_| MethodMetrics::default()),
-            latencies: None,
-            connections: AtomicU64::default(),
-            watch_streams: AtomicU64::default(),
-            watchers: AtomicU64::default(),
-            slow_watchers: AtomicU64::default(),
-            slow: WarningLimiter::default(),
-            events: AtomicU64::default(),
-            health_successes: AtomicU64::default(),
-            health_failures: AtomicU64::default(),
-            checks: Default::default(),
-            scrapes: AtomicU64::default(),
-            received_bytes: AtomicU64::default(),
-            sent_bytes: AtomicU64::default(),
-            ranges: AtomicU64::default(),
-            puts: AtomicU64::default(),
-            put_bytes: AtomicU64::default(),
-            deletes: AtomicU64::default(),
-            txns: AtomicU64::default(),
-            failed_proposals: AtomicU64::default(),
-            leases_granted: AtomicU64::default(),
-            leases_revoked: AtomicU64::default(),
-            leases_renewed: AtomicU64::default(),
-            defrags: AtomicU64::default(),
             lease_ttls: Histogram::new(&histogram::LEASE_TTL),
             defrag_seconds: Histogram::new(&histogram::DEFRAG),
             hash_seconds: Histogram::new(&histogram::HASH),
@@ -215,7 +114,7 @@ impl Metrics {
     /// Starts to count a call. `index`: index of the method in [`METHODS`]. Dropping the result ends the call.
     pub(crate) fn call(&self, index: usize) -> CallMetrics {
         // Locks, elections and streams wait by design.
-        let (service, _, kind) = METHODS[index];
+        let (service, _, kind, _) = METHODS[index];
         let timed = !self.slow.is_zero() && kind == "unary" && service.starts_with("etcdserverpb.");
         let call = CallMetrics {
             counters: self.counters.clone(),
@@ -241,7 +140,7 @@ pub(crate) struct CallMetrics {
 
 impl CallMetrics {
     fn calls(&self) -> &MethodMetrics {
-        &self.counters.calls[self.index]
+        &self.counters.calls.0[self.index]
     }
 
     /// Counts received messages.
@@ -268,14 +167,12 @@ impl CallMetrics {
             self.code.store(code, Relaxed);
         }
     }
-}
 
-impl CallMetrics {
     /// Logs a slow call with etcd's text.
     fn warn_if_slow(&self, took: Duration) {
         let Some(limit) = self.limit else { return };
         if took > limit && self.counters.slow.admits() {
-            let (service, method, _) = METHODS[self.index];
+            let (service, method, ..) = METHODS[self.index];
             tracing::warn!(
                 "time spent" = ?took,
                 "expected-duration" = ?limit,
@@ -321,7 +218,7 @@ impl Drop for CallMetrics {
         let code = self.code.load(Relaxed);
         self.calls().handled[usize::from(code)].fetch_add(1, Relaxed);
         if METHODS[self.index].1 == "Snapshot" && code == Code::Ok as u8 {
-            self.counters.snapshot_seconds.observe_duration(took);
+            self.counters.histograms.snapshot_seconds.observe_duration(took);
         }
     }
 }
@@ -329,29 +226,24 @@ impl Drop for CallMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::methods::method_index;
 
     #[test]
     fn calls_are_counted_by_their_codes() {
         let metrics = Metrics::default();
         let put = method_index("/etcdserverpb.KV/Put").unwrap();
-        assert_eq!(METHODS[put], ("etcdserverpb.KV", "Put", "unary"));
+        assert_eq!(METHODS[put], ("etcdserverpb.KV", "Put", "unary", &["/v3/kv/put"][..]));
         let status =
             |code: &'static str| HeaderMap::from_iter([("grpc-status".parse().unwrap(), code.parse().unwrap())]);
         for code in ["0", "5", "99", "x"] {
             metrics.call(put).record_status(&status(code));
         }
         drop(metrics.call(put));
-        let counted: Vec<u64> = metrics.counters().calls[put].handled.iter().map(|count| count.load(Relaxed)).collect();
-        assert_eq!(metrics.counters().calls[put].started.load(Relaxed), 5);
+        let counted: Vec<u64> =
+            metrics.counters().calls.0[put].handled.iter().map(|count| count.load(Relaxed)).collect();
+        assert_eq!(metrics.counters().calls.0[put].started.load(Relaxed), 5);
         assert_eq!((counted[0], counted[5], CODES[5]), (1, 1, "NotFound"));
         assert_eq!((counted[1], CODES[1]), (3, "Canceled"), "an end that was not told");
-    }
-
-    #[test]
-    fn methods_are_distinct_and_found() {
-        assert_eq!(METHOD_INDEX.len(), METHODS.len());
-        assert!(is_service("v3lockpb.Lock") && !is_service("v3lockpb.Other"));
-        assert_eq!(method_index("/etcdserverpb.KV/Other"), None);
     }
 
     #[test]
@@ -364,7 +256,7 @@ mod tests {
         let timed = Metrics::new(Duration::from_millis(300), false);
         assert!(timed.call(0).limit.is_some());
         let is_timed =
-            |name: &str| timed.call(METHODS.iter().position(|(_, method, _)| *method == name).unwrap()).limit;
+            |name: &str| timed.call(METHODS.iter().position(|(_, method, ..)| *method == name).unwrap()).limit;
         assert!(is_timed("Watch").is_none() && is_timed("Lock").is_none());
     }
 }

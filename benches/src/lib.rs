@@ -1,6 +1,6 @@
 //! The benchmarks [`api`], [`load`], [`sched`] and [`store`] of `kelson bench`, and a load generator for etcd.
 //!
-//! The load generator implements HTTP/2 streams itself to leave most of the CPU to the measured server: requests are
+//! The load generator has its own HTTP/2 driver to leave most of the CPU to the measured server: requests are
 //! encoded once, flow-control windows are large, and a few threads own all connections. Closed loops measure the peak
 //! throughput. Open loops send at a fixed rate and measure latencies from when a request was due, so a stall of the
 //! server counts for every request that it delays (no coordinated omission).

@@ -1,15 +1,17 @@
-//! A minimal HTTP/2 client. All calls of a connection write to one buffer, which one system call sends. One task reads
-//! for all calls.
+//! A minimal driver of an HTTP/2 client. All calls of a connection write to one buffer, which one system call sends.
+//! One task reads for all calls.
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use kelson_wire::http2::frame::{self, HEAD, Head, flag, kind, setting};
+use kelson_wire::http2::frame::{HEAD, Head, flag, kind};
 use kelson_wire::http2::hpack::{self, Indexing};
-use kelson_wire::http2::{DEFAULT_FRAME, DEFAULT_WINDOW, Decoder, PREFACE, Reason};
+use kelson_wire::http2::session::{Event, FieldSink, Session, Settings, StreamState};
+use kelson_wire::http2::{DEFAULT_FRAME, Reason};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode;
 use rustc_hash::FxHashMap;
@@ -18,10 +20,17 @@ use tokio::net::TcpStream;
 
 use crate::error::Error;
 
-/// Flow-control windows for streams and connections, in bytes. They are large, so that a benchmark of 100 MB lists does
-/// not measure the round trips of window updates.
-const STREAM_WINDOW: u32 = 64 << 20;
-const CONNECTION_WINDOW: u32 = 1 << 30;
+/// The windows are large, so that a benchmark of 100 MB lists does not measure the round trips of window updates. This
+/// driver has no timers.
+const SETTINGS: Settings = Settings {
+    stream_window: 64 << 20,
+    connection_window: 1 << 30,
+    max_streams: u32::MAX,
+    max_header_list: 1 << 20,
+    ping_interval: Duration::MAX,
+    ping_timeout: Duration::MAX,
+    idle_timeout: None,
+};
 /// Size of the read buffer.
 const READ: usize = 256 << 10;
 /// HPACK index of the newest entry in the dynamic table.
@@ -37,45 +46,52 @@ struct State {
     /// Waker of the task that reads and writes.
     driver: Option<Waker>,
     streams: FxHashMap<u32, Stream>,
-    next: u32,
-    /// Send window of the connection in bytes.
-    send_window: i64,
-    /// Send window of a new stream in bytes (`SETTINGS_INITIAL_WINDOW_SIZE`).
-    initial_window: u32,
-    /// Largest payload of a frame in bytes (`SETTINGS_MAX_FRAME_SIZE`).
-    max_frame_size: usize,
-    /// Most open streams (`SETTINGS_MAX_CONCURRENT_STREAMS`).
-    max_streams: usize,
+    session: Session,
     /// Calls that wait for a free stream.
     waiting_for_stream: VecDeque<Waker>,
-    /// Streams that wait for the connection's send window.
-    blocked_streams: VecDeque<u32>,
-    /// Bytes received since the last window update.
-    unacknowledged: u32,
-    decoder: Decoder,
     /// The server's HPACK dynamic table, oldest entry first.
     table: Vec<(Bytes, Bytes)>,
-    failure: Option<Lost>,
+    /// Why the connection has ended.
+    failure: Option<String>,
 }
-
-/// Why a connection has ended.
-#[derive(Clone, Debug)]
-struct Lost(String);
 
 #[derive(Default)]
 struct Stream {
-    /// Send window in bytes.
-    send_window: i64,
+    protocol: StreamState,
     to_send: VecDeque<Bytes>,
     /// Whether the stream is half-closed after the queued bytes.
     finished: bool,
-    /// Whether the stream is in [`State::blocked_streams`].
-    is_blocked: bool,
     received: VecDeque<Bytes>,
-    /// Bytes read since the last window update of the stream.
-    unacknowledged: u32,
     end: Option<End>,
     waker: Option<Waker>,
+}
+
+impl AsMut<StreamState> for Stream {
+    fn as_mut(&mut self) -> &mut StreamState {
+        &mut self.protocol
+    }
+}
+
+/// The gRPC status in a header block.
+#[derive(Default)]
+struct StatusFields {
+    code: Option<u32>,
+    message: Option<String>,
+}
+
+impl FieldSink for StatusFields {
+    fn clear(&mut self) {
+        *self = StatusFields::default();
+    }
+
+    fn push(&mut self, name: &[u8], value: &[u8]) -> bool {
+        match name {
+            b"grpc-status" => self.code = std::str::from_utf8(value).ok().and_then(|code| code.parse().ok()),
+            b"grpc-message" => self.message = Some(percent_decode(value).decode_utf8_lossy().into_owned()),
+            _ => {}
+        }
+        true
+    }
 }
 
 /// How the server has ended a stream.
@@ -92,25 +108,14 @@ pub(crate) type Fields = Arc<[(Bytes, Bytes)]>;
 impl Transport {
     /// Starts HTTP/2 on a socket. A task of the current runtime drives the connection.
     pub(crate) fn start(socket: TcpStream) -> Transport {
-        let mut out = PREFACE.to_vec();
-        let settings = [(setting::ENABLE_PUSH, 0), (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW)];
-        frame::settings(&settings, &mut out);
-        let more = CONNECTION_WINDOW - DEFAULT_WINDOW;
-        frame::short(kind::WINDOW_UPDATE, 0, 0, more.to_be_bytes(), &mut out);
+        let mut out = Vec::new();
         let transport = Transport(Arc::new(Mutex::new(State {
+            session: Session::client(SETTINGS, DEFAULT_FRAME, &mut out),
             out,
             sent: 0,
             driver: None,
             streams: FxHashMap::default(),
-            next: 1,
-            send_window: i64::from(DEFAULT_WINDOW),
-            initial_window: DEFAULT_WINDOW,
-            max_frame_size: DEFAULT_FRAME,
-            max_streams: usize::MAX,
             waiting_for_stream: VecDeque::new(),
-            blocked_streams: VecDeque::new(),
-            unacknowledged: 0,
-            decoder: Decoder::default(),
             table: Vec::new(),
             failure: None,
         })));
@@ -128,26 +133,15 @@ impl Transport {
         finished: bool,
     ) -> Poll<Result<Handle, Error>> {
         let state = &mut *self.0.lock();
-        if let Some(lost) = &state.failure {
-            return Poll::Ready(Err(lost.error()));
-        }
-        if state.streams.len() >= state.max_streams {
+        state.check()?;
+        let Some((id, protocol)) = state.session.open_stream() else {
             state.waiting_for_stream.push_back(task.waker().clone());
             return Poll::Pending;
-        }
-        let id = state.next;
-        state.next += 2;
+        };
         state.put_headers(id, fields);
-        let stream = Stream { send_window: i64::from(state.initial_window), finished, ..Stream::default() };
-        state.streams.insert(id, stream);
+        state.streams.insert(id, Stream { protocol, finished, ..Stream::default() });
         state.send(id, std::mem::take(framed));
         Poll::Ready(Ok(Handle { transport: self.clone(), id }))
-    }
-}
-
-impl Lost {
-    fn error(&self) -> Error {
-        Error::Http(self.0.clone())
     }
 }
 
@@ -161,13 +155,9 @@ impl Handle {
     /// Sends another message.
     pub(crate) fn send(&self, framed: Bytes) -> Result<(), Error> {
         let state = &mut *self.transport.0.lock();
-        match &state.failure {
-            Some(lost) => Err(lost.error()),
-            None => {
-                state.send(self.id, framed);
-                Ok(())
-            }
-        }
+        state.check()?;
+        state.send(self.id, framed);
+        Ok(())
     }
 
     /// Half-closes the stream.
@@ -176,7 +166,7 @@ impl Handle {
         let Some(stream) = state.streams.get_mut(&self.id).filter(|stream| !stream.finished) else { return };
         stream.finished = true;
         if stream.to_send.is_empty() {
-            state.put(Head { length: 0, kind: kind::DATA, flags: flag::END_STREAM, stream: self.id });
+            state.send(self.id, Bytes::new());
         }
     }
 
@@ -187,21 +177,18 @@ impl Handle {
             return Poll::Ready(Ok(Err(End::Reset(Reason::Cancel as u32))));
         };
         if let Some(piece) = stream.received.pop_front() {
-            stream.unacknowledged += piece.len() as u32;
-            // A stream that has ended needs no window.
-            if stream.unacknowledged >= STREAM_WINDOW / 2 && stream.end.is_none() {
-                let taken = std::mem::take(&mut stream.unacknowledged);
-                state.put_short(kind::WINDOW_UPDATE, self.id, taken.to_be_bytes());
+            let queued = state.out.len();
+            stream.protocol.release(self.id, piece.len(), &mut state.out);
+            if state.out.len() > queued {
+                state.wake();
             }
             return Poll::Ready(Ok(Ok(piece)));
         }
         if let Some(end) = &stream.end {
             return Poll::Ready(Ok(Err(end.clone())));
         }
-        if let Some(lost) = &state.failure {
-            return Poll::Ready(Err(lost.error()));
-        }
         stream.waker = Some(task.waker().clone());
+        state.check()?;
         Poll::Pending
     }
 }
@@ -209,9 +196,11 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         let state = &mut *self.transport.0.lock();
-        let Some(stream) = state.streams.remove(&self.id) else { return };
+        let Some(mut stream) = state.streams.remove(&self.id) else { return };
+        state.session.close(self.id, &mut stream.protocol);
         if stream.end.is_none() && state.failure.is_none() {
-            state.put_short(kind::RST_STREAM, self.id, (Reason::Cancel as u32).to_be_bytes());
+            state.session.write_reset(self.id, Reason::Cancel, &mut state.out);
+            state.wake();
         }
         if let Some(next) = state.waiting_for_stream.pop_front() {
             next.wake();
@@ -227,14 +216,9 @@ impl State {
         }
     }
 
-    fn put(&mut self, head: Head) {
-        self.out.extend_from_slice(&head.bytes());
-        self.wake();
-    }
-
-    fn put_short<const N: usize>(&mut self, kind: u8, stream: u32, payload: [u8; N]) {
-        frame::short(kind, 0, stream, payload, &mut self.out);
-        self.wake();
+    /// Fails if the connection has ended.
+    fn check(&self) -> Result<(), Error> {
+        self.failure.clone().map_or(Ok(()), |why| Err(Error::Http(why)))
     }
 
     /// Encodes the headers of a request. Headers that are in the dynamic table take one byte.
@@ -266,140 +250,85 @@ impl State {
     /// Writes as much of a stream as the send windows allow.
     fn pump(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        while let Some(front) = stream.to_send.front_mut() {
-            let length =
-                (front.len() as i64).min(stream.send_window).min(self.send_window).min(self.max_frame_size as i64);
-            if length <= 0 && !front.is_empty() {
-                if stream.send_window > 0 && !stream.is_blocked {
-                    stream.is_blocked = true;
-                    self.blocked_streams.push_back(id);
-                }
+        while let Some(mut message) = stream.to_send.pop_front() {
+            let length = message.len().min(self.session.max_data(&stream.protocol));
+            if length == 0 && !message.is_empty() {
+                stream.to_send.push_front(message);
+                self.session.enqueue(id, &mut stream.protocol);
                 break;
             }
-            let length = length as usize;
-            let ended = stream.finished && stream.to_send.len() == 1 && length == stream.to_send[0].len();
-            let flags = if ended { flag::END_STREAM } else { 0 };
-            self.out.extend_from_slice(&Head { length, kind: kind::DATA, flags, stream: id }.bytes());
-            let front = &mut stream.to_send[0];
-            self.out.extend_from_slice(&front.split_to(length));
-            if front.is_empty() {
-                stream.to_send.pop_front();
+            if length < message.len() {
+                stream.to_send.push_front(message.split_off(length));
             }
-            stream.send_window -= length as i64;
-            self.send_window -= length as i64;
+            let ends = stream.finished && stream.to_send.is_empty();
+            let head = self.session.begin_data(id, &mut stream.protocol, length, ends);
+            self.out.extend_from_slice(&head.bytes());
+            self.out.extend_from_slice(&message);
         }
         self.wake();
     }
 
-    fn ended(&mut self, id: u32, end: End) {
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.end.get_or_insert(end);
-            if let Some(waker) = stream.waker.take() {
-                waker.wake();
-            }
-        }
-    }
-
-    fn lose(&mut self, why: impl ToString) {
-        self.failure = Some(Lost(why.to_string()));
+    fn lose(&mut self, why: String) {
+        self.failure = Some(why);
         self.streams.values_mut().filter_map(|stream| stream.waker.take()).for_each(Waker::wake);
         self.waiting_for_stream.drain(..).for_each(Waker::wake);
     }
 
-    fn receive(&mut self, head: Head, mut payload: BytesMut) -> Result<(), Lost> {
-        let wrong = |what: &str| Lost(format!("the server sent {what}"));
-        if head.has(flag::PADDED) && matches!(head.kind, kind::DATA | kind::HEADERS) {
-            let padding = frame::padding(&payload).map_err(|_| wrong("a frame with wrong padding"))?;
-            payload.advance(1);
-            payload.truncate(payload.len() - padding);
+    /// Takes the complete frames from `input`. An error says why the connection ends.
+    fn receive(&mut self, input: &mut BytesMut) -> Result<(), String> {
+        loop {
+            let mut status = StatusFields::default();
+            let received = self.session.receive(input, &mut self.streams, &mut status, &mut self.out);
+            let received = received.map_err(|reason| format!("the server sent an invalid frame ({reason:?})"))?;
+            let Some((size, event)) = received else { break };
+
+            let frame = input.split_to(size);
+            match event {
+                Event::Data { id, content } => {
+                    self.session.release(content.len(), &mut self.out);
+                    let mut data = frame.freeze();
+                    data.truncate(content.end);
+                    data.advance(content.start);
+                    self.deliver(id, Some(data), status);
+                }
+                Event::Response { id } | Event::Trailers { id } => self.deliver(id, None, status),
+                Event::Reset { id, code } => self.reset(id, code),
+                Event::StreamError { id, reason } => self.reset(id, reason as u32),
+                Event::GoAway { .. } => return Err("the server says goodbye".into()),
+                _ => {}
+            }
         }
-        match head.kind {
-            kind::DATA => {
-                self.unacknowledged += head.length as u32;
-                if self.unacknowledged >= CONNECTION_WINDOW / 2 {
-                    let taken = std::mem::take(&mut self.unacknowledged);
-                    self.put_short(kind::WINDOW_UPDATE, 0, taken.to_be_bytes());
-                }
-                if let Some(stream) = self.streams.get_mut(&head.stream) {
-                    stream.received.push_back(payload.freeze());
-                    if let Some(waker) = stream.waker.take_if(|_| !head.has(flag::END_STREAM)) {
-                        waker.wake();
-                    }
-                }
-                if head.has(flag::END_STREAM) {
-                    self.ended(head.stream, End::Status(2, "no gRPC status in the answer".into()));
-                }
-            }
-            kind::HEADERS => {
-                if !head.has(flag::END_HEADERS) || head.has(flag::PRIORITY) {
-                    return Err(wrong("headers as no server of gRPC does"));
-                }
-                let mut code = None;
-                let mut text = None;
-                let field = |name: &[u8], value: &[u8]| match name {
-                    b"grpc-status" => code = std::str::from_utf8(value).ok().and_then(|code| code.parse().ok()),
-                    b"grpc-message" => text = Some(percent_decode(value).decode_utf8_lossy().into_owned()),
-                    _ => {}
-                };
-                self.decoder.decode(&payload, field).map_err(|error| Lost(error.to_string()))?;
-                if head.has(flag::END_STREAM) {
-                    let none = || "no gRPC status in the answer".to_owned();
-                    let text = if code == Some(0) { String::new() } else { text.unwrap_or_else(none) };
-                    self.ended(head.stream, End::Status(code.unwrap_or(2), text));
-                }
-            }
-            kind::RST_STREAM => {
-                let reason = payload.first_chunk().copied().map_or(0, u32::from_be_bytes);
-                self.ended(head.stream, End::Reset(reason));
-            }
-            kind::SETTINGS if !head.has(flag::ACK) => self.settings(&payload),
-            kind::PING if !head.has(flag::ACK) => {
-                let payload: [u8; 8] = payload[..].try_into().map_err(|_| wrong("a ping of a wrong size"))?;
-                frame::short(kind::PING, flag::ACK, 0, payload, &mut self.out);
-                self.wake();
-            }
-            kind::GOAWAY => return Err(Lost("the server says goodbye".into())),
-            kind::WINDOW_UPDATE => {
-                let more = i64::from(payload.first_chunk().copied().map_or(0, u32::from_be_bytes));
-                if let Some(stream) = self.streams.get_mut(&head.stream) {
-                    stream.send_window += more;
-                    self.pump(head.stream);
-                } else if head.stream == 0 {
-                    self.send_window += more;
-                    while self.send_window > 0
-                        && let Some(next) = self.blocked_streams.pop_front()
-                    {
-                        if let Some(stream) = self.streams.get_mut(&next) {
-                            stream.is_blocked = false;
-                            self.pump(next);
-                        }
-                    }
-                }
-            }
-            _ => {}
+
+        while let Some((id, _)) = self.session.next_sender(&mut self.streams) {
+            self.pump(id);
         }
         Ok(())
     }
 
-    fn settings(&mut self, payload: &[u8]) {
-        let (settings, _) = payload.as_chunks::<6>();
-        for [a, b, value @ ..] in settings {
-            let value = u32::from_be_bytes(*value);
-            match u16::from_be_bytes([*a, *b]) {
-                setting::INITIAL_WINDOW_SIZE => {
-                    let difference = i64::from(value) - i64::from(self.initial_window);
-                    self.initial_window = value;
-                    self.streams.values_mut().for_each(|stream| stream.send_window += difference);
-                    let ids: Vec<u32> = self.streams.keys().copied().collect();
-                    ids.into_iter().for_each(|id| self.pump(id));
-                }
-                setting::MAX_FRAME_SIZE => self.max_frame_size = value as usize,
-                setting::MAX_CONCURRENT_STREAMS => self.max_streams = value as usize,
-                _ => {}
-            }
+    /// Passes data or a header block to its stream. `status` counts if the response ends here.
+    fn deliver(&mut self, id: u32, data: Option<Bytes>, status: StatusFields) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.received.extend(data);
+        if stream.protocol.has_received_all() {
+            let message = match status.code {
+                Some(0) => String::new(),
+                _ => status.message.unwrap_or_else(|| "no gRPC status in the answer".into()),
+            };
+            stream.end.get_or_insert(End::Status(status.code.unwrap_or(2), message));
         }
-        frame::short(kind::SETTINGS, flag::ACK, 0, [], &mut self.out);
-        self.wake();
+        let has_news = stream.end.is_some() || !stream.received.is_empty();
+        if let Some(waker) = stream.waker.take_if(|_| has_news) {
+            waker.wake();
+        }
+    }
+
+    /// The stream counts against the server's limit until its handle is dropped, which wakes the next call.
+    fn reset(&mut self, id: u32, code: u32) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.end.get_or_insert(End::Reset(code));
+        if let Some(waker) = stream.waker.take() {
+            waker.wake();
+        }
     }
 }
 
@@ -411,29 +340,26 @@ struct Driver {
 }
 
 impl Driver {
-    fn drive(&mut self, state: &mut State, task: &mut Context<'_>) -> Poll<Lost> {
+    /// Returns why the connection has ended.
+    fn drive(&mut self, state: &mut State, task: &mut Context<'_>) -> Poll<String> {
         self.input.reserve(READ);
         match pin!(self.socket.read_buf(&mut self.input)).poll(task) {
-            Poll::Ready(Ok(0)) => return Poll::Ready(Lost("the server has closed the connection".into())),
-            Poll::Ready(Err(error)) => return Poll::Ready(Lost(error.to_string())),
+            Poll::Ready(Ok(0)) => return Poll::Ready("the server has closed the connection".into()),
+            Poll::Ready(Err(error)) => return Poll::Ready(error.to_string()),
             Poll::Pending => {}
             // More data may follow. The streams are polled first, which frees the buffer.
             Poll::Ready(Ok(_)) => task.waker().wake_by_ref(),
         }
-        while let Some(head) = Head::read(&self.input).filter(|head| self.input.len() >= HEAD + head.length) {
-            let mut payload = self.input.split_to(HEAD + head.length);
-            payload.advance(HEAD);
-            if let Err(lost) = state.receive(head, payload) {
-                return Poll::Ready(lost);
-            }
+        if let Err(why) = state.receive(&mut self.input) {
+            return Poll::Ready(why);
         }
         // Every later write wakes this task.
         state.driver = Some(task.waker().clone());
         while state.sent < state.out.len() {
             match ready!(Pin::new(&mut self.socket).poll_write(task, &state.out[state.sent..])) {
-                Ok(0) => return Poll::Ready(Lost("nothing can be sent".into())),
+                Ok(0) => return Poll::Ready("nothing can be sent".into()),
                 Ok(written) => state.sent += written,
-                Err(error) => return Poll::Ready(Lost(error.to_string())),
+                Err(error) => return Poll::Ready(error.to_string()),
             }
         }
         state.sent = 0;
@@ -449,8 +375,8 @@ impl Future for Driver {
         let this = self.get_mut();
         let Some(state) = this.state.upgrade() else { return Poll::Ready(()) };
         let state = &mut *state.lock();
-        let lost = ready!(this.drive(state, task));
-        state.lose(lost.0);
+        let why = ready!(this.drive(state, task));
+        state.lose(why);
         Poll::Ready(())
     }
 }

@@ -73,6 +73,11 @@ impl Session {
         Session::new(Role::Server, settings, max_frame, out)
     }
 
+    /// The client's end. `max_frame` is as for [`Session::server`].
+    pub fn client(settings: Settings, max_frame: usize, out: &mut Vec<u8>) -> Session {
+        Session::new(Role::Client, settings, max_frame, out)
+    }
+
     pub(crate) fn new(role: Role, settings: Settings, max_frame: usize, out: &mut Vec<u8>) -> Session {
         write_preface(role, &settings, max_frame, out);
         Session {
@@ -125,6 +130,19 @@ impl Session {
             StreamState { has_begun: true, has_ended: !request.has_body, missing: request.length, ..<_>::default() };
         self.activate(request.id, &mut stream);
         stream
+    }
+
+    /// Opens a client's next stream, whose headers the driver writes at once. `None` while the server accepts no more.
+    #[inline]
+    pub fn open_stream(&mut self) -> Option<(u32, StreamState)> {
+        if self.open >= self.peer_max_streams {
+            return None;
+        }
+        // The next odd number.
+        let id = (self.newest + 1) | 1;
+        let mut stream = StreamState::default();
+        self.activate(id, &mut stream);
+        Some((id, stream))
     }
 
     /// Makes a stream count against the limit, with the current windows.

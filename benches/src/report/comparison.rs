@@ -21,30 +21,17 @@ pub struct Report {
     pub comparisons: Vec<Comparison>,
 }
 
-/// Columns of the table: heading, figure, digits behind the point.
-const COLUMNS: &[(&str, &str, usize)] = &[
-    ("per second", "throughput", 0),
-    ("p50 ms", "p50_ms", 2),
-    ("p99 ms", "p99_ms", 2),
-    ("p99.9 ms", "p99_9_ms", 2),
-    ("peak p99 ms", "peak_p99_ms", 2),
-    ("CPU µs", "cpu_us", 1),
-    ("RSS MiB", "rss_mib", 0),
-    ("written/stored", "written_per_stored", 2),
-    ("client CPU µs", "client_cpu_us", 1),
-];
-
-/// The ratios under a workload's rows, in the order of [`COLUMNS`].
-const RATIOS: &[&str] = &[
-    "throughput_ratio",
-    "p50_ratio",
-    "p99_ratio",
-    "p99_9_ratio",
-    "peak_p99_ratio",
-    "cpu_ratio",
-    "rss_ratio",
-    "written_ratio",
-    "",
+/// Columns of the table: heading, figure, decimal places, and the figure's ratio if it has one.
+const COLUMNS: &[(&str, &str, usize, &str)] = &[
+    ("per second", "throughput", 0, "throughput_ratio"),
+    ("p50 ms", "p50_ms", 2, "p50_ratio"),
+    ("p99 ms", "p99_ms", 2, "p99_ratio"),
+    ("p99.9 ms", "p99_9_ms", 2, "p99_9_ratio"),
+    ("peak p99 ms", "peak_p99_ms", 2, "peak_p99_ratio"),
+    ("CPU µs", "cpu_us", 1, "cpu_ratio"),
+    ("RSS MiB", "rss_mib", 0, "rss_ratio"),
+    ("written/stored", "written_per_stored", 2, "written_ratio"),
+    ("client CPU µs", "client_cpu_us", 1, ""),
 ];
 
 impl Comparison {
@@ -90,11 +77,11 @@ impl Report {
     pub fn table(&self) -> Table {
         let mut table = Table::new();
         table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
-        table.set_header(["workload", "side"].into_iter().chain(COLUMNS.iter().map(|(heading, _, _)| *heading)));
+        table.set_header(["workload", "side"].into_iter().chain(COLUMNS.iter().map(|(heading, ..)| *heading)));
         for comparison in &self.comparisons {
             for (at, median) in comparison.medians().iter().enumerate() {
                 let name = if at == 0 { comparison.name } else { "" };
-                let figures = COLUMNS.iter().map(|(_, figure, digits)| match median.get(figure) {
+                let figures = COLUMNS.iter().map(|(_, figure, digits, _)| match median.get(figure) {
                     Some(figure) => format!("{figure:.digits$}"),
                     None => String::new(),
                 });
@@ -102,18 +89,14 @@ impl Report {
             }
             let ratios = comparison.ratios();
             if !ratios.is_empty() {
-                let cells = RATIOS.iter().map(|wanted| {
+                let cells = COLUMNS.iter().map(|(.., wanted)| {
                     let found = ratios.iter().find(|(name, _)| name == wanted).and_then(|(_, ratio)| *ratio);
                     found.map_or(String::new(), |ratio| format!("{ratio:.2}x"))
                 });
                 table.add_row([String::new(), "better".to_owned()].into_iter().chain(cells));
             }
         }
-        for column in 2..COLUMNS.len() + 2 {
-            if let Some(column) = table.column_mut(column) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
-        }
+        table.column_iter_mut().skip(2).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         table
     }
 }

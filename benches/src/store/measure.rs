@@ -212,6 +212,16 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// The rate, cost and latencies of a closed loop, and the memory after it.
+    fn peak_figures(&self, outcome: &Outcome, cost: &Cost) -> Result<Figures> {
+        let mut figures = Figures::default();
+        note_peak(&mut figures, outcome);
+        cost.note(&mut figures, outcome.answered as f64);
+        figures.set_latency(LATENCY, &outcome.latencies);
+        self.note_memory(&mut figures)?;
+        Ok(figures)
+    }
+
     /// Takes the keys out of a store that goes on after the run: some at a time, for it does nothing else meanwhile.
     fn clean(&self) -> Result<()> {
         let (key, range_end) = everything();
@@ -233,4 +243,13 @@ fn note_peak(figures: &mut Figures, outcome: &Outcome) {
     figures.set("operations", outcome.answered as f64);
     figures.set("seconds", outcome.elapsed.as_secs_f64());
     figures.set("throughput", outcome.throughput());
+}
+
+/// The latencies of writes during other work and without it.
+fn note_slowdown(figures: &mut Figures, busy: &Outcome, idle: &Outcome) {
+    figures.set_latency(LATENCY, &busy.latencies);
+    figures.set_latency(["idle_p50_ms", "idle_p99_ms", "idle_p99_9_ms"], &idle.latencies);
+    if let (Some(during), Some(idle)) = (figures.get("p99_ms"), figures.get("idle_p99_ms")) {
+        figures.set("p99_growth", during / idle);
+    }
 }

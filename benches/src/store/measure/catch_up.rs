@@ -7,7 +7,7 @@ use crate::source::Put;
 use crate::{Pacing, RunControl};
 use anyhow::{Context, Result, anyhow};
 
-use super::{LATENCY, Run, clients};
+use super::{Run, clients, note_slowdown};
 use crate::report::figures::Figures;
 use crate::store::workload::Workload;
 
@@ -57,11 +57,7 @@ impl Run<'_> {
         if let Some(sent) = self.server.states_sent() {
             figures.set("states_sent", sent);
         }
-        figures.set_latency(LATENCY, &busy.latencies);
-        figures.set_latency(["idle_p50_ms", "idle_p99_ms", "idle_p99_9_ms"], &idle.latencies);
-        if let (Some(during), Some(idle)) = (figures.get("p99_ms"), figures.get("idle_p99_ms")) {
-            figures.set("p99_growth", during / idle);
-        }
+        note_slowdown(&mut figures, &busy, &idle);
         self.note_memory(&mut figures)?;
         Ok(figures)
     }

@@ -4,7 +4,7 @@ use crate::Pacing;
 use crate::lease::{Grant, KeepAlive, Revoke};
 use anyhow::{Context, Result};
 
-use super::{FILLERS, LATENCY, Run, WARM_UP, clients, note_peak};
+use super::{FILLERS, Run, WARM_UP, clients};
 use crate::report::figures::Figures;
 use crate::store::workload::Workload;
 
@@ -22,12 +22,7 @@ impl Run<'_> {
         self.kept("warming up", operations.div_ceil(WARM_UP), keep)?;
         let meter = self.meter()?;
         let outcome = self.kept("closed loop", operations, keep)?;
-        let cost = self.cost(&meter)?;
-        let mut figures = Figures::default();
-        note_peak(&mut figures, &outcome);
-        cost.note(&mut figures, outcome.answered as f64);
-        figures.set_latency(LATENCY, &outcome.latencies);
-        self.note_memory(&mut figures)?;
+        let figures = self.peak_figures(&outcome, &self.cost(&meter)?)?;
         if self.server.usage()?.is_none() {
             self.next = 0;
             self.load("revoking", Pacing::Closed { operations: leases }, clients(FILLERS, |_| Revoke))?;

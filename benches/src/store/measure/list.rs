@@ -6,7 +6,7 @@ use crate::source::{List, Pages, Put};
 use crate::{ConnectionPool, Outcome, Pacing, RunControl};
 use anyhow::{Context, Result, anyhow};
 
-use super::{FOLDER, LATENCY, Run, Sources, WARM_UP, clients, note_peak};
+use super::{FOLDER, Run, Sources, WARM_UP, clients, note_peak, note_slowdown};
 use crate::report::figures::Figures;
 use crate::store::workload::{Kind, Workload};
 
@@ -23,13 +23,7 @@ impl Run<'_> {
             self.load("warming up", Pacing::Closed { operations: operations.div_ceil(WARM_UP) }, sources)?;
         let meter = self.meter()?;
         let (outcome, _) = self.load("closed loop", Pacing::Closed { operations }, sources)?;
-        let cost = self.cost(&meter)?;
-        let mut figures = Figures::default();
-        note_peak(&mut figures, &outcome);
-        cost.note(&mut figures, outcome.answered as f64);
-        figures.set_latency(LATENCY, &outcome.latencies);
-        self.note_memory(&mut figures)?;
-        Ok(figures)
+        self.peak_figures(&outcome, &self.cost(&meter)?)
     }
 
     /// Puts at a fixed rate, first alone, then while one client lists the folder beside theirs without a pause.
@@ -72,11 +66,7 @@ impl Run<'_> {
         let mut figures = Figures::default();
         note_peak(&mut figures, &lists);
         figures.set("rate", rate);
-        figures.set_latency(LATENCY, &busy.latencies);
-        figures.set_latency(["idle_p50_ms", "idle_p99_ms", "idle_p99_9_ms"], &idle.latencies);
-        if let (Some(during), Some(idle)) = (figures.get("p99_ms"), figures.get("idle_p99_ms")) {
-            figures.set("p99_growth", during / idle);
-        }
+        note_slowdown(&mut figures, &busy, &idle);
         // What the writes cost anyhow is not the lists'.
         let lists = lists.answered as f64;
         figures.set("client_cpu_us", (cost.client_seconds - alone.client_seconds) * 1e6 / lists);

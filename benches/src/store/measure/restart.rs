@@ -7,7 +7,7 @@ use crate::{ConnectionPool, Method, frame, source};
 use anyhow::{Context, Result, ensure};
 use kelson_wire::pb::etcdserverpb::{RangeRequest, RangeResponse};
 
-use super::{FOLDER, LATENCY, Run, note_peak};
+use super::{FOLDER, Run};
 use crate::report::figures::Figures;
 use crate::store::workload::Workload;
 
@@ -18,12 +18,8 @@ impl Run<'_> {
         let meter = self.meter()?;
         let filled = self.fill(0, keys)?;
         let cost = self.cost(&meter)?;
-        let mut figures = Figures::default();
-        note_peak(&mut figures, &filled);
-        cost.note(&mut figures, filled.answered as f64);
+        let mut figures = self.peak_figures(&filled, &cost)?;
         cost.note_written(&mut figures, keys, length);
-        figures.set_latency(LATENCY, &filled.latencies);
-        self.note_memory(&mut figures)?;
 
         (self.bench.show)("restarting", 0.5);
         self.server.end()?;

@@ -16,7 +16,6 @@ use crate::connection::{Connection, Method};
 use crate::drive::{Lane, Load, Outcome, Shared, Source};
 use crate::error::Error;
 use crate::frame::Keep;
-use crate::schedule::histogram;
 
 /// Progress callback: called about every 100 ms with the number of responses. Its result controls the run.
 pub type Tick<'a> = &'a mut dyn FnMut(u64) -> RunControl;
@@ -252,22 +251,14 @@ fn collect<T>(
 }
 
 fn sum(lanes: &[Arc<Lane>]) -> Result<Outcome, Error> {
-    let mut outcome = Outcome {
-        answered: 0,
-        within: 0,
-        failed: 0,
-        dropped: 0,
-        refusal: None,
-        elapsed: Duration::ZERO,
-        latencies: histogram()?,
-    };
+    let mut outcome = Outcome::empty()?;
     for lane in lanes {
         let tally = lane.tally.lock();
-        outcome.answered += tally.latencies.len();
+        outcome.answered += tally.answered;
         outcome.within += tally.within;
         outcome.failed += tally.failed;
         outcome.dropped += tally.dropped;
-        outcome.elapsed = outcome.elapsed.max(tally.last);
+        outcome.elapsed = outcome.elapsed.max(tally.elapsed);
         if outcome.refusal.is_none() {
             outcome.refusal.clone_from(&tally.refusal);
         }

@@ -114,6 +114,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    pub(crate) fn empty() -> Result<Outcome, Error> {
+        let latencies = histogram()?;
+        Ok(Outcome { answered: 0, within: 0, failed: 0, dropped: 0, refusal: None, elapsed: Duration::ZERO, latencies })
+    }
+
     /// Successful requests per second.
     pub fn throughput(&self) -> f64 {
         self.answered as f64 / self.elapsed.as_secs_f64().max(1e-9)
@@ -123,17 +128,6 @@ impl Outcome {
 /// The status of a request that timed out.
 fn timed_out(method: Method) -> Error {
     Error::Status { method: method.path(), code: 4, message: "context deadline exceeded".into() }
-}
-
-/// Results of the workers on one thread.
-pub(crate) struct Tally {
-    pub within: u64,
-    pub failed: u64,
-    pub dropped: u64,
-    pub refusal: Option<String>,
-    pub latencies: Histogram<u64>,
-    /// Time of the last response, since the start of the run.
-    pub last: Duration,
 }
 
 /// State that all workers of a run share.
@@ -184,7 +178,8 @@ impl Due {
 /// State that the workers of one load thread share.
 pub(crate) struct Lane {
     pub shared: Arc<Shared>,
-    pub tally: Mutex<Tally>,
+    /// The outcome of this thread's requests so far.
+    pub tally: Mutex<Outcome>,
     due: Mutex<Due>,
     news: Notify,
     /// Set when every request of this thread has become due.
@@ -193,15 +188,8 @@ pub(crate) struct Lane {
 
 impl Lane {
     pub fn new(shared: Arc<Shared>) -> Result<Lane, Error> {
-        let tally =
-            Tally { within: 0, failed: 0, dropped: 0, refusal: None, latencies: histogram()?, last: Duration::ZERO };
-        Ok(Lane {
-            shared,
-            tally: Mutex::new(tally),
-            due: Mutex::default(),
-            news: Notify::new(),
-            all_due: AtomicBool::new(false),
-        })
+        let tally = Mutex::new(Outcome::empty()?);
+        Ok(Lane { shared, tally, due: Mutex::default(), news: Notify::new(), all_due: AtomicBool::new(false) })
     }
 
     /// Waits for the next request and returns its number and due time. `None` at the end of the run.
@@ -287,11 +275,10 @@ impl Lane {
                     source.answered(message)?;
                     None
                 }
-                Err(Error::Status { method, code, message }) if load.failures == Failures::Counted => {
-                    Some(Error::Status { method, code, message }.to_string())
-                }
                 // A server may reset the stream of a request that timed out instead of sending a status.
-                Err(error @ Error::Reset { .. }) if load.failures == Failures::Counted => Some(error.to_string()),
+                Err(error @ (Error::Status { .. } | Error::Reset { .. })) if load.failures == Failures::Counted => {
+                    Some(error.to_string())
+                }
                 Err(error) => return Err(error),
             };
             self.note(due, now, refusal);
@@ -302,9 +289,10 @@ impl Lane {
     /// Records a response.
     pub fn note(&self, due: Duration, now: Duration, refusal: Option<String>) {
         let mut tally = self.tally.lock();
-        tally.last = now;
+        tally.elapsed = now;
         match refusal {
             None => {
+                tally.answered += 1;
                 tally.within += u64::from(now <= self.shared.load.window);
                 record(&mut tally.latencies, due, now);
             }

@@ -23,29 +23,25 @@ pub fn usage(pid: u32) -> Result<Usage> {
     let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
     let ticks = |at: usize| fields.get(at).and_then(|field| field.parse::<f64>().ok()).unwrap_or(0.0);
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let rss_kib = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .and_then(|rest| rest.split_whitespace().next())
-        .and_then(|number| number.parse::<u64>().ok())
-        .unwrap_or(0);
-    let written_bytes = std::fs::read_to_string(format!("/proc/{pid}/io"))
-        .ok()
-        .and_then(|io| io.lines().find_map(|line| line.strip_prefix("write_bytes:"))?.trim().parse().ok());
+    let io = std::fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
     // utime and stime are fields 14 and 15 of the whole line, 12 and 13 after the name; USER_HZ is 100 on Linux.
     Ok(Usage {
         cpu_seconds: (ticks(11) + ticks(12)) / 100.0,
-        rss_bytes: rss_kib * 1024,
-        written_bytes: written_bytes.unwrap_or(0),
+        rss_bytes: number_after(&status, "VmRSS:") * 1024,
+        written_bytes: number_after(&io, "write_bytes:"),
     })
 }
 
 /// Largest resident set that this process ever had, in bytes; 0 where the kernel does not report it.
 pub fn peak_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kib = line.and_then(|rest| rest.split_whitespace().next()).and_then(|number| number.parse::<u64>().ok());
-    kib.unwrap_or(0) * 1024
+    number_after(&status, "VmHWM:") * 1024
+}
+
+/// The number in the line of a file of `/proc` that begins with `label`, or 0.
+fn number_after(text: &str, label: &str) -> u64 {
+    let rest = text.lines().find_map(|line| line.strip_prefix(label));
+    rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -106,15 +106,12 @@ impl ConnectionPool {
             let seen = seen.clone();
             let sender = sender.clone();
             let task = handle.spawn(async move {
-                let created = create(&mut connection, watch).await;
-                let (open, ready) = match created {
-                    Ok(open) => (Some(open), Ok(())),
-                    Err(error) => (None, Err(error)),
+                let (_sending, receiving) = match create(&mut connection, watch).await {
+                    Ok(open) => open,
+                    Err(error) => return drop(sender.send(Err(error))),
                 };
-                let _ = sender.send(ready);
-                if let Some((_sending, receiving)) = open
-                    && let Err(error) = follow(receiving.into_parts(), &seen).await
-                {
+                let _ = sender.send(Ok(()));
+                if let Err(error) = follow(receiving.into_parts(), &seen).await {
                     seen.failure.lock().get_or_insert(error);
                     seen.delivered.close();
                 }

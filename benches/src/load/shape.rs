@@ -1,5 +1,7 @@
 //! The workloads of a load test and their sizes, in the proportions of Kubernetes' scalability tests.
 
+use crate::data::scatter;
+
 /// Number of nodes for each namespace.
 const NODES_PER_NAMESPACE: u32 = 100;
 /// Pods of a workload, and the part of all pods that is in workloads of this size, as a divisor.
@@ -42,10 +44,9 @@ struct SplitMix(u64);
 
 impl SplitMix {
     fn below(&mut self, end: u64) -> u64 {
+        let mixed = scatter(self.0);
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
+        mixed % end
     }
 }
 

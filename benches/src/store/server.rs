@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::{ConnectionPool, Method, frame, free_port, source};
+use crate::{ConnectionPool, Method, child, frame, free_port, source};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
@@ -191,9 +191,7 @@ impl Server {
         for (variable, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_")) {
             command.env_remove(variable);
         }
-        let log = std::fs::File::create(data.path().join("log"))?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().with_context(|| format!("starting {}", program.display()))?;
+        let child = child::spawn(&mut command, data.path(), "log")?;
         self.members[at].running = Some(Running { child, ended: false, data: Some(data) });
         Ok(())
     }
@@ -247,7 +245,7 @@ impl Server {
         self.check("under load")?;
         let Self { side, members, .. } = self;
         let running = members[at].running.as_mut().context("an endpoint is not ours to end")?;
-        running.ask_to_end()?;
+        child::ask_to_end(&running.child)?;
         running.wait_for_end(side, Instant::now() + END)?;
         Ok(at)
     }
@@ -285,7 +283,7 @@ impl Server {
     pub fn end(&mut self) -> Result<()> {
         self.check("under load")?;
         for running in self.members.iter().filter_map(|member| member.running.as_ref()) {
-            running.ask_to_end()?;
+            child::ask_to_end(&running.child)?;
         }
         let limit = Instant::now() + END;
         let Self { side, members, .. } = self;
@@ -297,10 +295,6 @@ impl Server {
 }
 
 impl Running {
-    fn ask_to_end(&self) -> Result<()> {
-        crate::child::ask_to_end(&self.child)
-    }
-
     fn wait_for_end(&mut self, side: &Side, limit: Instant) -> Result<()> {
         let status = loop {
             if let Some(status) = self.child.try_wait()? {
@@ -343,8 +337,6 @@ fn leads(pool: &ConnectionPool) -> Result<bool, crate::Error> {
 pub fn revision(pool: &ConnectionPool) -> Result<i64, crate::Error> {
     let request = RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, ..RangeRequest::default() };
     let answer: RangeResponse = source::decode(pool.call(Method::Range, frame(&request), ANSWER)?)?;
-    answer
-        .header
-        .map(|header| header.revision)
-        .ok_or_else(|| crate::Error::Answer("a range was answered without a header".into()))
+    let header = answer.header.ok_or_else(|| crate::Error::Answer("a range was answered without a header".into()))?;
+    Ok(header.revision)
 }

@@ -8,6 +8,8 @@ mod scheduling;
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 
+use crate::output::print_json;
+
 /// `kelson bench cluster`.
 #[derive(Args)]
 pub struct ClusterBench {
@@ -55,12 +57,8 @@ enum Format {
 impl ClusterBench {
     /// A folder on the disk that is to be measured.
     fn folder(&self) -> Result<tempfile::TempDir> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix("kelson-bench-");
-        Ok(match &self.dir {
-            Some(dir) => builder.tempdir_in(dir)?,
-            None => builder.tempdir()?,
-        })
+        let parent = self.dir.clone().unwrap_or_else(std::env::temp_dir);
+        Ok(tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(parent)?)
     }
 }
 
@@ -68,13 +66,9 @@ impl ClusterBench {
 pub async fn run(options: ClusterBench) -> Result<()> {
     match (options.workload, options.output) {
         (Workload::Rollout, Format::Svg) => bail!("-o svg draws --workload scheduling alone"),
-        (Workload::Rollout, Format::Json) => {
-            println!("{}", serde_json::to_string_pretty(&rollout::run(&options).await?)?);
-        }
+        (Workload::Rollout, Format::Json) => print_json(&rollout::run(&options).await?)?,
         (Workload::Rollout, Format::Table) => println!("{}", rollout::run(&options).await?.table()),
-        (Workload::Scheduling, Format::Json) => {
-            println!("{}", serde_json::to_string_pretty(&scheduling::run(&options).await?)?);
-        }
+        (Workload::Scheduling, Format::Json) => print_json(&scheduling::run(&options).await?)?,
         (Workload::Scheduling, Format::Table) => println!("{}", scheduling::run(&options).await?.table()),
         (Workload::Scheduling, Format::Svg) => print!("{}", plot::svg(&scheduling::run(&options).await?)),
     }

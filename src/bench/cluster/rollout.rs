@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
 use kelson_benches::PodView;
-use kelson_benches::process::{Usage, usage};
+use kelson_benches::process::usage;
 use kelson_wire::kube::{Cache, Client, Gvr, Https, Kubeconfig, ListMeta, ListParams, Reflector};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -102,10 +102,6 @@ impl Server {
         Ok(Server { child, pid, ready_seconds, client: Client::new(Arc::new(https), "kelson-bench") })
     }
 
-    fn usage(&self) -> Result<Usage> {
-        usage(self.pid)
-    }
-
     async fn stop(mut self) -> Result<()> {
         let pid = i32::try_from(self.pid)?;
         // SAFETY: kill(2) has no memory effects, and the child has not been waited for.
@@ -123,21 +119,21 @@ pub async fn run(options: &ClusterBench) -> Result<Report> {
     bar.set_message(format!("starting {} nodes", options.nodes));
     bar.enable_steady_tick(Duration::from_millis(200));
     let server = Server::start(options.nodes, folder.path()).await?;
-    let started = server.usage()?;
+    let started = usage(server.pid)?;
 
     // The controllers remove the first taints in the order of the nodes, which takes longer than their start.
     let last = format!("{}{:05}", kelson_nodesim::Config::default().name_prefix, options.nodes - 1);
     let untainted = kelson_benches::load::until_node_takes_pods(&server.client, &last);
     tokio::time::timeout(deadline(options.nodes), untainted).await.context("the nodes keep their first taint")??;
-    let settled = server.usage()?;
+    let settled = usage(server.pid)?;
 
     bar.set_message("idle");
     tokio::time::sleep(Duration::from_secs(u64::from(options.idle))).await;
-    let idle = server.usage()?;
+    let idle = usage(server.pid)?;
 
     bar.set_message("rollout");
     let rollout = roll_out(&server, options.pods, &bar).await?;
-    let loaded = server.usage()?;
+    let loaded = usage(server.pid)?;
     let list_cpu_seconds = list_cost(&server).await?;
     bar.finish_and_clear();
 
@@ -228,7 +224,7 @@ async fn list_cost(server: &Server) -> Result<f64> {
     struct Table {
         metadata: ListMeta,
     }
-    let before = server.usage()?;
+    let before = usage(server.pid)?;
     for _ in 0..LISTS {
         let mut page = ListParams { limit: KUBECTL_PAGE, ..ListParams::default() };
         loop {
@@ -239,5 +235,5 @@ async fn list_cost(server: &Server) -> Result<f64> {
             }
         }
     }
-    Ok((server.usage()?.cpu_seconds - before.cpu_seconds) / f64::from(LISTS))
+    Ok((usage(server.pid)?.cpu_seconds - before.cpu_seconds) / f64::from(LISTS))
 }

@@ -13,10 +13,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
-use kelson_benches::PodView;
 use kelson_benches::process::{peak_memory, usage};
+use kelson_benches::{LONGEST, PodView, histogram};
 use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_kube::{Gateway, User};
 use kelson_raft::{Data, Node};
@@ -37,8 +36,6 @@ const IN_FLIGHT: usize = 64;
 const DEADLINE: Duration = Duration::from_secs(600);
 /// Pause between two looks at the number of bindings.
 const LOOK: Duration = Duration::from_millis(2);
-/// Longest latency that the histogram holds, in microseconds.
-const LONGEST: u64 = 600_000_000;
 /// Milli-CPUs and pods that a node has, and a pod asks for.
 const NODE_MILLIS: usize = 4_000;
 const NODE_PODS: usize = 110;
@@ -193,7 +190,7 @@ async fn singles(watcher: &Client, client: &Client, count: u32) -> Result<Percen
         }
     }));
     cache.wait_synced().await;
-    let mut latency = Histogram::<u64>::new_with_bounds(1, LONGEST, 3)?;
+    let mut latency = histogram()?;
     for number in 0..count {
         let name = format!("single-{number}");
         create_pod(client.clone(), name.clone()).await?;

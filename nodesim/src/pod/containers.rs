@@ -27,6 +27,20 @@ impl Pod {
         }
     }
 
+    /// Records a `Normal` event about a container. The message is created only if the event is sent.
+    fn record_normal(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
+        let container = &self.plan.containers[at].name;
+        let about = EventObject { key: &self.key, uid: &self.uid, container, node: &context.node.name };
+        context.events.normal(context.now, about, reason, text);
+    }
+
+    /// The same for a `Warning` event.
+    fn record_warning(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
+        let container = &self.plan.containers[at].name;
+        let about = EventObject { key: &self.key, uid: &self.uid, container, node: &context.node.name };
+        context.events.warning(context.now, about, reason, text);
+    }
+
     pub(super) fn step_container(&mut self, index: usize, context: &mut StepContext) -> bool {
         let now = context.now;
         match self.containers[index].stage {
@@ -74,13 +88,7 @@ impl Pod {
             }
         };
         if let Stage::PullFailed { reason, .. } = stage {
-            let message = format!("Error: {reason}: image {:?}", plan.image);
-            context.events.warning(
-                context.now,
-                EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-                "Failed",
-                || message,
-            );
+            self.record_warning(index, context, "Failed", || format!("Error: {reason}: image {:?}", plan.image));
         }
         self.containers[index].stage = stage;
     }
@@ -92,23 +100,17 @@ impl Pod {
         if image::error(&plan.image).is_some() {
             container.stage = Stage::PullFailed { reason: "ErrImagePull", at: now + PULL_ERROR_SHOWN };
             let image = &plan.image;
-            context.events.warning(
-                now,
-                EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-                "Failed",
-                || format!("Failed to pull image \"{image}\": {}: not found", image::normalized(image)),
-            );
+            self.record_warning(index, context, "Failed", || {
+                format!("Failed to pull image \"{image}\": {}: not found", image::normalized(image))
+            });
             return;
         }
         container.level = 0;
         container.stage = Stage::Creating { until: now + context.timings.start };
         let image = &plan.image;
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Pulled",
-            || format!("Successfully pulled image \"{image}\". Image size: {} bytes.", image::size_bytes(image)),
-        );
+        self.record_normal(index, context, "Pulled", || {
+            format!("Successfully pulled image \"{image}\". Image size: {} bytes.", image::size_bytes(image))
+        });
     }
 
     fn back_off_pull(&mut self, index: usize, reason: &'static str, context: &mut StepContext) {
@@ -121,12 +123,7 @@ impl Pod {
         container.level = container.level.saturating_add(1);
         container.stage = Stage::PullFailed { reason: "ImagePullBackOff", at: now + pause };
         let plan = &self.plan.containers[index];
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "BackOff",
-            || format!("Back-off pulling image \"{}\"", plan.image),
-        );
+        self.record_normal(index, context, "BackOff", || format!("Back-off pulling image \"{}\"", plan.image));
     }
 
     fn start(&mut self, index: usize, context: &mut StepContext) {
@@ -168,18 +165,8 @@ impl Pod {
             .collect();
         container.files = if self.plan.needs_files(index) { outcome.files.into() } else { Box::default() };
         (container.started, container.ready) = (false, false);
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Created",
-            || format!("Container created: {}", plan.name),
-        );
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Started",
-            || format!("Container started: {}", plan.name),
-        );
+        self.record_normal(index, context, "Created", || format!("Container created: {}", plan.name));
+        self.record_normal(index, context, "Started", || format!("Container started: {}", plan.name));
     }
 
     /// Reports that a container cannot start: without a ConfigMap or Secret, or with NetworkPolicies.
@@ -189,9 +176,7 @@ impl Pod {
         let EnvError::Failed(message) = error else { return };
         if container.error.as_deref() != Some(message.as_str()) {
             container.error = Some(message.as_str().into());
-            let name = &self.plan.containers[index].name;
-            let about = EventObject { key: &self.key, uid: &self.uid, container: name, node: &context.node.name };
-            context.events.warning(context.now, about, "Failed", || format!("Error: {message}"));
+            self.record_warning(index, context, "Failed", || format!("Error: {message}"));
         }
     }
 
@@ -273,15 +258,9 @@ impl Pod {
     }
 
     fn report_probe_failure(&mut self, index: usize, kind: ProbeKind, context: &mut StepContext) {
-        let name = &self.plan.containers[index].name;
         let mut title = kind.name().to_string();
         title[..1].make_ascii_uppercase();
-        context.events.warning(
-            context.now,
-            EventObject { key: &self.key, uid: &self.uid, container: name, node: &context.node.name },
-            "Unhealthy",
-            || format!("{title} probe failed"),
-        );
+        self.record_warning(index, context, "Unhealthy", || format!("{title} probe failed"));
     }
 
     /// Sends SIGTERM after the preStop hook. SIGKILL follows after the grace period.
@@ -300,15 +279,10 @@ impl Pod {
             (at, code) = (exit_at, exit);
         }
         self.containers[index].stage = Stage::Killing { since: running.since, at, code };
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Killing",
-            || match text {
-                "" => format!("Stopping container {}", plan.name),
-                text => text.to_string(),
-            },
-        );
+        self.record_normal(index, context, "Killing", || match text {
+            "" => format!("Stopping container {}", plan.name),
+            text => text.to_string(),
+        });
     }
 
     /// Remembers what a run has written to its volumes.
@@ -360,11 +334,8 @@ impl Pod {
         }
         container.stage = Stage::BackOff { until: ended.finished + backoff_duration(level - 1, context.timings) };
         let plan = &self.plan.containers[index];
-        context.events.warning(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "BackOff",
-            || format!("Back-off restarting failed container {} in pod {}", plan.name, self.key),
-        );
+        self.record_warning(index, context, "BackOff", || {
+            format!("Back-off restarting failed container {} in pod {}", plan.name, self.key)
+        });
     }
 }

@@ -43,6 +43,10 @@ impl RestartPolicy {
             _ => RestartPolicy::Always,
         }
     }
+
+    pub fn restarts_after(self, exit_code: i32) -> bool {
+        self == RestartPolicy::Always || (self == RestartPolicy::OnFailure && exit_code != 0)
+    }
 }
 
 /// Image pull policy.

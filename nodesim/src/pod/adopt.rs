@@ -8,12 +8,11 @@ use kelson_wire::kube::timestamp;
 use crate::Millis;
 use crate::config::Timings;
 use crate::node::{Images, Node};
-use crate::plan::RestartPolicy;
-use crate::plan::probe::{ProbeKind, ProbeState};
 use crate::pod::container_state::{Container, Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
 use crate::pod::{CONDITIONS, Failure, Phase, Pod, backoff_duration};
 use crate::view;
+use crate::view::ContainerStatus;
 
 fn parse_time(text: &Option<String>) -> Option<Millis> {
     let at = timestamp::parse(text.as_ref()?)?.duration_since(UNIX_EPOCH).ok()?;
@@ -23,12 +22,8 @@ fn parse_time(text: &Option<String>) -> Option<Millis> {
 fn termination(state: &view::TerminatedState, now: Millis) -> Box<Termination> {
     let finished = parse_time(&state.finished_at).unwrap_or(now);
     let reason = if state.exit_code == 0 { "Completed" } else { "Error" };
-    Box::new(Termination {
-        started: parse_time(&state.started_at).unwrap_or(finished),
-        finished,
-        code: state.exit_code,
-        reason,
-    })
+    let started = parse_time(&state.started_at).unwrap_or(finished);
+    Box::new(Termination { started, finished, code: state.exit_code, reason })
 }
 
 impl Pod {
@@ -79,20 +74,12 @@ impl Pod {
         true
     }
 
-    fn adopt_container(
-        &mut self,
-        index: usize,
-        known: &view::ContainerStatus,
-        node: &Node,
-        timings: &Timings,
-        now: Millis,
-    ) {
-        let plan = self.plan.clone();
-        let plan = &plan.containers[index];
-        let mut container = Container::new();
-        container.restarts = u32::try_from(known.restart_count.max(0)).unwrap_or(u32::MAX);
-        container.level = u8::try_from(container.restarts.min(32)).unwrap_or(32);
-        container.last = known.last_state.terminated.as_ref().map(|state| termination(state, now));
+    fn adopt_container(&mut self, index: usize, known: &ContainerStatus, node: &Node, timings: &Timings, now: Millis) {
+        let plan = &self.plan.containers[index];
+        let restarts = u32::try_from(known.restart_count.max(0)).unwrap_or(u32::MAX);
+        let level = u8::try_from(restarts.min(32)).unwrap_or(32);
+        let last = known.last_state.terminated.as_ref().map(|state| termination(state, now));
+        let mut container = Container { restarts, level, last, ..Container::default() };
         if let Some(running) = &known.state.running {
             let since = parse_time(&running.started_at).unwrap_or(now);
             let outcome = plan.program.outcome(&ProgramEnvironment::new(self, index, since, node, timings));
@@ -103,20 +90,10 @@ impl Pod {
             if self.plan.needs_files(index) {
                 container.files = outcome.files.into();
             }
-            let waits = !container.started;
-            let start = |probe: &crate::plan::probe::Probe| match (probe.kind == ProbeKind::Startup) == waits {
-                true => ProbeState::start(probe, since, now),
-                false => ProbeState::waiting(),
-            };
-            container.probe_states = plan.probes.iter().map(start).collect();
+            container.start_probes(&plan.probes, !container.started, since, now);
         } else if let Some(state) = &known.state.terminated {
             let end = termination(state, now);
-            let again = match plan.restart {
-                RestartPolicy::Always => true,
-                RestartPolicy::OnFailure => end.code != 0,
-                RestartPolicy::Never => false,
-            };
-            container.stage = if again && !self.is_finished() {
+            container.stage = if plan.restart.restarts_after(end.code) && !self.is_finished() {
                 container.level = container.level.saturating_add(1);
                 Stage::Creating { until: now + timings.start }
             } else {

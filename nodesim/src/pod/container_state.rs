@@ -1,7 +1,7 @@
 //! State of one container.
 
 use crate::Millis;
-use crate::plan::probe::ProbeState;
+use crate::plan::probe::{Probe, ProbeKind, ProbeState};
 use crate::plan::variables::EnvObjects;
 use crate::shell::FileChange;
 
@@ -15,9 +15,10 @@ pub(crate) struct Termination {
 }
 
 /// Stage of a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// Waits for earlier containers.
+    #[default]
     Waiting,
     Pulling {
         until: Millis,
@@ -62,7 +63,7 @@ pub(crate) struct Running {
 }
 
 /// Container of a pod.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Container {
     pub stage: Stage,
     pub restarts: u32,
@@ -85,21 +86,13 @@ pub(crate) struct Container {
 }
 
 impl Container {
-    pub fn new() -> Container {
-        Container {
-            stage: Stage::Waiting,
-            restarts: 0,
-            exited: None,
-            last: None,
-            level: 0,
-            started: false,
-            ready: false,
-            restart_requested: false,
-            probe_states: Box::default(),
-            files: Box::default(),
-            env_objects: None,
-            error: None,
-        }
+    /// Starts the startup probe if `is_starting`, and otherwise the others. The rest waits.
+    pub fn start_probes(&mut self, probes: &[Probe], is_starting: bool, since: Millis, now: Millis) {
+        let start = |probe: &Probe| match (probe.kind == ProbeKind::Startup) == is_starting {
+            true => ProbeState::start(probe, since, now),
+            false => ProbeState::waiting(),
+        };
+        self.probe_states = probes.iter().map(start).collect();
     }
 
     /// Whether the container is running or being stopped.
@@ -110,6 +103,11 @@ impl Container {
     /// Whether the container is finished and will not be restarted when its pod stops.
     pub fn is_down(&self) -> bool {
         matches!(self.stage, Stage::Waiting | Stage::Ended)
+    }
+
+    /// Whether a start is under way or will be tried again.
+    pub fn is_starting(&self) -> bool {
+        !self.is_up() && !self.is_down()
     }
 
     /// Whether the container has run at least once.

@@ -2,11 +2,11 @@
 
 use super::{KILLED, Pod, StepContext, backoff_duration};
 use crate::Millis;
+use crate::plan::PullPolicy;
 use crate::plan::image;
 use crate::plan::image::ImageError;
-use crate::plan::probe::{ProbeKind, ProbeOutcome, ProbeState};
+use crate::plan::probe::{ProbeKind, ProbeOutcome};
 use crate::plan::variables::EnvError;
-use crate::plan::{PullPolicy, RestartPolicy};
 use crate::pod::container_state::{Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
 use crate::pod::events::EventObject;
@@ -155,14 +155,7 @@ impl Pod {
         }
         container.stage = Stage::Running(Running { since: now, exit, oom, on_term: outcome.on_term, post_start_done });
         let waits = plan.probes.iter().any(|probe| probe.kind == ProbeKind::Startup);
-        container.probe_states = plan
-            .probes
-            .iter()
-            .map(|probe| match probe.kind == ProbeKind::Startup || !waits {
-                true => ProbeState::start(probe, now, post_start_done),
-                false => ProbeState::waiting(),
-            })
-            .collect();
+        container.start_probes(&plan.probes, waits, now, post_start_done);
         container.files = if self.plan.needs_files(index) { outcome.files.into() } else { Box::default() };
         (container.started, container.ready) = (false, false);
         self.record_normal(index, context, "Created", || format!("Container created: {}", plan.name));
@@ -232,14 +225,7 @@ impl Pod {
                 (ProbeKind::Startup, ProbeOutcome::Passed) => {
                     container.started = true;
                     // The other probes start now.
-                    container.probe_states = plan
-                        .probes
-                        .iter()
-                        .map(|probe| match probe.kind {
-                            ProbeKind::Startup => ProbeState::waiting(),
-                            _ => ProbeState::start(probe, running.since, now),
-                        })
-                        .collect();
+                    container.start_probes(&plan.probes, false, running.since, now);
                     return true;
                 }
                 (ProbeKind::Liveness, ProbeOutcome::Passed) => {}
@@ -309,12 +295,7 @@ impl Pod {
         (container.ready, container.started) = (false, false);
         container.probe_states = Box::default();
         let restart_requested = std::mem::take(&mut container.restart_requested);
-        let again = restart_requested
-            || match policy {
-                RestartPolicy::Always => true,
-                RestartPolicy::OnFailure => ended.code != 0,
-                RestartPolicy::Never => false,
-            };
+        let again = restart_requested || policy.restarts_after(ended.code);
         if self.stopping.is_some() || !again {
             container.stage = Stage::Ended;
             return;

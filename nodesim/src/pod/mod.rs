@@ -139,7 +139,7 @@ pub(crate) struct StepContext<'a> {
 
 impl Pod {
     pub fn new(key: Arc<str>, uid: Arc<str>, node: u32, plan: Arc<Plan>, now: Millis) -> Pod {
-        let containers = plan.containers.iter().map(|_| Container::new()).collect();
+        let containers = plan.containers.iter().map(|_| Container::default()).collect();
         Pod {
             key,
             uid,
@@ -239,15 +239,11 @@ impl Pod {
         self.stopping = Some(kill_at);
         for index in 0..self.containers.len() {
             let container = &mut self.containers[index];
+            if container.is_starting() {
+                container.stage = if container.exited.is_some() { Stage::Ended } else { Stage::Waiting };
+            }
             match &mut container.stage {
                 Stage::Killing { at, code, .. } if *at > kill_at => (*at, *code) = (kill_at, KILLED),
-                Stage::Pulling { .. }
-                | Stage::PullFailed { .. }
-                | Stage::Creating { .. }
-                | Stage::ConfigError
-                | Stage::BackOff { .. } => {
-                    container.stage = if container.exited.is_some() { Stage::Ended } else { Stage::Waiting };
-                }
                 // Sidecars are stopped after the regular containers.
                 Stage::Running(_) if first && !self.plan.containers[index].sidecar => self.kill(index, context, ""),
                 _ => {}
@@ -263,7 +259,7 @@ impl Pod {
         if self.plan.containers.len() > known {
             // Ephemeral containers were added.
             let mut containers = std::mem::take(&mut self.containers).into_vec();
-            containers.resize_with(self.plan.containers.len(), Container::new);
+            containers.resize_with(self.plan.containers.len(), Container::default);
             self.containers = containers.into();
             self.dirty.get_or_insert(context.now);
         }
@@ -292,11 +288,7 @@ impl Pod {
                     let name = self.plan.containers[index].name.clone();
                     self.kill(index, context, &format!("Container {name} definition changed, will be restarted"));
                 }
-                Stage::Pulling { .. }
-                | Stage::PullFailed { .. }
-                | Stage::Creating { .. }
-                | Stage::ConfigError
-                | Stage::BackOff { .. } => {
+                _ if container.is_starting() => {
                     container.level = 0;
                     self.prepare(index, context);
                 }
@@ -373,8 +365,7 @@ impl Pod {
                 reason: "DeadlineExceeded".into(),
                 message: "Pod was active on the node longer than the specified deadline".into(),
             }));
-            let grace = self.plan.grace;
-            self.stop(grace, context);
+            self.stop(self.plan.grace, context);
             changed = true;
         }
         for index in 0..self.containers.len() {
@@ -384,8 +375,7 @@ impl Pod {
             !self.plan.containers[index].sidecar && self.containers[index].final_code().is_some_and(|code| code != 0)
         });
         if self.stopping.is_none() && init_failed {
-            let grace = self.plan.grace;
-            self.stop(grace, context);
+            self.stop(self.plan.grace, context);
             changed = true;
         }
         // Sidecars and ephemeral containers stop after the regular containers are finished.

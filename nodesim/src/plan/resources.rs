@@ -47,7 +47,7 @@ pub(crate) struct ContainerResources {
 
 /// Quantities by resource name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Amounts(Box<[(Box<str>, Box<str>)]>);
+pub(crate) struct Amounts(Box<[(Box<str>, Box<str>)]>);
 
 impl Amounts {
     fn of(amounts: &StringMap) -> Amounts {
@@ -92,13 +92,8 @@ impl ContainerResources {
     }
 
     /// Returns the requests as the node has accepted them.
-    pub fn allocated(&self) -> impl Serialize {
-        &self.requests
-    }
-
-    /// Whether there is a request.
-    pub fn has_requests(&self) -> bool {
-        !self.requests.is_empty()
+    pub fn allocated(&self) -> Option<&Amounts> {
+        (!self.requests.is_empty()).then_some(&self.requests)
     }
 }
 

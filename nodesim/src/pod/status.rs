@@ -8,7 +8,7 @@ use crate::digest::{hex64, mix};
 use crate::node::format_time;
 use crate::plan::RestartPolicy;
 use crate::plan::image;
-use crate::plan::resources::ContainerResources;
+use crate::plan::resources::{Amounts, ContainerResources};
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::resize::Resize;
 use crate::pod::{CONDITIONS, Phase, Pod, backoff_duration};
@@ -75,6 +75,21 @@ struct Condition {
     message: Option<String>,
 }
 
+impl Condition {
+    fn new(pod: &Pod, kind: &'static str, holds: bool, since: Millis) -> Condition {
+        Condition {
+            r#type: kind,
+            patch: None,
+            observed_generation: pod.generation,
+            status: if holds { "True" } else { "False" },
+            last_probe_time: None,
+            last_transition_time: format_time(since),
+            reason: None,
+            message: None,
+        }
+    }
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ContainerStatus<'a> {
@@ -90,53 +105,33 @@ struct ContainerStatus<'a> {
     state: State,
     last_state: State,
     #[serde(skip_serializing_if = "Option::is_none")]
-    allocated_resources: Option<Allocated<'a>>,
+    allocated_resources: Option<&'a Amounts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     resources: Option<&'a ContainerResources>,
 }
 
-/// Requests that the node has accepted.
-struct Allocated<'a>(&'a ContainerResources);
-
-impl Serialize for Allocated<'_> {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.allocated().serialize(serializer)
-    }
-}
-
-#[derive(Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct State {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    waiting: Option<Waiting>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    running: Option<RunningState>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    terminated: Option<Terminated>,
-}
-
 #[derive(Serialize)]
-struct Waiting {
-    reason: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RunningState {
-    started_at: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Terminated {
-    exit_code: i32,
-    reason: &'static str,
-    started_at: String,
-    finished_at: String,
-    #[serde(rename = "containerID")]
-    container_id: String,
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+enum State {
+    Waiting {
+        reason: &'static str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        message: Option<String>,
+    },
+    Running {
+        started_at: String,
+    },
+    Terminated {
+        exit_code: i32,
+        reason: &'static str,
+        started_at: String,
+        finished_at: String,
+        #[serde(rename = "containerID")]
+        container_id: String,
+    },
+    /// An empty object: there was no earlier run.
+    #[serde(untagged)]
+    Absent {},
 }
 
 fn is_zero(value: &i64) -> bool {
@@ -213,16 +208,7 @@ fn condition(pod: &Pod, at: usize) -> Condition {
             }
         }
     }
-    Condition {
-        r#type: CONDITIONS[at],
-        patch: None,
-        observed_generation: pod.generation,
-        status: if value { "True" } else { "False" },
-        last_probe_time: None,
-        last_transition_time: format_time(since),
-        reason,
-        message,
-    }
+    Condition { reason, message, ..Condition::new(pod, CONDITIONS[at], value, since) }
 }
 
 /// Returns the condition of a resize that waits for room, or its removal.
@@ -232,31 +218,14 @@ fn resize_condition(pod: &Pod) -> Option<Condition> {
         Resize::Pending { reason, message, .. } => (None, Some(*reason), Some(message.clone())),
         Resize::Applied => (Some("delete"), None, None),
     };
-    Some(Condition {
-        r#type: "PodResizePending",
-        patch,
-        observed_generation: pod.generation,
-        status: "True",
-        last_probe_time: None,
-        last_transition_time: format_time(pod.started),
-        reason,
-        message,
-    })
+    Some(Condition { patch, reason, message, ..Condition::new(pod, "PodResizePending", true, pod.started) })
 }
 
 /// Returns the condition of an evicted pod, which policies of Jobs use.
 fn disruption_condition(pod: &Pod) -> Option<Condition> {
     let failure = pod.failure.as_ref().filter(|failure| failure.reason == "Evicted")?;
-    Some(Condition {
-        r#type: "DisruptionTarget",
-        patch: None,
-        observed_generation: pod.generation,
-        status: "True",
-        last_probe_time: None,
-        last_transition_time: format_time(pod.stopping.unwrap_or(pod.started)),
-        reason: Some("TerminationByKubelet"),
-        message: Some(failure.message.clone()),
-    })
+    let condition = Condition::new(pod, "DisruptionTarget", true, pod.stopping.unwrap_or(pod.started));
+    Some(Condition { reason: Some("TerminationByKubelet"), message: Some(failure.message.clone()), ..condition })
 }
 
 fn names(pod: &Pod, range: std::ops::Range<usize>, wanted: impl Fn(usize) -> bool) -> String {
@@ -276,16 +245,17 @@ fn container_status<'a>(pod: &'a Pod, index: usize, pod_name: &str, timings: &cr
     let container = &pod.containers[index];
     let up = container.is_up();
     let id = |run: u32| format!("containerd://{}", container_id(pod, index, run));
-    let ended =
-        |ended: &Termination, run: u32| State { terminated: Some(terminated(ended, id(run))), ..State::default() };
-    let waiting = |reason: &'static str, message: Option<String>| State {
-        waiting: Some(Waiting { reason, message }),
-        ..State::default()
+    let ended = |ended: &Termination, run: u32| State::Terminated {
+        exit_code: ended.code,
+        reason: ended.reason,
+        started_at: format_time(ended.started),
+        finished_at: format_time(ended.finished),
+        container_id: id(run),
     };
-    let before = |run: Option<&Termination>| {
-        run.map_or_else(State::default, |run| ended(run, container.restarts.saturating_sub(1)))
-    };
-    let last = before(container.last.as_deref());
+    let waiting = |reason: &'static str, message: Option<String>| State::Waiting { reason, message };
+    let started = |since| State::Running { started_at: format_time(since) };
+    let last =
+        container.last.as_deref().map_or(State::Absent {}, |run| ended(run, container.restarts.saturating_sub(1)));
     let (state, last_state) = match (container.stage, &container.exited) {
         (Stage::Running(running), _) => (started(running.since), last),
         (Stage::Killing { since, .. }, _) => (started(since), last),
@@ -339,22 +309,8 @@ fn container_status<'a>(pod: &'a Pod, index: usize, pod_name: &str, timings: &cr
         restart_count: container.restarts,
         state,
         last_state,
-        allocated_resources: resources.filter(|resources| resources.has_requests()).map(Allocated),
+        allocated_resources: resources.and_then(ContainerResources::allocated),
         resources,
-    }
-}
-
-fn started(since: Millis) -> State {
-    State { running: Some(RunningState { started_at: format_time(since) }), ..State::default() }
-}
-
-fn terminated(ended: &Termination, container_id: String) -> Terminated {
-    Terminated {
-        exit_code: ended.code,
-        reason: ended.reason,
-        started_at: format_time(ended.started),
-        finished_at: format_time(ended.finished),
-        container_id,
     }
 }
 

@@ -178,13 +178,8 @@ pub(crate) fn identity(full: &ObjectMeta) -> ObjectMeta {
     }
 }
 
-/// Object with metadata.
-pub(crate) trait Named {
-    fn metadata(&self) -> &ObjectMeta;
-}
-
-impl Named for Node {
-    fn metadata(&self) -> &ObjectMeta {
+impl Keyed for Node {
+    fn meta(&self) -> &ObjectMeta {
         &self.metadata
     }
 }
@@ -196,14 +191,14 @@ impl<T> TakeOnce<T> {
     }
 }
 
-impl<'de, T: Named + Deserialize<'de>> Deserialize<'de> for TakeOnce<T> {
+impl<'de, T: Keyed> Deserialize<'de> for TakeOnce<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let object = Box::new(T::deserialize(deserializer)?);
-        Ok(TakeOnce { meta: identity(object.metadata()), object: Mutex::new(Some(object)) })
+        Ok(TakeOnce { meta: identity(T::meta(&object)), object: Mutex::new(Some(object)) })
     }
 }
 
-impl<T: Named + for<'de> Deserialize<'de> + Send + 'static> Keyed for TakeOnce<T> {
+impl<T: Keyed> Keyed for TakeOnce<T> {
     fn meta(&self) -> &ObjectMeta {
         &self.meta
     }

@@ -226,11 +226,8 @@ impl Agents {
         // It is not known yet whether the lease exists, or its version.
         node.lease.absent = !node.exists;
         let renewal = next_renewal(slot.index, now, &self.runtime.timings);
-        let first = between(
-            mix(self.runtime.seed, &node.name),
-            self.runtime.timings.heartbeat / 4,
-            self.runtime.timings.heartbeat,
-        );
+        let heartbeat = self.runtime.timings.heartbeat;
+        let first = between(mix(self.runtime.seed, &node.name), heartbeat / 4, heartbeat);
         self.timers.push(Reverse((renewal, Timer::Lease(slot))));
         self.timers.push(Reverse((now + first, Timer::Heartbeat(slot))));
         self.queue_node_update(slot);
@@ -323,6 +320,10 @@ impl Agents {
     /// Returns all pods with their nodes.
     pub fn pods(&self) -> impl Iterator<Item = (&Pod, &Node)> {
         self.pods.iter().filter_map(|(_, pod)| Some((&**pod, self.nodes.at(pod.node)?)))
+    }
+
+    fn pods_on(&self, node: Slot) -> Vec<Slot> {
+        self.pods.iter().filter(|(_, pod)| pod.node == node.index).map(|(slot, _)| slot).collect()
     }
 
     /// Returns all nodes.

@@ -93,9 +93,7 @@ impl Agents {
             self.queue_node_update(slot);
         }
 
-        let on_node = self.pods.iter().filter(|(_, pod)| pod.node == slot.index);
-        let pods: Vec<Slot> = on_node.map(|(slot, _)| slot).collect();
-        for pod in pods {
+        for pod in self.pods_on(slot) {
             self.sync_pod(pod, now);
         }
     }

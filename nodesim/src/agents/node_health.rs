@@ -120,8 +120,7 @@ impl Agents {
         let message = eviction_message(pod, scarce, available);
         let about = EventObject { key: &pod.key, uid: &pod.uid, container: "", node: &own.name };
         self.runtime.events.warning(now, about, "Evicted", || message.clone());
-        let mut context = self.runtime.context(now, own);
-        pod.evict(message, &mut context);
+        pod.evict(message, &mut self.runtime.context(now, own));
         self.sync_pod(slot, now);
     }
 
@@ -156,12 +155,9 @@ impl Agents {
         node.health.boots += 1;
         node.booted = now;
         let name = node.name.clone();
-        let pods: Vec<Slot> =
-            self.pods.iter().filter(|(_, pod)| pod.node == slot.index).map(|(slot, _)| slot).collect();
-        for pod in pods {
+        for pod in self.pods_on(slot) {
             let (Some(pod), Some(node)) = (self.pods.get_mut(pod), self.nodes.get_mut(slot)) else { continue };
-            let mut context = self.runtime.context(now, node);
-            pod.lose_containers(&mut context);
+            pod.lose_containers(&mut self.runtime.context(now, node));
         }
         // The node exists.
         let _ = self.set_mode(&name, Mode::Up, now);

@@ -8,9 +8,11 @@ use crate::agents::queue::{Job, Slot};
 use crate::digest::{between, mix};
 use crate::view;
 
+type CallResult = Result<view::Written, CallError>;
+
 impl Agents {
     /// Processes the answer to a call.
-    pub fn handle_response(&mut self, now: Millis, call: &Call, response: Result<view::Written, CallError>) {
+    pub fn handle_response(&mut self, now: Millis, call: &Call, response: CallResult) {
         match response {
             Err(CallError::Retry) => self.counts.retries += 1,
             Err(CallError::Refused) => self.counts.rejected_calls += 1,
@@ -25,13 +27,7 @@ impl Agents {
         }
     }
 
-    fn handle_node_response(
-        &mut self,
-        slot: Slot,
-        now: Millis,
-        request: &Request,
-        response: Result<view::Written, CallError>,
-    ) {
+    fn handle_node_response(&mut self, slot: Slot, now: Millis, request: &Request, response: CallResult) {
         let Some(node) = self.nodes.get_mut(slot) else { return };
         node.in_flight = false;
         let creating = matches!(request, Request::CreateNode(_));
@@ -73,13 +69,7 @@ impl Agents {
         }
     }
 
-    fn handle_lease_response(
-        &mut self,
-        slot: Slot,
-        now: Millis,
-        request: &Request,
-        response: Result<view::Written, CallError>,
-    ) {
+    fn handle_lease_response(&mut self, slot: Slot, now: Millis, request: &Request, response: CallResult) {
         let Some(node) = self.nodes.get_mut(slot) else { return };
         let read = matches!(request, Request::ReadLease { .. });
         node.lease.in_flight = false;
@@ -109,13 +99,7 @@ impl Agents {
         }
     }
 
-    fn handle_pod_response(
-        &mut self,
-        slot: Slot,
-        now: Millis,
-        request: &Request,
-        response: Result<view::Written, CallError>,
-    ) {
+    fn handle_pod_response(&mut self, slot: Slot, now: Millis, request: &Request, response: CallResult) {
         let Some(pod) = self.pods.get_mut(slot) else { return };
         pod.in_flight = false;
         match response {

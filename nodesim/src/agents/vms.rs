@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::Millis;
 use crate::agents::Agents;
-use crate::agents::queue::Slot;
 use crate::config::MAX_NODES;
 use crate::node::{Mode, Node};
 use crate::view;
@@ -30,9 +29,7 @@ impl Agents {
         node.lease.version = "".into();
         self.queue_node_update(slot);
         self.queue_lease_renewal(slot);
-        let pods: Vec<Slot> =
-            self.pods.iter().filter(|(_, pod)| pod.node == slot.index).map(|(slot, _)| slot).collect();
-        for pod in pods {
+        for pod in self.pods_on(slot) {
             let key = self.pods.get(pod).map(|pod| pod.key.clone());
             match key.as_ref().and_then(|key| self.deferred_updates.remove(key)) {
                 Some(Some(pod)) => self.pod_updated(now, pod),
@@ -119,9 +116,7 @@ impl Agents {
     /// Returns an error if the VM does not exist.
     pub fn delete_vm(&mut self, name: &str) -> Result<(), ProviderError> {
         let slot = self.names.remove(name).ok_or_else(|| ProviderError::NotFound(name.into()))?;
-        let pods: Vec<Slot> =
-            self.pods.iter().filter(|(_, pod)| pod.node == slot.index).map(|(slot, _)| slot).collect();
-        for pod in pods {
+        for pod in self.pods_on(slot) {
             self.drop_pod(pod);
         }
         self.deferred_updates.retain(|_, pod| pod.as_ref().is_none_or(|pod| pod.spec.node_name != name));

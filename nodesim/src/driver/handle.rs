@@ -104,14 +104,10 @@ impl Handle {
         zone: &str,
         options: VmOptions,
     ) -> Result<Vm, ProviderError> {
-        let mut result = Err(ProviderError::NotFound(name.into()));
-        self.shared.update_agents(|agents, now| {
-            result = agents.create_node(name, size, class, zone, now);
-            if result.is_ok() {
-                agents.set_options(name, options);
-            }
+        let created = self.shared.update_agents(|agents, now| {
+            agents.create_node(name, size, class, zone, now).inspect(|_| agents.set_options(name, options))
         });
-        result
+        created.unwrap_or_else(|| Err(ProviderError::NotFound(name.into())))
     }
 
     /// Changes how a node registers after a deletion of its Node. The present Node stays as it is.
@@ -119,15 +115,11 @@ impl Handle {
     /// # Errors
     /// Returns an error if the VM does not exist.
     pub fn set_class(&self, name: &str, class: Arc<NodeClass>) -> Result<(), ProviderError> {
-        let mut result = Ok(());
-        self.shared.update_agents(|agents, _| result = agents.set_class(name, class));
-        result
+        self.shared.update_agents(|agents, _| agents.set_class(name, class)).unwrap_or(Ok(()))
     }
 
     fn set_mode(&self, node: &str, mode: Mode) -> Result<(), ProviderError> {
-        let mut result = Ok(());
-        self.shared.update_agents(|agents, now| result = agents.set_mode(node, mode, now));
-        result
+        self.shared.update_agents(|agents, now| agents.set_mode(node, mode, now)).unwrap_or(Ok(()))
     }
 
     /// Returns metrics in the Prometheus text format.
@@ -139,15 +131,12 @@ impl Handle {
 #[async_trait::async_trait]
 impl Provider for Handle {
     async fn create(&self, request: VmRequest) -> Result<Vm, ProviderError> {
-        let mut result = Err(ProviderError::NotFound(request.name.clone()));
-        self.shared.update_agents(|agents, now| result = agents.create_vm(&request, now));
-        result
+        let created = self.shared.update_agents(|agents, now| agents.create_vm(&request, now));
+        created.unwrap_or(Err(ProviderError::NotFound(request.name)))
     }
 
     async fn delete(&self, name: &str) -> Result<(), ProviderError> {
-        let mut result = Ok(());
-        self.shared.update_agents(|agents, _| result = agents.delete_vm(name));
-        result
+        self.shared.update_agents(|agents, _| agents.delete_vm(name)).unwrap_or(Ok(()))
     }
 
     async fn list(&self) -> Vec<Vm> {

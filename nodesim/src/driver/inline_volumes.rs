@@ -19,8 +19,7 @@ pub(super) async fn run(shared: Arc<SimulatorState>) {
     let Some(driver) = shared.inline_driver.get() else { return };
     shared.update_agents(|agents, now| agents.sources_synced(now, SourceKind::Inline));
     loop {
-        let mut due = Vec::new();
-        shared.update_agents(|agents, now| due = agents.due_inline_volumes(now, CONCURRENCY));
+        let due = shared.update_agents(|agents, now| agents.due_inline_volumes(now, CONCURRENCY)).unwrap_or_default();
         let calls = due.iter().map(|volume| async {
             let result = tokio::time::timeout(CALL_TIMEOUT, driver.publish(volume)).await;
             let result = result.unwrap_or_else(|_| Err("context deadline exceeded".into()));

@@ -74,15 +74,16 @@ pub(crate) struct LockedState {
 
 impl SimulatorState {
     /// Applies an update, and wakes the loop if something is due earlier than planned.
-    pub fn update_agents(&self, change: impl FnOnce(&mut Agents, Millis)) {
-        let early = {
-            let mut core = self.core.lock();
-            contain(|| change(&mut core.agents, self.clock.now()));
-            self.is_early(&core)
-        };
-        if early {
+    /// Returns `None` if the change panics.
+    pub fn update_agents<T>(&self, change: impl FnOnce(&mut Agents, Millis) -> T) -> Option<T> {
+        let mut core = self.core.lock();
+        let result = contain(|| change(&mut core.agents, self.clock.now()));
+        let is_early = self.is_early(&core);
+        drop(core);
+        if is_early {
             self.wake.notify_one();
         }
+        result
     }
 
     /// Whether something is due before the loop wakes up by itself.

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use kelson_wire::kube::{Cache, Client, Gvr, ListParams, Recorder, Reflector};
+use kelson_wire::kube::{Cache, Client, Delta, Gvr, Keyed, ListParams, Recorder, Reflector};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -103,70 +103,18 @@ impl Simulator {
             let Simulator { shared, listener } = self;
             let nodes = Cache::new();
             let pods = Cache::new();
-            let watch_nodes = {
-                let shared = shared.clone();
-                Reflector::all(shared.client.clone(), Gvr::NODES).run(nodes.clone(), move |deltas| {
-                    shared.update_agents(|agents, now| {
-                        for delta in deltas {
-                            match (&delta.new, &delta.old) {
-                                (Some(node), _) => {
-                                    if let Some(node) = TakeOnce::<Node>::take(node) {
-                                        contain(|| agents.node_updated(now, *node));
-                                    }
-                                }
-                                (None, Some(old)) => {
-                                    let meta = kelson_wire::kube::Keyed::meta(&**old);
-                                    contain(|| agents.node_deleted(&meta.name, &meta.uid));
-                                    shared.node_connections.get().inspect(|nodes| nodes.close(&meta.name));
-                                }
-                                (None, None) => {}
-                            }
-                        }
-                    });
-                })
-            };
-            let watch_pods = {
-                let shared = shared.clone();
-                let nodes = nodes.clone();
-                let pods = pods.clone();
-                async move {
-                    // Admission uses labels and taints of nodes, so nodes are listed first.
-                    nodes.wait_synced().await;
-                    let scheduled = ListParams { field_selector: "spec.nodeName!=".into(), ..ListParams::default() };
-                    let reflector = Reflector { params: scheduled, ..Reflector::all(shared.client.clone(), Gvr::PODS) };
-                    let shared = shared.clone();
-                    let changed = move |deltas: Vec<kelson_wire::kube::Delta<PodUpdate>>| {
-                        shared.update_agents(|agents, now| {
-                            for delta in deltas {
-                                match (&delta.new, &delta.old) {
-                                    (Some(pod), _) => {
-                                        contain(|| agents.pod_received(now, pod));
-                                    }
-                                    (None, Some(old)) => {
-                                        let meta = kelson_wire::kube::Keyed::meta(&**old);
-                                        contain(|| agents.pod_deleted(&meta.key(), &meta.uid));
-                                    }
-                                    (None, None) => {}
-                                }
-                            }
-                        });
-                    };
-                    reflector.run(pods, changed).await;
-                }
-            };
-            let begin = {
+            // The watches run as separate tasks.
+            let mut tasks = JoinSet::new();
+            tasks.spawn(watch_nodes(shared.clone(), nodes.clone()));
+            tasks.spawn(watch_pods(shared.clone(), nodes, pods.clone()));
+            tasks.spawn({
                 let shared = shared.clone();
                 async move {
                     pods.wait_synced().await;
                     shared.update_agents(|agents, now| agents.start(now));
                     std::future::pending::<()>().await;
                 }
-            };
-            // The watches run as separate tasks.
-            let mut tasks = JoinSet::new();
-            tasks.spawn(watch_nodes);
-            tasks.spawn(watch_pods);
-            tasks.spawn(begin);
+            });
             if let Some(listener) = listener {
                 tasks.spawn(listener.serve(shared.clone()));
             }
@@ -185,4 +133,40 @@ impl Simulator {
             shared.node_connections.get().inspect(|nodes| nodes.close_all());
         })
     }
+}
+
+async fn watch_nodes(shared: Arc<SimulatorState>, nodes: Arc<Cache<TakeOnce<Node>>>) {
+    let changed = |deltas: Vec<Delta<TakeOnce<Node>>>| {
+        shared.update_agents(|agents, now| {
+            for delta in deltas {
+                if delta.new.is_none() {
+                    let meta = delta.latest().meta();
+                    contain(|| agents.node_deleted(&meta.name, &meta.uid));
+                    shared.node_connections.get().inspect(|nodes| nodes.close(&meta.name));
+                } else if let Some(node) = delta.latest().take() {
+                    contain(|| agents.node_updated(now, *node));
+                }
+            }
+        });
+    };
+    Reflector::all(shared.client.clone(), Gvr::NODES).run(nodes, changed).await;
+}
+
+async fn watch_pods(shared: Arc<SimulatorState>, nodes: Arc<Cache<TakeOnce<Node>>>, pods: Arc<Cache<PodUpdate>>) {
+    let changed = |deltas: Vec<Delta<PodUpdate>>| {
+        shared.update_agents(|agents, now| {
+            for delta in deltas {
+                let meta = delta.latest().meta();
+                contain(|| match &delta.new {
+                    Some(pod) => agents.pod_received(now, pod),
+                    None => agents.pod_deleted(&meta.key(), &meta.uid),
+                });
+            }
+        });
+    };
+
+    // Admission uses labels and taints of nodes, so nodes are listed first.
+    nodes.wait_synced().await;
+    let params = ListParams { field_selector: "spec.nodeName!=".into(), ..ListParams::default() };
+    Reflector { params, ..Reflector::all(shared.client.clone(), Gvr::PODS) }.run(pods, changed).await;
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_wire::kube::meta::{StringMap, null_default};
-use kelson_wire::kube::{Cache, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
-use serde::{Deserialize, Deserializer};
+use kelson_wire::kube::{Cache, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
+use serde::Deserialize;
 
 use crate::driver::shared::SimulatorState;
 use crate::sources::{Source, SourceKind};
-use crate::view::{Named, TakeOnce};
+use crate::view::TakeOnce;
 
 const CLAIMS: Gvr = Gvr { resource: "persistentvolumeclaims", kind: "PersistentVolumeClaim", ..Gvr::PODS };
 const VOLUMES: Gvr = Gvr { resource: "persistentvolumes", kind: "PersistentVolume", ..Gvr::NODES };
@@ -53,17 +53,12 @@ struct Csi {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct SourceStatus {
-    #[serde(deserialize_with = "phase")]
+    #[serde(deserialize_with = "null_default")]
     phase: String,
 }
 
-/// Reads a phase. Other resources have no such field, or another type.
-fn phase<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    null_default(deserializer)
-}
-
-impl Named for SourceObject {
-    fn metadata(&self) -> &ObjectMeta {
+impl Keyed for SourceObject {
+    fn meta(&self) -> &ObjectMeta {
         &self.metadata
     }
 }
@@ -114,24 +109,17 @@ pub(crate) async fn run(shared: Arc<SimulatorState>, kind: SourceKind) {
     let params = ListParams { field_selector: field_selector.into(), ..ListParams::default() };
     let cache = Cache::new();
     let reflector = Reflector { params, ..Reflector::all(shared.client.clone(), gvr) };
-    let changed = {
-        let shared = shared.clone();
-        move |deltas: Vec<kelson_wire::kube::Delta<TakeOnce<SourceObject>>>| {
-            shared.update_agents(|agents, now| {
-                for delta in deltas {
-                    match (&delta.new, &delta.old) {
-                        (Some(new), _) => {
-                            if let Some(object) = new.take() {
-                                let key = new.meta().key().into();
-                                agents.source_changed(now, kind, key, Some(object.source(kind)));
-                            }
-                        }
-                        (None, Some(old)) => agents.source_changed(now, kind, old.meta().key().into(), None),
-                        (None, None) => {}
-                    }
+    let changed = |deltas: Vec<Delta<TakeOnce<SourceObject>>>| {
+        shared.update_agents(|agents, now| {
+            for delta in deltas {
+                let key = delta.latest().meta().key().into();
+                if delta.new.is_none() {
+                    agents.source_changed(now, kind, key, None);
+                } else if let Some(object) = delta.latest().take() {
+                    agents.source_changed(now, kind, key, Some(object.source(kind)));
                 }
-            });
-        }
+            }
+        });
     };
     let synced = async {
         cache.wait_synced().await;

@@ -27,90 +27,6 @@ pub(crate) enum Entry {
     Unknown,
 }
 
-/// Well-known images by the last part of their name.
-const WELL_KNOWN: &[(&str, Entry)] = &[
-    (
-        "nginx",
-        Entry::Service(
-            &[
-                "/docker-entrypoint.sh: Configuration complete; ready for start up",
-                "[notice] 1#1: using the \"epoll\" event method",
-                "[notice] 1#1: start worker processes",
-            ],
-            0,
-        ),
-    ),
-    (
-        "httpd",
-        Entry::Service(
-            &["[mpm_event:notice] [pid 1:tid 1] AH00489: Apache/2.4 configured -- resuming normal operations"],
-            0,
-        ),
-    ),
-    (
-        "redis",
-        Entry::Service(&["1:M * Running mode=standalone, port=6379.", "1:M * Ready to accept connections tcp"], 0),
-    ),
-    ("valkey", Entry::Service(&["1:M * Ready to accept connections tcp"], 0)),
-    (
-        "redis-follower",
-        Entry::Service(
-            &["1:S * Connecting to MASTER redis-leader:6379", "1:S * MASTER <-> REPLICA sync: Finished with success"],
-            0,
-        ),
-    ),
-    (
-        "postgres",
-        Entry::Service(
-            &[
-                "LOG:  listening on IPv4 address \"0.0.0.0\", port 5432",
-                "LOG:  database system is ready to accept connections",
-            ],
-            0,
-        ),
-    ),
-    (
-        "mysql",
-        Entry::Service(&["[System] [MY-010931] [Server] /usr/sbin/mysqld: ready for connections. port: 3306"], 0),
-    ),
-    (
-        "mongo",
-        Entry::Service(
-            &["{\"s\":\"I\",\"c\":\"NETWORK\",\"msg\":\"Waiting for connections\",\"attr\":{\"port\":27017}}"],
-            0,
-        ),
-    ),
-    ("memcached", Entry::Service(&[], 0)),
-    ("rabbitmq", Entry::Service(&["Server startup complete; 4 plugins started."], 0)),
-    ("pause", Entry::Service(&[], 0)),
-    ("agnhost", Entry::Service(&["Paused"], 0)),
-    ("traefik", Entry::Service(&[], 0)),
-    ("coredns", Entry::Service(&[".:53"], 0)),
-    ("hello-app", Entry::Service(&["Server listening on port 8080"], 2)),
-    ("echoserver", Entry::Service(&[], 0)),
-    ("busybox", Entry::Shell),
-    ("alpine", Entry::Shell),
-    ("ubuntu", Entry::Shell),
-    ("debian", Entry::Shell),
-    ("centos", Entry::Shell),
-    ("fedora", Entry::Shell),
-    ("bash", Entry::Shell),
-    ("perl", Entry::Shell),
-    ("python", Entry::Shell),
-    ("node", Entry::Shell),
-    ("golang", Entry::Shell),
-    ("rust", Entry::Shell),
-    ("curl", Entry::Shell),
-    (
-        "hello-world",
-        Entry::Prints(&[
-            "",
-            "Hello from Docker!",
-            "This message shows that your installation appears to be working correctly.",
-        ]),
-    ),
-];
-
 /// Words in a name that mark a missing image.
 const MISSING: &[&str] = &[
     "nonexist",
@@ -181,7 +97,55 @@ pub(crate) fn error(image: &str) -> Option<ImageError> {
 pub(crate) fn entry(image: &str) -> Entry {
     let (_, path, _) = split(image);
     let name = path.rsplit('/').next().unwrap_or(path);
-    WELL_KNOWN.iter().find(|(known, _)| *known == name).map_or(Entry::Unknown, |(_, entry)| *entry)
+    match name {
+        "nginx" => Entry::Service(
+            &[
+                "/docker-entrypoint.sh: Configuration complete; ready for start up",
+                "[notice] 1#1: using the \"epoll\" event method",
+                "[notice] 1#1: start worker processes",
+            ],
+            0,
+        ),
+        "httpd" => Entry::Service(
+            &["[mpm_event:notice] [pid 1:tid 1] AH00489: Apache/2.4 configured -- resuming normal operations"],
+            0,
+        ),
+        "redis" => {
+            Entry::Service(&["1:M * Running mode=standalone, port=6379.", "1:M * Ready to accept connections tcp"], 0)
+        }
+        "valkey" => Entry::Service(&["1:M * Ready to accept connections tcp"], 0),
+        "redis-follower" => Entry::Service(
+            &["1:S * Connecting to MASTER redis-leader:6379", "1:S * MASTER <-> REPLICA sync: Finished with success"],
+            0,
+        ),
+        "postgres" => Entry::Service(
+            &[
+                "LOG:  listening on IPv4 address \"0.0.0.0\", port 5432",
+                "LOG:  database system is ready to accept connections",
+            ],
+            0,
+        ),
+        "mysql" => {
+            Entry::Service(&["[System] [MY-010931] [Server] /usr/sbin/mysqld: ready for connections. port: 3306"], 0)
+        }
+        "mongo" => Entry::Service(
+            &["{\"s\":\"I\",\"c\":\"NETWORK\",\"msg\":\"Waiting for connections\",\"attr\":{\"port\":27017}}"],
+            0,
+        ),
+        "memcached" | "pause" | "traefik" | "echoserver" => Entry::Service(&[], 0),
+        "rabbitmq" => Entry::Service(&["Server startup complete; 4 plugins started."], 0),
+        "agnhost" => Entry::Service(&["Paused"], 0),
+        "coredns" => Entry::Service(&[".:53"], 0),
+        "hello-app" => Entry::Service(&["Server listening on port 8080"], 2),
+        "busybox" | "alpine" | "ubuntu" | "debian" | "centos" | "fedora" | "bash" | "perl" | "python" | "node"
+        | "golang" | "rust" | "curl" => Entry::Shell,
+        "hello-world" => Entry::Prints(&[
+            "",
+            "Hello from Docker!",
+            "This message shows that your installation appears to be working correctly.",
+        ]),
+        _ => Entry::Unknown,
+    }
 }
 
 /// Returns the size in bytes, from 5 MB to 500 MB, derived from the name.

@@ -39,9 +39,10 @@ impl Program {
     /// it) or exits (the pod belongs to a Job).
     pub fn of(container: &view::Container, is_service: bool, timings: &Timings) -> Program {
         let argv: Vec<&str> = container.command.iter().chain(&container.args).map(String::as_str).collect();
+        let batch = |after: Millis, output| Program::Batch { after, code: 0, output };
         let unknown = || match is_service {
             true => Program::Service { lines: &[], on_term: TERMINATED },
-            false => Program::Batch { after: timings.work, code: 0, output: Output::Lines(&[]) },
+            false => batch(timings.work, Output::Lines(&[])),
         };
         let entry = image::entry(&container.image);
         if container.command.is_empty() {
@@ -50,21 +51,16 @@ impl Program {
                     if image::repository(&container.image).ends_with("/agnhost") =>
                 {
                     // The image of the e2e suite interprets its first argument. These two exit.
-                    let finite = matches!(arg, "entrypoint-tester" | "mounttest" | "inclusterclient");
-                    return match finite {
-                        true => Program::Batch {
-                            after: timings.work,
-                            code: 0,
-                            output: Output::Line(format!("{argv:?}").into()),
-                        },
-                        false => Program::Service { lines, on_term },
-                    };
+                    if matches!(arg, "entrypoint-tester" | "mounttest" | "inclusterclient") {
+                        return batch(timings.work, Output::Line(format!("{argv:?}").into()));
+                    }
+                    return Program::Service { lines, on_term };
                 }
                 // Arguments do not change the behaviour of a server.
                 (Entry::Service(lines, on_term), _) => return Program::Service { lines, on_term },
                 (Entry::Shell, None) if container.stdin => return Program::Service { lines: &[], on_term: TERMINATED },
-                (Entry::Shell, None) => return Program::Batch { after: 1, code: 0, output: Output::Lines(&[]) },
-                (Entry::Prints(lines), _) => return Program::Batch { after: 1, code: 0, output: Output::Lines(lines) },
+                (Entry::Shell, None) => return batch(1, Output::Lines(&[])),
+                (Entry::Prints(lines), _) => return batch(1, Output::Lines(lines)),
                 (Entry::Unknown, None) => return unknown(),
                 // The arguments of a shell image are its command. This is not so for an unknown entry point.
                 (Entry::Shell, Some(_)) => {}
@@ -79,20 +75,18 @@ impl Program {
             let at = args.iter().position(|arg| arg.starts_with('-') && !arg.starts_with("--") && arg.ends_with('c'));
             return match at.and_then(|at| args.get(at + 1)) {
                 Some(text) => compile(text).map_or_else(unknown, Program::Script),
-                None if args.is_empty() && !container.stdin => {
-                    Program::Batch { after: 1, code: 0, output: Output::Lines(&[]) }
-                }
+                None if args.is_empty() && !container.stdin => batch(1, Output::Lines(&[])),
                 None => unknown(),
             };
         }
         match program_name(program) {
             "perl" if let Some(digits) = args.iter().find_map(|arg| bpi(arg)) => {
-                Program::Batch { after: timings.work.max(1), code: 0, output: Output::Pi(digits) }
+                batch(timings.work.max(1), Output::Pi(digits))
             }
             "perl" | "python" | "python3" | "node" | "ruby"
                 if args.iter().any(|arg| arg.starts_with("-")) && !is_service =>
             {
-                Program::Batch { after: timings.work, code: 0, output: Output::Lines(&[]) }
+                batch(timings.work, Output::Lines(&[]))
             }
             "echo" | "printf" | "sleep" | "true" | "false" | "tail" | "date" | "hostname" | "seq" | "exit" | "cat"
             | "test" | "touch" | "env" | "ls" => {

@@ -97,18 +97,16 @@ impl VolumePlan {
                 expiration_seconds: token.expiration_seconds.unwrap_or(TOKEN_LIFE),
             }));
         }
-        let content = match &volume.persistent_volume_claim {
-            Some(source) => VolumeContent::Claim(source.claim_name.as_str().into()),
-            None if volume.ephemeral.is_some() => VolumeContent::EphemeralClaim,
-            None if !files.is_empty() => VolumeContent::Files(files.into()),
-            None => match &volume.host_path {
-                Some(source) => VolumeContent::HostPath(source.path.as_str().into()),
-                None if volume.empty_dir.is_some() => VolumeContent::EmptyDir,
-                None => volume
-                    .csi
-                    .as_ref()
-                    .map_or(VolumeContent::Other, |csi| VolumeContent::Inline(csi.driver.as_str().into())),
-            },
+        let content = match volume {
+            view::Volume { persistent_volume_claim: Some(source), .. } => {
+                VolumeContent::Claim(source.claim_name.as_str().into())
+            }
+            view::Volume { ephemeral: Some(_), .. } => VolumeContent::EphemeralClaim,
+            _ if !files.is_empty() => VolumeContent::Files(files.into()),
+            view::Volume { host_path: Some(source), .. } => VolumeContent::HostPath(source.path.as_str().into()),
+            view::Volume { empty_dir: Some(_), .. } => VolumeContent::EmptyDir,
+            view::Volume { csi: Some(source), .. } => VolumeContent::Inline(source.driver.as_str().into()),
+            _ => VolumeContent::Other,
         };
         VolumePlan { name: volume.name.as_str().into(), content }
     }

@@ -12,13 +12,8 @@ use serde_json::{Value, json};
 use super::messages::{Refusal, node_parameter, segments};
 use crate::driver::shared::SimulatorState;
 
-const REVIEWS: Gvr = Gvr {
-    group: "authorization.k8s.io",
-    version: "v1",
-    resource: "subjectaccessreviews",
-    kind: "SubjectAccessReview",
-    namespaced: false,
-};
+const REVIEWS: Gvr =
+    Gvr { group: "authorization.k8s.io", resource: "subjectaccessreviews", kind: "SubjectAccessReview", ..Gvr::NODES };
 /// Longest wait for the API server's decision.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The group that an API server allows everything. Its own kubelet client is in it.

@@ -300,27 +300,17 @@ fn read_input(
     let (sender, input) = mpsc::channel(QUEUED_CHUNKS);
     tokio::spawn(async move {
         let mut stdin = stdin;
-        match screen {
-            Some(screen) => {
-                let watched = sender.clone();
-                let mut terminal = Terminal::new(sender, screen, interrupts);
-                loop {
-                    let data = tokio::select! {
-                        data = stdin.reader.next() => data,
-                        () = watched.closed() => None,
-                    };
-                    let Some(data) = data else { return };
-                    terminal.typed(&data).await;
-                }
+        let mut terminal = screen.map(|screen| Terminal::new(sender.clone(), screen, interrupts));
+        loop {
+            let data = tokio::select! {
+                data = stdin.reader.next() => data,
+                () = sender.closed() => None,
+            };
+            let Some(data) = data else { return };
+            match &mut terminal {
+                Some(terminal) => terminal.typed(&data).await,
+                None => drop(sender.send(data).await),
             }
-            None => loop {
-                let data = tokio::select! {
-                    data = stdin.reader.next() => data,
-                    () = sender.closed() => None,
-                };
-                let Some(data) = data else { return };
-                let _ = sender.send(data).await;
-            },
         }
     });
     input
@@ -341,18 +331,11 @@ pub(super) fn attach(
     let follow = LogOptions::parse("follow=true&tailLines=0", now).map_err(not_found)?;
     let reader = {
         let core = shared.core.lock();
-        let (pod, node) = core
-            .agents
-            .find(namespace, name)
-            .ok_or_else(|| not_found(format!("pod {name}_{namespace} does not exist")))?;
+        let found = core.agents.find(namespace, name);
+        let (pod, node) = found.ok_or_else(|| not_found(format!("pod {name}_{namespace} does not exist")))?;
         pod.log(container, false, node, &core.agents.runtime.timings)?
     };
-    let followed = FollowedRun {
-        shared: shared.clone(),
-        key: format!("{namespace}/{name}"),
-        container: container.to_string(),
-        started: reader.started(),
-    };
+    let followed = FollowedRun::new(shared, path, &reader);
     let (response, upgrade) = accept()?;
     tokio::spawn(async move {
         let Some(client) = ExecClient::open(upgrade, &options).await else { return };

@@ -41,12 +41,7 @@ pub(super) fn logs(
             .ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod \"{name}\" not found in namespace \"{namespace}\"")))?;
         pod.log(container, options.previous, node, &core.agents.runtime.timings)?
     };
-    let followed = options.follow.then(|| FollowedRun {
-        shared: shared.clone(),
-        key: format!("{namespace}/{name}"),
-        container: container.to_string(),
-        started: reader.started(),
-    });
+    let followed = options.follow.then(|| FollowedRun::new(shared, path, &reader));
     let stream = stream(Tail::new(reader, options), followed, shared.clock.now());
     let mut response = Response::new(StreamBody::new(stream).boxed_unsync());
     response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static("text/plain"));
@@ -62,6 +57,11 @@ pub(super) struct FollowedRun {
 }
 
 impl FollowedRun {
+    pub fn new(shared: &Arc<SimulatorState>, path: ContainerPath<'_>, reader: &LogReader) -> FollowedRun {
+        let key = format!("{}/{}", path.namespace, path.pod);
+        FollowedRun { shared: shared.clone(), key, container: path.container.into(), started: reader.started() }
+    }
+
     /// Returns the end of the followed run. `None` while it is running.
     fn end(&self) -> Option<Millis> {
         let core = self.shared.core.lock();

@@ -100,7 +100,7 @@ impl Server {
 
     /// Only the pages about whole nodes are large. Logs are sent in small pieces, and may be paused.
     async fn respond_within_limits(&self, user: &str, request: &Request<()>) -> Response<WireBody> {
-        let work = async { on_wire(handle(&self.shared, &self.files, request)) };
+        let work = async { on_wire(handle(self, request).unwrap_or_else(|(status, message)| plain(status, message))) };
 
         match segments(request.uri()).first().copied() {
             Some("pods" | "stats" | "metrics") => {
@@ -149,21 +149,31 @@ fn tls(config: &KubeletConfig) -> Result<rustls::ServerConfig, Error> {
     Ok(tls)
 }
 
-fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &Request<()>) -> Response<Body> {
+fn handle(server: &Server, request: &Request<()>) -> Result<Response<Body>, Refusal> {
+    let Server { shared, files, .. } = server;
     let parts = segments(request.uri());
-    if matches!(parts[..], ["exec" | "attach" | "portForward", ..]) {
-        return streaming(shared, files, request).unwrap_or_else(|(status, message)| plain(status, message));
+    // Requests that upgrade the connection can have any method.
+    if request.method() != Method::GET && !matches!(parts[..], ["exec" | "attach" | "portForward", ..]) {
+        return Ok(plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n"));
     }
-    if request.method() != Method::GET {
-        return plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
-    }
+
+    let upgrade = request.extensions().get::<OnUpgrade>().cloned();
+    let accept = |known| move || Upgrade::accept(upgrade, request.headers(), known);
     let query = request.uri().query().unwrap_or("");
     let node = selected_node(request);
-    match parts.as_slice() {
+    Ok(match parts.as_slice() {
+        ["exec", namespace, pod, container] => {
+            exec::exec(shared, files, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))?
+        }
+        ["attach", namespace, pod, container] => {
+            exec::attach(shared, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))?
+        }
+        ["portForward", namespace, pod] => {
+            port_forward::port_forward(shared, namespace, pod, accept(port_forward::PROTOCOLS))?
+        }
         ["healthz"] | ["healthz", "ping"] => plain(StatusCode::OK, "ok"),
         ["containerLogs", namespace, pod, container] => {
-            logs(shared, ContainerPath { namespace, pod, container }, query)
-                .unwrap_or_else(|(status, message)| plain(status, message))
+            logs(shared, ContainerPath { namespace, pod, container }, query)?
         }
         ["pods"] => text(StatusCode::OK, "application/json", pods(shared, node)),
         ["stats", "summary"] => text(StatusCode::OK, "application/json", summary(shared, node)),
@@ -172,28 +182,5 @@ fn handle(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: &R
             text(StatusCode::OK, CONTENT_TYPE, usage_metrics::containers(shared, node))
         }
         _ => plain(StatusCode::NOT_FOUND, "404 page not found\n"),
-    }
-}
-
-/// Requests that are upgraded to SPDY.
-fn streaming(
-    shared: &Arc<SimulatorState>,
-    files: &Arc<ContainerFiles>,
-    request: &Request<()>,
-) -> Result<Response<Body>, Refusal> {
-    let upgrade = request.extensions().get::<OnUpgrade>().cloned();
-    let accept = |known| move || Upgrade::accept(upgrade, request.headers(), known);
-    let query = request.uri().query().unwrap_or("");
-    match segments(request.uri()).as_slice() {
-        ["exec", namespace, pod, container] => {
-            exec::exec(shared, files, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))
-        }
-        ["attach", namespace, pod, container] => {
-            exec::attach(shared, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))
-        }
-        ["portForward", namespace, pod] => {
-            port_forward::port_forward(shared, namespace, pod, accept(port_forward::PROTOCOLS))
-        }
-        _ => Err((StatusCode::NOT_FOUND, "404 page not found\n".into())),
-    }
+    })
 }

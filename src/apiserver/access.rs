@@ -18,7 +18,7 @@ use crate::certificates::Certificates;
 /// # Errors
 /// If a file cannot be read, or every client certificate would be that of a proxy.
 pub fn authentication(values: &FlagValues, managed: Option<&Certificates>) -> Result<AuthenticationConfig> {
-    let signing_endpoint = Some(values.text("service-account-signing-endpoint")).filter(|socket| !socket.is_empty());
+    let signing_endpoint = values.optional("service-account-signing-endpoint");
     let mut keys: Vec<String> = match values.list("service-account-key-file") {
         _ if signing_endpoint.is_some() => Vec::new(),
         // As upstream: without keys of their own, tokens are verified with the serving key.
@@ -86,11 +86,9 @@ pub fn authentication(values: &FlagValues, managed: Option<&Certificates>) -> Re
 }
 
 fn oidc(values: &FlagValues) -> Result<Option<OidcConfig>> {
-    if values.text("oidc-issuer-url").is_empty() {
-        return Ok(None);
-    }
+    let Some(issuer_url) = values.optional("oidc-issuer-url") else { return Ok(None) };
     Ok(Some(OidcConfig {
-        issuer_url: values.text("oidc-issuer-url"),
+        issuer_url,
         client_id: values.text("oidc-client-id"),
         certificate_authority: content(values, "oidc-ca-file")?.unwrap_or_default(),
         username_claim: values.text("oidc-username-claim"),
@@ -177,11 +175,8 @@ pub fn audit_webhook(values: &FlagValues) -> Result<Option<AuditWebhookConfig>> 
 /// # Errors
 /// If the policy cannot be read.
 pub fn audit(values: &FlagValues) -> Result<Option<AuditConfig>> {
-    let policy = values.text("audit-policy-file");
-    let path = values.text("audit-log-path");
-    if policy.is_empty() || path.is_empty() {
-        return Ok(None);
-    }
+    let Some(policy) = values.optional("audit-policy-file") else { return Ok(None) };
+    let Some(path) = values.optional("audit-log-path") else { return Ok(None) };
     let log_format = match values.text("audit-log-format").as_str() {
         "json" => AuditFormat::Json,
         "legacy" => AuditFormat::Legacy,

@@ -25,26 +25,17 @@ pub fn read(file: &str) -> Result<String> {
 
 /// The text of the file that a flag names; `None` if it names none.
 pub fn content(values: &FlagValues, flag: &str) -> Result<Option<String>> {
-    match values.text(flag).as_str() {
-        "" => Ok(None),
-        file => read(file).map(Some),
-    }
+    values.optional(flag).map(|file| read(&file)).transpose()
 }
 
 /// The configuration file that a flag names; `None` if it names none.
 pub fn config_file(values: &FlagValues, flag: &str, is_followed: bool) -> Result<Option<ConfigFile>> {
-    match values.text(flag).as_str() {
-        "" => Ok(None),
-        file => {
-            ConfigFile::read(Path::new(file), is_followed).map(Some).with_context(|| format!("--{flag}: open {file}"))
-        }
-    }
+    let Some(file) = values.optional(flag) else { return Ok(None) };
+    ConfigFile::read(Path::new(&file), is_followed).map(Some).with_context(|| format!("--{flag}: open {file}"))
 }
 
 /// The webhook whose kubeconfig a flag names; `None` if it names none.
 pub fn webhook(values: &FlagValues, flag: &str) -> Result<Option<Endpoint>> {
-    match values.text(flag).as_str() {
-        "" => Ok(None),
-        file => Endpoint::from_kubeconfig(Path::new(file)).map(Some).map_err(|why| anyhow::anyhow!("--{flag}: {why}")),
-    }
+    let Some(file) = values.optional(flag) else { return Ok(None) };
+    Endpoint::from_kubeconfig(Path::new(&file)).map(Some).map_err(|why| anyhow::anyhow!("--{flag}: {why}"))
 }

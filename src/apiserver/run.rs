@@ -30,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// If the address is taken, a file cannot be used or the store is out of reach.
 pub async fn run(values: &FlagValues) -> Result<()> {
     let stop = shutdown::token()?;
-    if let Some(file) = named_kubeconfig(values) {
+    if let Some(file) = values.optional("kubeconfig").map(PathBuf::from) {
         kubeconfig::check(&file)?;
     }
     let listener = bind(values).await?;
@@ -99,13 +99,9 @@ fn open_managed_pki(values: &FlagValues, address: SocketAddr) -> Result<Option<C
     Ok(Some(Certificates::open(Path::new(&values.text("cert-dir")), address)?.with_service_ranges(&ranges)))
 }
 
-fn named_kubeconfig(values: &FlagValues) -> Option<PathBuf> {
-    Some(values.text("kubeconfig")).filter(|file| !file.is_empty()).map(PathBuf::from)
-}
-
 /// Writes the kubeconfigs of the administrator and of the components, and returns the path of the first.
 fn write_kubeconfigs(values: &FlagValues, managed: &Certificates) -> Result<PathBuf> {
-    let named = named_kubeconfig(values);
+    let named = values.optional("kubeconfig").map(PathBuf::from);
     let own = Path::new(&values.text("cert-dir")).join("admin.kubeconfig");
     match &named {
         // The context stays in the file: the next start serves the same clients.

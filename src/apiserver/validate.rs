@@ -15,8 +15,7 @@ pub fn check(values: &FlagValues) -> Result<()> {
     // Upstream reads the gates before everything else.
     features::gates(values).map_err(anyhow::Error::msg)?;
     let mut errors = Vec::new();
-    let servers = values.list("etcd-servers");
-    if servers.is_empty() {
+    if values.list("etcd-servers").is_empty() {
         errors.push("--etcd-servers must be specified".to_owned());
     }
     if !matches!(values.text("storage-backend").as_str(), "" | "etcd3") {
@@ -30,11 +29,8 @@ pub fn check(values: &FlagValues) -> Result<()> {
             "--secure-port {port} must be between 1 and 65535, inclusive. It cannot be turned off with 0"
         ));
     }
-    if let Err(why) = service_ranges(values) {
-        errors.push(why);
-    }
-    let (first, last) = values.ports("service-node-port-range");
-    if (first, last) == (0, 0) {
+    errors.extend(service_ranges(values).err());
+    if values.ports("service-node-port-range") == (0, 0) {
         errors.push("--service-node-port-range must be specified".into());
     }
     for name in ["max-requests-inflight", "max-mutating-requests-inflight"] {

@@ -88,6 +88,11 @@ impl FlagValues {
         }
     }
 
+    /// The text of a flag, unless it is empty.
+    pub fn optional(&self, name: &str) -> Option<String> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
+    }
+
     pub fn list(&self, name: &str) -> Vec<String> {
         match self.value(name) {
             Some(FlagValue::List(list)) => list,

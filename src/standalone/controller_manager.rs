@@ -75,7 +75,6 @@ pub(super) fn settings(values: &FlagValues) -> Result<Config> {
     let cidrs = values.text("cluster-cidr");
     let cluster_cidrs: Vec<String> =
         cidrs.split(',').map(str::trim).filter(|one| !one.is_empty()).map(String::from).collect();
-    let batch_periods = ["endpoint-updates-batch-period", "endpointslice-updates-batch-period"];
     let at_least_zero = |flag: &str| usize::try_from(values.number(flag)).unwrap_or(0);
     let gates = values.pairs("feature-gates");
     let is_on = |gate: &str| gates.get(gate).is_none_or(|value| parse_bool(value) == Some(true));
@@ -104,11 +103,9 @@ pub(super) fn settings(values: &FlagValues) -> Result<Config> {
         job_pod_failure_backoff: values.duration("job-pod-failure-backoff"),
         job_max_pod_failure_backoff: values.duration("job-max-pod-failure-backoff"),
         stale_pod_disruption_timeout: values.duration("stale-pod-disruption-timeout"),
-        endpoint_updates_batch_period: batch_periods
-            .map(|flag| values.duration(flag))
-            .into_iter()
-            .max()
-            .unwrap_or_default(),
+        endpoint_updates_batch_period: values
+            .duration("endpoint-updates-batch-period")
+            .max(values.duration("endpointslice-updates-batch-period")),
         max_endpoints_per_slice: count(values, "max-endpoints-per-slice")?,
         mirroring_max_endpoints_per_subset: count(values, "mirroring-max-endpoints-per-subset")?,
         horizontal_pod_autoscaler_sync_period: values.duration("horizontal-pod-autoscaler-sync-period"),
@@ -128,7 +125,7 @@ pub(super) fn settings(values: &FlagValues) -> Result<Config> {
         allocate_node_cidrs: values.switch("allocate-node-cidrs"),
         node_cidr_mask_sizes: mask_sizes(values, cluster_cidrs.len() > 1)?,
         cluster_cidrs,
-        service_cidr: Some(values.text("service-cluster-ip-range")).filter(|ranges| !ranges.is_empty()),
+        service_cidr: values.optional("service-cluster-ip-range"),
         dynamic_provisioning: values.switch("enable-dynamic-provisioning"),
         force_detach_on_timeout: !values.switch("disable-force-detach-on-timeout"),
         ..Config::default()

@@ -1,16 +1,16 @@
 //! The settings with which API server, controllers and simulated nodes form one cluster.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::PrivateKeyPem;
-use kelson_kube::{AuthenticationConfig, Gateway, RequestHeaderConfig};
+use kelson_kube::{AuthenticationConfig, RequestHeaderConfig};
 use kelson_nodesim::{KubeletConfig, Simulator};
-use kelson_wire::store::Store;
-use tokio::net::TcpListener;
+use kelson_wire::kube::Client;
+use tokio_util::sync::CancellationToken;
 
 use crate::certificates::Certificates;
 
@@ -46,21 +46,6 @@ pub fn gateway_config(certificates: &Certificates, advertise: SocketAddr) -> Res
         enabled_admission_plugins: vec!["NodeRestriction".into()],
         ..kelson_kube::Config::default()
     })
-}
-
-/// Opens the gateway on a store and serves it.
-pub async fn gateway(
-    store: Arc<dyn Store>,
-    certificates: &Certificates,
-    listener: TcpListener,
-    config: kelson_kube::Config,
-    tasks: &mut Tasks,
-) -> Result<Gateway> {
-    let advertise = config.advertise;
-    let gateway = Gateway::start(store, config).await.context("API server")?;
-    let tls = certificates.server_tls(advertise.ip())?;
-    tasks.start("API server", gateway.clone().serve(listener, tls, tasks.token()));
-    Ok(gateway)
 }
 
 /// The controllers' settings in a cluster of simulated nodes.
@@ -100,11 +85,14 @@ pub fn nodesim_config(nodes: u32, listen: SocketAddr, certificates: &Certificate
 
 /// Runs a simulator as one of `tasks`.
 pub fn start_simulator(tasks: &mut Tasks, name: &'static str, simulator: Simulator) {
-    let token = tasks.token();
-    tasks.start(name, async move {
-        simulator.run(token).await;
-        anyhow::Ok(())
-    });
+    tasks.start(name, simulator.run(tasks.token()).map(anyhow::Ok));
+}
+
+/// Runs a scheduler with the default configuration, whose metrics nobody serves.
+pub async fn run_scheduler(client: Client, stop: CancellationToken) -> Result<(), kelson_controllers::Error> {
+    let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
+    kelson_scheduler::run(client, kelson_scheduler::Config::default(), metrics, stop).await;
+    Ok(())
 }
 
 /// Interval at which so many simulated nodes renew their leases. The controllers must know of a longer one.

@@ -14,7 +14,7 @@ use kelson_common::shell_words::quote_path;
 use kelson_common::tasks::Tasks;
 use kelson_common::umask;
 use kelson_etcd::{LocalStore, ServerOptions};
-use kelson_kube::User;
+use kelson_kube::{Gateway, User};
 use kelson_managed::logs::collector::Demand;
 use kelson_nodesim::{Handle, Simulator};
 use kelson_raft::{Config, Data, Node};
@@ -132,7 +132,9 @@ pub async fn run(options: DevOptions) -> Result<()> {
         compaction_interval: options.etcd_compaction_interval,
         ..components::gateway_config(&certificates, advertise)?
     };
-    let gateway = components::gateway(store.clone(), &certificates, api_listener, config, &mut gateways).await?;
+    let gateway = Gateway::start(store.clone(), config).await.context("API server")?;
+    let tls = certificates.server_tls(advertise.ip())?;
+    gateways.start("API server", gateway.clone().serve(api_listener, tls, gateways.token()));
     let own = folder.path().join("kubeconfig");
     // Until the end of this function.
     let _added = match &options.kubeconfig {
@@ -152,13 +154,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     settings.node_monitor_period = settings.node_monitor_period.max(lease_interval / 2);
     clients.start("controllers", kelson_controllers::run(controllers, settings, token.clone()));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
-    let settings = kelson_scheduler::Config::default();
-    let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
-    let scheduling = kelson_scheduler::run(scheduler, settings, metrics, token);
-    clients.start("scheduler", async move {
-        scheduling.await;
-        Ok::<_, anyhow::Error>(())
-    });
+    clients.start("scheduler", components::run_scheduler(scheduler, token));
     let agents = client(SIMULATED_NODES).with_field_manager("kubelet");
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut settings = components::nodesim_config(options.nodes, listen, &certificates)?;

@@ -211,11 +211,8 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     };
     let advertised = advertised(settings.real_pod_cidr.is_some());
     config.advertise.set_ip(advertised);
-    config.egress_selector = settings.real_pod_cidr.as_ref().map(|_| ConfigFile {
-        text: kelson_vm::egress_selector(&settings.folder),
-        path: None,
-        is_followed: false,
-    });
+    config.egress_selector =
+        settings.real_pod_cidr.as_ref().map(|_| ConfigFile::from_text(kelson_vm::egress_selector(&settings.folder)));
     set_identities(&mut config, settings)?;
     rotation::delete_earlier_tokens(&*store, settings.rotations).await.context("bootstrap tokens")?;
     let gateway = Gateway::start(store, config).await.context("API server")?;
@@ -243,15 +240,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     parts.clients.start("controllers", lead(elected, token.clone(), run));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
     let elected = election(&scheduler, "kube-scheduler");
-    let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
-    let run = move |token| {
-        let settings = kelson_scheduler::Config::default();
-        let scheduling = kelson_scheduler::run(scheduler.clone(), settings, metrics.clone(), token);
-        async move {
-            scheduling.await;
-            Ok(())
-        }
-    };
+    let run = move |token| components::run_scheduler(scheduler.clone(), token);
     parts.clients.start("scheduler", lead(elected, token.clone(), run));
     let folder = settings.folder.clone();
     let id = settings.id.clone();

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::PrivateKeyPem;
 use kelson_kube::pki::{Authority, Identity};
@@ -13,7 +14,7 @@ use kelson_wire::kube::Client;
 
 use super::selection::{Selection, VARIABLE};
 use crate::certificates::SIMULATED_NODES;
-use crate::components::KUBELET_CONNECTIONS;
+use crate::components::{KUBELET_CONNECTIONS, run_scheduler};
 
 /// Longest wait for the nodes before the API server serves. envtest waits for 20 s.
 const NODES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,21 +69,12 @@ impl Components {
         }
         if self.has_scheduler {
             let client = client("system:kube-scheduler", "kube-scheduler");
-            let token = tasks.token();
-            let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
-            start_task(tasks, "scheduler", async move {
-                kelson_scheduler::run(client, kelson_scheduler::Config::default(), metrics, token).await;
-                Ok(())
-            });
+            start_task(tasks, "scheduler", run_scheduler(client, tasks.token()));
         }
         let Some(config) = self.nodes else { return Ok(()) };
         let total = config.nodes;
-        let token = tasks.token();
         let (simulator, nodes) = Simulator::new(client(SIMULATED_NODES, "kubelet"), config).await?;
-        start_task(tasks, "nodesim", async move {
-            simulator.run(token).await;
-            Ok(())
-        });
+        start_task(tasks, "nodesim", simulator.run(tasks.token()).map(Ok));
         let deadline = tokio::time::Instant::now() + NODES_TIMEOUT;
         while nodes.progress().ready < total && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;

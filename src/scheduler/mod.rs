@@ -151,8 +151,7 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
     let metrics = start(client, file, election, &mut tasks);
     if let Some(listener) = listener {
         println!("metrics on http://{}/metrics", listener.local_addr()?);
-        let token = tasks.token();
-        tasks.start("metrics", status::serve(listener, metrics, token));
+        tasks.start("metrics", status::serve(listener, metrics, tasks.token()));
     }
     shutdown::until_stopped(stop, tasks).await
 }

@@ -61,8 +61,7 @@ impl SecureServer {
         let handle = move |stream, client| {
             connection(stream, client, tls.clone(), access.clone(), metrics.clone(), pages.clone())
         };
-        let token = tasks.token();
-        tasks.start("secure serving", status::accept(listener, token, handle));
+        tasks.start("secure serving", status::accept(listener, tasks.token(), handle));
     }
 }
 

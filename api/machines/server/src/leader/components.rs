@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::{Method, Request, Response};
 use kelson_common::tasks::Tasks;
 use kelson_controllers::{Config, PrivateKeyPem, SigningAuthority};
@@ -52,18 +53,11 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
     let config = context.options.scheduler.clone();
     let metrics = context.scheduler_metrics.clone();
     let scheduling = kelson_scheduler::run(client(SCHEDULER), config, metrics, tasks.token());
-    tasks.start("scheduler", async move {
-        scheduling.await;
-        anyhow::Ok(())
-    });
+    tasks.start("scheduler", scheduling.map(anyhow::Ok));
     let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone() });
     tasks.start("add-ons", kelson_addons::run(transport, context.info(), tasks.token()));
     let leases = keep_leases(context.admin(), context.options.name.clone());
-    let stop = tasks.token();
-    tasks.start("leases", async move {
-        stop.run_until_cancelled(leases).await;
-        anyhow::Ok(())
-    });
+    tasks.start("leases", tasks.token().run_until_cancelled_owned(leases).map(|_| anyhow::Ok(())));
 }
 
 fn controllers_config(options: &ServerOptions, keys: &ClusterKeys) -> Config {

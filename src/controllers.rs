@@ -53,7 +53,7 @@ pub async fn run(options: ControllersOptions) -> Result<()> {
     let mut tasks = Tasks::default();
     let token = tasks.token();
     if let Some(address) = options.metrics_listen {
-        let listener = listen::on(address, "--metrics-listen").await?;
+        let listener = listen::on(address, "--metrics-listen")?;
         println!("metrics on http://{}/metrics", listener.local_addr()?);
         tasks.start("metrics", status::serve(listener, Arc::new(kelson_controllers::metrics), token.clone()));
     }

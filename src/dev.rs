@@ -98,8 +98,8 @@ pub async fn run(options: DevOptions) -> Result<()> {
         // Pods cannot reach loopback addresses of the machine.
         api_listen.set_ip(node.address());
     }
-    let etcd_listener = open_store_port(store_address(options.client_listen, options.real_node)).await?;
-    let api_listener = listen::on(api_listen, "--api-listen").await?;
+    let etcd_listener = open_store_port(store_address(options.client_listen, options.real_node))?;
+    let api_listener = listen::on(api_listen, "--api-listen")?;
     let portal_listener = options.portal.open().await?;
     let folder = if options.ephemeral { Folder::temporary()? } else { Folder::kept(options.data_dir)? };
     folder.make_private(PRIVATE)?;
@@ -222,9 +222,9 @@ fn store_address(named: Option<SocketAddr>, has_real_node: bool) -> Option<Socke
 }
 
 /// Opens the store port, and warns if other machines can reach it.
-async fn open_store_port(address: Option<SocketAddr>) -> Result<Option<TcpListener>> {
+fn open_store_port(address: Option<SocketAddr>) -> Result<Option<TcpListener>> {
     let Some(address) = address else { return Ok(None) };
-    let listener = listen::on(address, "--client-listen").await?;
+    let listener = listen::on(address, "--client-listen")?;
     if !address.ip().to_canonical().is_loopback() {
         tracing::warn!(
             "--client-listen {address}: every machine and container that reaches this address can read and change the \

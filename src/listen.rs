@@ -21,7 +21,7 @@ pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
 ///
 /// # Errors
 /// If the address is taken or not this machine's; the text names the address and the flag.
-pub async fn on(address: SocketAddr, flag: &str) -> Result<TcpListener> {
+pub fn on(address: SocketAddr, flag: &str) -> Result<TcpListener> {
     bind(address).with_context(|| format!("cannot listen on {address} (change it with {flag})"))
 }
 

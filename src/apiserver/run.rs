@@ -33,7 +33,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     if let Some(file) = values.optional("kubeconfig").map(PathBuf::from) {
         kubeconfig::check(&file)?;
     }
-    let listener = bind(values).await?;
+    let listener = bind(values)?;
     let address = listener.local_addr()?;
     let advertised = match values.text("advertise-address").as_str() {
         "" => listen::reachable(address.ip()),
@@ -77,14 +77,14 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     Ok(tasks.stop().await?)
 }
 
-async fn bind(values: &FlagValues) -> Result<TcpListener> {
+fn bind(values: &FlagValues) -> Result<TcpListener> {
     let address = match values.text("api-listen").as_str() {
         "" => SocketAddr::new(values.text("bind-address").parse()?, u16::try_from(values.number("secure-port"))?),
         address => address.parse()?,
     };
     if values.is_kelson() {
         let is_split = values.is_set("bind-address") || values.is_set("secure-port");
-        return listen::on(address, if is_split { "--bind-address and --secure-port" } else { "--api-listen" }).await;
+        return listen::on(address, if is_split { "--bind-address and --secure-port" } else { "--api-listen" });
     }
     let bound = listen::bind(address);
     bound.with_context(|| format!("failed to create listener: failed to listen on {address}: listen tcp {address}"))

@@ -217,7 +217,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     rotation::delete_earlier_tokens(&*store, settings.rotations).await.context("bootstrap tokens")?;
     let gateway = Gateway::start(store, config).await.context("API server")?;
     // Connections are accepted only when they can be served: until then clients are sent to other members.
-    let listener = listen::on(address, "the port of the API server").await?;
+    let listener = listen::on(address, "the port of the API server")?;
     let tls = certificates.server_tls(advertised)?;
     parts.gateways.start("API server", gateway.clone().serve(listener, tls, parts.gateways.token()));
 

@@ -125,7 +125,7 @@ async fn serve(options: Cloud) -> Result<()> {
     if is_real {
         vm_image.check(0)?;
     }
-    let listener = listen::on(options.listen, "--listen").await?;
+    let listener = listen::on(options.listen, "--listen")?;
     let portal_listener = options.portal.open().await?;
     let address = listener.local_addr()?;
     let folder = Folder::kept(Some(options.folder.path()?))?;

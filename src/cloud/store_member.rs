@@ -59,7 +59,7 @@ pub async fn open(settings: &Settings, serving: &mut Tasks) -> Result<Node> {
     let options = TlsOptions { client_authority: authority, allowed, ..TlsOptions::new(file("crt"), file("key")) };
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, own.peer));
     let listener = Listener {
-        socket: Socket::Tcp(listen::on(address, "the port of the member's store").await?),
+        socket: Socket::Tcp(listen::on(address, "the port of the member's store")?),
         serves: Serves::Peers,
         tls: Some(Arc::new(TlsFiles::load(options)?)),
     };

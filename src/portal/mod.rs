@@ -79,7 +79,7 @@ impl PortalListen {
             _ => None,
         };
         let listener = match self.portal_listen {
-            Some(address) => listen::on(address, "--portal-listen").await?,
+            Some(address) => listen::on(address, "--portal-listen")?,
             None => match TcpListener::bind(ADDRESS).await {
                 Ok(listener) => listener,
                 Err(_) => TcpListener::bind((ADDRESS.ip(), 0)).await.context("the portal finds no free port")?,

@@ -142,10 +142,7 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
     options.client.kubeconfig = options.client.kubeconfig.or(file.kubeconfig.as_ref().map(PathBuf::from));
     let stop = shutdown::token()?;
     let (client, _) = options.client.connect("kube-scheduler")?;
-    let listener = match options.metrics_listen {
-        Some(address) => Some(listen::on(address, "--metrics-listen").await?),
-        None => None,
-    };
+    let listener = options.metrics_listen.map(|address| listen::on(address, "--metrics-listen")).transpose()?;
     let mut tasks = Tasks::default();
     let election = candidate(&client, &lead);
     let metrics = start(client, file, election, &mut tasks);

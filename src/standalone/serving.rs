@@ -51,7 +51,7 @@ impl SecureServer {
         };
         let options = TlsOptions { is_http1_only: true, ..tls_options(values)? };
         let tls = ServerTls::with_groups(&identity(values)?, &clients, &options, &key_exchange_groups(values)?)?;
-        Ok(Some(SecureServer { listener: listen::on(address, "--secure-port").await?, tls, access }))
+        Ok(Some(SecureServer { listener: listen::on(address, "--secure-port")?, tls, access }))
     }
 
     /// Starts to answer, as one of `tasks`.

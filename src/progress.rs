@@ -31,17 +31,12 @@ pub struct Progress {
 impl Progress {
     /// Counts `what` up to `total`.
     pub fn new(what: &'static str, total: u64) -> Progress {
-        let terminal = std::io::stderr().is_terminal();
-        let target = if terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-        let bar = ProgressBar::with_draw_target(Some(total), target);
-        if let Ok(style) = ProgressStyle::with_template("{msg} {bar:40.cyan/blue} {pos}/{len} {elapsed}") {
-            bar.set_style(style.progress_chars("━╸─"));
+        let mut progress = Progress::drawn(what, Some(total), "{msg} {bar:40.cyan/blue} {pos}/{len} {elapsed}");
+        match std::io::stderr().is_terminal() {
+            true => progress.bar.enable_steady_tick(Duration::from_millis(100)),
+            false => progress.printed = Some(0),
         }
-        bar.set_message(what);
-        if terminal {
-            bar.enable_steady_tick(Duration::from_millis(100));
-        }
-        Progress { bar, what, printed: (!terminal).then_some(0) }
+        progress
     }
 
     /// Counts bytes up to `total`. Shown on a terminal only.

@@ -13,6 +13,7 @@ use kelson_objects::Object;
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
+use super::create::ready_line;
 use super::documents::{Resource, ResourceList};
 use super::{names, tables};
 use crate::interval;
@@ -190,11 +191,7 @@ impl BackupCommand {
             }
             BackupCommand::Wake { name } => (clusters.act(name, "wake", None).await?, format!("{name} is awake")),
         };
-        match format {
-            OutputFormat::Json => return output::print_json(&document),
-            OutputFormat::Table => println!("{text}"),
-        }
-        Ok(())
+        output::print(&document, text, format)
     }
 }
 
@@ -223,14 +220,10 @@ impl Fork {
             let body = json!({"name": name, "backup": self.point.backup, "time": self.point.time});
             during("fork", clusters.act(&self.name, "fork", Some(&body))).await?;
         }
-        let ready = format!("{name} is ready after {:.1} s", begun.elapsed().as_secs_f32());
-        let text = match file {
-            Some(file) => {
-                clusters.add_context(name, file).await?;
-                format!("{ready}; it is the current context in {}", file.display())
-            }
-            None => format!("{ready}; reach it with: kelson cluster credentials {name}"),
-        };
+        let text = ready_line(name, begun, file);
+        if let Some(file) = file {
+            clusters.add_context(name, file).await?;
+        }
         Ok((clusters.get(name).await?, text))
     }
 }

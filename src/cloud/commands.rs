@@ -16,7 +16,7 @@ use super::create::{Create, Creation, tier_parser};
 use super::data_dir::DataDir;
 use super::documents::{Invoice, Resource};
 use super::{names, simulate, tables};
-use crate::output::{self, OutputFormat};
+use crate::output::{self, OutputFormat, print};
 use crate::progress::during;
 
 /// Resource group of commands that name none.
@@ -264,11 +264,8 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
             });
             let path = format!("/providers/Microsoft.Capacity/reservationOrders/{:x}", kelson_managed::region::now());
             let order = client.call_root(Method::PUT, &path, Some(&body)).await?;
-            return print(
-                &order,
-                format!("reserved {} of {} in {}", flags.quantity, flags.size, flags.location),
-                format,
-            );
+            let line = format!("reserved {} of {} in {}", flags.quantity, flags.size, flags.location);
+            return print(&order, line, format);
         }
     };
     report(clusters, &name, &format!("{name} {outcome}"), format).await
@@ -325,12 +322,4 @@ fn print_deleted(clusters: &[Value], format: OutputFormat) -> Result<()> {
 
 fn print_clusters(clusters: &[Value], format: OutputFormat) -> Result<()> {
     print(&clusters.into(), tables::clusters(clusters), format)
-}
-
-fn print(document: &Value, text: impl std::fmt::Display, format: OutputFormat) -> Result<()> {
-    match format {
-        OutputFormat::Json => return output::print_json(document),
-        OutputFormat::Table => println!("{text}"),
-    }
-    Ok(())
 }

@@ -1,6 +1,6 @@
 //! `kelson cluster create`: a cluster that is ready for tests, from flags or a file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -139,11 +139,7 @@ impl Creation {
         if self.replaces_context {
             eprintln!("the context {name} belonged to another cluster; `kelson cluster credentials` brings it back");
         }
-        let ready = format!("{name} is ready after {:.1} s", self.begun.elapsed().as_secs_f32());
-        Ok(match &self.kubeconfig {
-            Some(file) => format!("{ready}; it is the current context in {}", file.display()),
-            None => format!("{ready}; reach it with: kelson cluster credentials {name}"),
-        })
+        Ok(ready_line(name, self.begun, self.kubeconfig.as_deref()))
     }
 
     /// The context comes last, so that a failure leaves the kubeconfig as it is.
@@ -156,6 +152,15 @@ impl Creation {
             Some(file) => clusters.add_context(&self.name, file).await,
             None => Ok(()),
         }
+    }
+}
+
+/// Says how long a new cluster took, and how to reach it. `kubeconfig`: the file with its context.
+pub fn ready_line(name: &str, begun: Instant, kubeconfig: Option<&Path>) -> String {
+    let ready = format!("{name} is ready after {:.1} s", begun.elapsed().as_secs_f32());
+    match kubeconfig {
+        Some(file) => format!("{ready}; it is the current context in {}", file.display()),
+        None => format!("{ready}; reach it with: kelson cluster credentials {name}"),
     }
 }
 

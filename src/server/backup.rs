@@ -100,9 +100,5 @@ pub async fn list(location: &BackupLocation, dir: &DataDir, format: OutputFormat
         listed.push(json!({"name": name, "server": backup.name.server, "time": time, "bytes": bytes}));
         table.add_row([name, time, bytes.to_string()]);
     }
-    match format {
-        OutputFormat::Json => output::print_json(&listed)?,
-        OutputFormat::Table => println!("{table}"),
-    }
-    Ok(())
+    output::print(&listed.into(), table, format)
 }

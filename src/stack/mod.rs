@@ -198,11 +198,7 @@ async fn create(
 }
 
 fn print(listing: &Listing, format: OutputFormat) -> Result<()> {
-    match format {
-        OutputFormat::Json => return output::print_json(&listing.to_json()),
-        OutputFormat::Table => println!("{}", output::table(listing.columns).add_rows(&listing.rows)),
-    }
-    Ok(())
+    output::print(&listing.to_json(), output::table(listing.columns).add_rows(&listing.rows), format)
 }
 
 async fn has_system_nodes(client: &Client) -> Result<bool> {

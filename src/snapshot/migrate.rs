@@ -10,7 +10,7 @@ use kelson_bolt::Db;
 use kelson_common::umask;
 use kelson_engine::LeaseTime;
 use kelson_etcd::backup::Restored;
-use kelson_raft::{Config, Data, DataImport, Error as RaftError};
+use kelson_raft::{Data, DataImport, Error as RaftError};
 use kelson_store::EtcdDirectory;
 use kelson_wire::remote::{Page, SnapshotStream, Transfer, TransferError};
 use tokio::task::spawn_blocking;
@@ -61,27 +61,20 @@ pub async fn run(options: MigrateOptions) -> Result<()> {
     let (transfer, status) = connect(&options.from, &options.connection, "--from").await?;
     println!("moving from {} (etcd {})", transfer.endpoint(), status.version);
     // Refused before anything is fetched, and kept from others while it is.
-    let founding = DataImport::begin(config.clone()).context("--data-dir")?;
+    let founding = DataImport::begin(config).context("--data-dir")?;
     let fetched = match transfer.snapshot().await {
         Ok(stream) => snapshot(stream, &folder).await,
         Err(error) => Err(error.into()),
     };
     match fetched {
         Ok(db) => {
-            spawn_blocking(move || {
-                let mut progress = Progress::bytes("restoring", db.size());
-                let path = founding.path();
-                let restored = kelson_etcd::backup::restore(&db, founding, 0, |bytes| progress.set(bytes))?;
-                progress.finish();
-                restore::report(&restored, &path);
-                println!("by its snapshot: every revision, lease, user and role is as it was there");
-                Ok(())
-            })
-            .await?
+            spawn_blocking(move || restore::import(&db, founding, 0)).await??;
+            println!("by its snapshot: every revision, lease, user and role is as it was there");
+            Ok(())
         }
         Err(FetchError::Transfer(TransferError::Refused { message, .. })) => {
             println!("the snapshot is not to be had ({message}); moving keys and leases one by one");
-            ranges(transfer, founding, config).await
+            ranges(transfer, founding, &folder).await
         }
         Err(error) => Err(error.into()),
     }
@@ -95,9 +88,8 @@ async fn snapshot(stream: SnapshotStream, folder: &Path) -> Result<Db, FetchErro
 }
 
 /// Takes every key at one revision, and the leases.
-async fn ranges(transfer: Transfer, founding: DataImport, config: Config) -> Result<()> {
-    let Data::Dir(folder) = config.data else { bail!("--data-dir names no directory") };
-    let mut spool = Spool::new(&folder)?;
+async fn ranges(transfer: Transfer, founding: DataImport, folder: &Path) -> Result<()> {
+    let mut spool = Spool::new(folder)?;
     let mut progress: Option<Progress> = None;
     let mut start = Bytes::from_static(b"\0");
     let mut at = 0;

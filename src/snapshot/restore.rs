@@ -52,7 +52,11 @@ pub fn run(options: &RestoreOptions) -> Result<()> {
 /// Makes a data directory of a backend file, and says what is in it.
 pub fn into(db: &Db, config: Config, bump: u64) -> Result<()> {
     umask::set_private();
-    let founding = DataImport::begin(config).context("--data-dir")?;
+    import(db, DataImport::begin(config).context("--data-dir")?, bump)
+}
+
+/// Fills a new data dir from `db`, and reports what it holds.
+pub fn import(db: &Db, founding: DataImport, bump: u64) -> Result<()> {
     let folder = founding.path();
     let mut progress = Progress::bytes("restoring", db.size());
     let restored = backup::restore(db, founding, bump, |bytes| progress.set(bytes))?;

@@ -5,7 +5,7 @@ use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use kelson_common::file::sync_parent;
 use kelson_wire::remote::{SnapshotStream, TransferError};
@@ -54,21 +54,16 @@ pub async fn run(options: SaveOptions) -> Result<()> {
     let failed = || format!("cannot write {}", part.0.display());
     let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part.0);
     let file = opened.with_context(failed)?;
-    let fetched = fetch(stream, &file, &part.0).await?;
+    let version = fetch(stream, &file, &part.0).await?;
     file.sync_all().with_context(failed)?;
     std::fs::rename(&part.0, &options.file)
         .with_context(|| format!("cannot rename {} to {}", part.0.display(), options.file.display()))?;
     sync_parent(&options.file).with_context(|| format!("cannot sync the directory of {}", options.file.display()))?;
     println!("Snapshot saved at {}", options.file.display());
-    if !fetched.version.is_empty() {
-        println!("Server version {}", fetched.version);
+    if !version.is_empty() {
+        println!("Server version {version}");
     }
     Ok(())
-}
-
-/// What was fetched.
-pub struct Fetched {
-    pub version: String,
 }
 
 /// Why nothing came.
@@ -81,7 +76,8 @@ pub enum FetchError {
 }
 
 /// Writes a snapshot with its checksum behind it, and checks that against what came.
-pub async fn fetch(mut stream: SnapshotStream, file: &File, path: &Path) -> Result<Fetched, FetchError> {
+/// Returns the server's version, which can be empty.
+pub async fn fetch(mut stream: SnapshotStream, file: &File, path: &Path) -> Result<String, FetchError> {
     let failed = || format!("cannot write {}", path.display());
     let mut out = BufWriter::with_capacity(1 << 20, file);
     let mut hash = Sha256::new();
@@ -106,15 +102,11 @@ pub async fn fetch(mut stream: SnapshotStream, file: &File, path: &Path) -> Resu
     }
     let written = done.saturating_sub(SUM);
     if written == 0 || held.len() as u64 != SUM || written % 512 != 0 {
-        return Err(
-            anyhow::anyhow!("sha256 checksum not found [bytes: {done}]: the snapshot broke off, try again").into()
-        );
+        return Err(anyhow!("sha256 checksum not found [bytes: {done}]: the snapshot broke off, try again").into());
     }
     if hash.finalize()[..] != held[..] {
-        return Err(
-            anyhow::anyhow!("the snapshot does not match its SHA-256: it was damaged on its way, try again").into()
-        );
+        return Err(anyhow!("the snapshot does not match its SHA-256: it was damaged on its way, try again").into());
     }
     out.write_all(&held).and_then(|()| out.flush()).with_context(failed)?;
-    Ok(Fetched { version })
+    Ok(version)
 }

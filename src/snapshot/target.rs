@@ -1,5 +1,6 @@
 //! The member for which `kelson snapshot restore` and `kelson migrate` make a data directory.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
@@ -42,9 +43,9 @@ impl TargetMember {
         };
         let mut urls: Vec<Url> = self.initial_advertise_peer_urls.iter().map(url).collect::<Result<_>>()?;
         urls.sort();
+        let mut members = BTreeMap::from([(self.name.clone(), urls.clone())]);
         if let Some(text) = &self.initial_cluster {
-            let members =
-                kelson_store::members(text).map_err(|why| anyhow::anyhow!("--initial-cluster {text}: {why}"))?;
+            members = kelson_store::members(text).map_err(|why| anyhow::anyhow!("--initial-cluster {text}: {why}"))?;
             let Some(named) = members.get(&self.name) else {
                 let unknown = "couldn't find local name";
                 bail!("{unknown} {:?} in the initial cluster configuration (--name, --initial-cluster)", self.name)
@@ -54,18 +55,10 @@ impl TargetMember {
                 bail!("--initial-cluster {text} does not match --initial-advertise-peer-urls {urls}");
             }
         }
-        let members = match &self.initial_cluster {
-            Some(text) => {
-                kelson_store::members(text).map_err(|why| anyhow::anyhow!("--initial-cluster {text}: {why}"))?
-            }
-            None => [(self.name.clone(), urls.clone())].into(),
-        };
-        let ClusterIdentity { member_id, cluster_id, members, .. } =
+        let ClusterIdentity { member_id: node_id, cluster_id, members: founders, .. } =
             kelson_store::identity(&self.name, &members, &self.initial_cluster_token);
         let peer_urls = urls.iter().map(ToString::to_string).collect();
         let folder = self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name)));
-        let node_id = member_id;
-        let founders = members;
         let log_dir = self.wal_dir.clone();
         Ok(Config { node_id, cluster_id, peer_urls, founders, log_dir, ..Config::new(&self.name, Data::Dir(folder)) })
     }

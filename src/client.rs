@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use clap::Args;
 use kelson_client::kubeconfig::SearchPath;
-use kelson_wire::kube::{Client, Kubeconfig, RestConfig};
+use kelson_wire::kube::{Client, Kubeconfig, RestConfig, Transport};
 
 use crate::folder;
 
@@ -41,6 +41,9 @@ pub fn connect(kubeconfig: &Path, name: &str) -> Result<(Client, Kubeconfig)> {
 
 /// A client called `name`.
 pub fn new(context: &RestConfig, name: &str) -> Result<Client> {
-    let https = context.transport().map_err(anyhow::Error::from_boxed).context("kubeconfig")?;
-    Ok(Client::new(Arc::new(https), name))
+    Ok(Client::new(transport(context)?, name))
+}
+
+pub fn transport(context: &RestConfig) -> Result<Arc<dyn Transport>> {
+    Ok(Arc::new(context.transport().map_err(anyhow::Error::from_boxed).context("kubeconfig")?))
 }

@@ -53,7 +53,7 @@ pub struct TokenOptions {
 }
 
 #[derive(Args)]
-pub struct FolderOptions {
+pub struct LeaveOptions {
     /// Where the node keeps its files.
     #[arg(long, default_value = DATA_DIR, value_name = "DIR")]
     data_dir: PathBuf,
@@ -150,12 +150,6 @@ fn kubelet_fields(file: &Path) -> Result<serde_json::Map<String, serde_json::Val
     read().with_context(|| format!("--kubelet-config {}", file.display()))
 }
 
-#[derive(Args)]
-pub struct LeaveOptions {
-    #[command(flatten)]
-    folders: FolderOptions,
-}
-
 /// `kelson node image`.
 #[derive(Args)]
 pub struct ImageOptions {
@@ -182,8 +176,8 @@ pub async fn run(command: NodeCommand) -> Result<()> {
         NodeCommand::Token(options) => token(options).await,
         NodeCommand::Join(options) => join(*options).await,
         NodeCommand::Leave(options) => {
-            let programs = NodePrograms::find(&options.folders.program_dir)?;
-            kelson_node::leave(&programs, &absolute(&options.folders.data_dir)?).await
+            let programs = NodePrograms::find(&options.program_dir)?;
+            kelson_node::leave(&programs, &absolute(&options.data_dir)?).await
         }
         NodeCommand::Dns { cluster_dns } => {
             print!("{}", dns::manifests(cluster_dns));

@@ -78,7 +78,8 @@ fn failed(error: anyhow::Error) -> HostError {
 
 impl Machine {
     /// `folder` gets a folder for each cluster. The region's own certificates are in `pki` beside it.
-    pub fn new(folder: PathBuf) -> Machine {
+    /// `image` gives real VMs their programs. The ports of private clusters in `connected_networks` are opened.
+    pub fn new(folder: PathBuf, image: VmImage, is_real_by_default: bool, connected_networks: Vec<Ipv4Net>) -> Machine {
         let ports = Ports::default();
         for cluster in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
             // A list that cannot be read is reported when its cluster starts.
@@ -86,24 +87,14 @@ impl Machine {
         }
         Machine {
             folder,
-            real_vms: Supervisors::default(),
-            is_real_by_default: false,
-            connected_networks: Vec::new(),
+            real_vms: Supervisors::new(image),
+            is_real_by_default,
+            connected_networks,
             clusters: Mutex::default(),
             ranges: Mutex::default(),
             waiting: Arc::default(),
             ports,
         }
-    }
-
-    /// Gives real VMs their programs and images.
-    pub fn with_real_vms(self, image: VmImage, is_real_by_default: bool) -> Machine {
-        Machine { real_vms: Supervisors::new(image), is_real_by_default, ..self }
-    }
-
-    /// Opens the ports of the private clusters in these ranges.
-    pub fn with_connected_networks(self, connected_networks: Vec<Ipv4Net>) -> Machine {
-        Machine { connected_networks, ..self }
     }
 
     fn cluster(&self, uid: &str) -> Arc<Running> {
@@ -166,11 +157,6 @@ async fn start(
     Ok(credentials)
 }
 
-async fn stop(running: &Running) {
-    *running.credentials.lock() = None;
-    running.processes.lock().await.stop().await;
-}
-
 impl Processes {
     async fn stop(&mut self) {
         self.node_start = None;
@@ -178,8 +164,8 @@ impl Processes {
             nodes.stop().await;
         }
         self.control_plane = None;
-        if let Some(members) = self.members.take() {
-            members.stop().await;
+        if let Some(mut members) = self.members.take() {
+            members.end_processes().await;
         }
     }
 }
@@ -320,7 +306,8 @@ impl Host for Machine {
             tracing::warn!("the real VMs of the cluster {uid}: {error:#}");
         }
         if let Some(running) = running {
-            stop(&running).await;
+            *running.credentials.lock() = None;
+            running.processes.lock().await.stop().await;
         }
     }
 

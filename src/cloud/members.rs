@@ -218,11 +218,6 @@ impl Members {
     pub async fn end_processes(&mut self) {
         join_all(self.running.drain(..).map(|running| running.service.stop())).await;
     }
-
-    /// Ends all members in order.
-    pub async fn stop(mut self) {
-        self.end_processes().await;
-    }
 }
 
 /// Name of the file that the member at a place of the list logs to.

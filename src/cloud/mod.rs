@@ -140,8 +140,7 @@ async fn serve(options: Cloud) -> Result<()> {
     register_region(folder, options.on_demand)?;
     let limits = ServerOptions::default();
     let store = Arc::new(LocalStore::new(node.clone(), limits.max_request_bytes).with_quota(limits.quota_bytes));
-    let machine = Machine::new(folder.join("clusters")).with_real_vms(vm_image, is_real);
-    let machine = Arc::new(machine.with_connected_networks(options.connected_network));
+    let machine = Arc::new(Machine::new(folder.join("clusters"), vm_image, is_real, options.connected_network));
     let config = RegionConfig { url: url.clone(), core_quota: options.core_quota, throttled: options.throttle };
     let (region, begun) = Region::open(store, machine.clone() as Arc<dyn Host>, config).await.context("region")?;
 

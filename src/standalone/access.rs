@@ -13,7 +13,6 @@ use kelson_objects::core::ConfigMap;
 use kelson_wire::kube::{Client, Gvr, Kubeconfig, RestConfig};
 use serde_json::{Value, json};
 
-use super::connection::transport;
 use crate::apiserver::files::content;
 use crate::flags::values::FlagValues;
 
@@ -39,7 +38,7 @@ impl Access {
                 "" => Kubeconfig::in_cluster().ok().map(RestConfig::from),
                 file => Some(RestConfig::load(Path::new(file)).with_context(|| format!("--{flag}"))?),
             };
-            config.map(|config| Ok(Client::new(transport(&config)?, values.program.command))).transpose()
+            config.map(|config| crate::client::new(&config, values.program.command)).transpose()
         };
         Ok(Access {
             authentication: client("authentication-kubeconfig")?,

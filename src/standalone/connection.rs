@@ -1,12 +1,11 @@
 //! The connection to the API server and the leader election, from flags.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use kelson_controllers::Election;
 use kelson_scheduler::configuration::LeaderElection;
-use kelson_wire::kube::{Client, Kubeconfig, RestConfig, Transport};
+use kelson_wire::kube::{Client, Kubeconfig, RestConfig};
 
 use crate::flags::values::FlagValues;
 use crate::scheduler::{candidate, check_election};
@@ -23,10 +22,6 @@ pub fn kubeconfig(values: &FlagValues, file: &str) -> Result<RestConfig> {
         context.config.server = if master.contains("://") { master } else { format!("https://{master}") };
     }
     Ok(context)
-}
-
-pub fn transport(context: &RestConfig) -> Result<Arc<dyn Transport>> {
-    Ok(Arc::new(context.transport().map_err(anyhow::Error::from_boxed).context("kubeconfig")?))
 }
 
 /// Returns the candidate for the election, `None` without one. Flags that were given have priority over `file`.

@@ -9,12 +9,13 @@ use kelson_common::tasks::Tasks;
 use kelson_controllers::{Availability, Config, ControllerName, Credentials, PrivateKeyPem, SigningAuthority};
 use kelson_wire::kube::Client;
 
-use super::connection::{election, kubeconfig, transport};
+use super::connection::{election, kubeconfig};
 use super::controller_flags::{FLAGS, WORKER_FLAGS};
 use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
 use crate::apiserver::files::{content, pair};
+use crate::client::transport;
 use crate::flags::table::Program;
 use crate::flags::values::FlagValues;
 use crate::shutdown;

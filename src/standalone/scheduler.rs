@@ -4,10 +4,9 @@ use std::path::Path;
 
 use anyhow::Result;
 use kelson_common::tasks::Tasks;
-use kelson_wire::kube::Client;
 use serde_json::json;
 
-use super::connection::{election, kubeconfig, transport};
+use super::connection::{election, kubeconfig};
 use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
@@ -45,7 +44,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
     file.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
     let config = kubeconfig(values, &file.kubeconfig.clone().unwrap_or_else(|| values.text("kubeconfig")))?;
-    let client = Client::new(transport(&config)?, PROGRAM.command);
+    let client = crate::client::new(&config, PROGRAM.command)?;
     let election = election(values, &client, Some(&file.leader_election))?;
     let stop = shutdown::token()?;
     let server = SecureServer::open(values).await?;

@@ -32,7 +32,15 @@ const MAX_CONNECTION: Duration = Duration::from_secs(600);
 pub struct SecureServer {
     listener: TcpListener,
     tls: ServerTls,
-    access: Arc<Access>,
+    access: Access,
+}
+
+/// What all connections share.
+struct Routes {
+    tls: ServerTls,
+    access: Access,
+    metrics: Metrics,
+    pages: Pages,
 }
 
 impl SecureServer {
@@ -43,7 +51,7 @@ impl SecureServer {
             return Ok(None);
         }
         let address = SocketAddr::new(values.text("bind-address").parse().context("--bind-address")?, port);
-        let access = Arc::new(Access::new(values)?);
+        let access = Access::new(values)?;
         let clients = match access.client_ca(values).await? {
             Some(clients) => clients,
             // No certificate comes from this authority: its key is dropped here.
@@ -56,11 +64,9 @@ impl SecureServer {
 
     /// Starts to answer, as one of `tasks`.
     pub fn start(self, metrics: Metrics, pages: Pages, tasks: &mut Tasks) {
-        let pages = Arc::new(pages);
         let SecureServer { listener, tls, access } = self;
-        let handle = move |stream, client| {
-            connection(stream, client, tls.clone(), access.clone(), metrics.clone(), pages.clone())
-        };
+        let routes = Arc::new(Routes { tls, access, metrics, pages });
+        let handle = move |stream, client| connection(stream, client, routes.clone());
         tasks.start("secure serving", status::accept(listener, tasks.token(), handle));
     }
 }
@@ -89,31 +95,22 @@ fn identity(values: &FlagValues) -> Result<Identity> {
     Ok(identity)
 }
 
-async fn connection(
-    stream: TcpStream,
-    client: Client,
-    tls: ServerTls,
-    access: Arc<Access>,
-    metrics: Metrics,
-    pages: Arc<Pages>,
-) {
+async fn connection(stream: TcpStream, client: Client, routes: Arc<Routes>) {
     let limits = ConnectionLimits::default();
-    let Ok(Ok((stream, user))) = timeout(limits.header_timeout, tls.accept(stream)).await else { return };
+    let Ok(Ok((stream, user))) = timeout(limits.header_timeout, routes.tls.accept(stream)).await else { return };
 
     let service = move |request: Request<Body>| -> ResponseFuture {
-        let access = access.clone();
-        let metrics = metrics.clone();
-        let pages = pages.clone();
+        let routes = routes.clone();
         let user = user.clone();
         let client = client.clone();
         let (request, _) = request.into_parts();
         Box::pin(async move {
             let method = &request.method;
             let path = request.uri.path();
-            match access.check(user, method, path, &request.headers).await {
-                Ok(()) => match pages.answer(&request) {
+            match routes.access.check(user, method, path, &request.headers).await {
+                Ok(()) => match routes.pages.answer(&request) {
                     Some(page) => page.map(full),
-                    None => client.answer(method, path, &metrics).await,
+                    None => client.answer(method, path, &routes.metrics).await,
                 },
                 Err(status) => {
                     let mut response = Response::new(full(format!("{status}\n")));

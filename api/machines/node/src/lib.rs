@@ -42,7 +42,7 @@ mod worker;
 pub use features::{NodeFeatures, PodNetwork};
 pub use files::{NodeLayout, NodeSettings, Taint};
 pub use leave::leave;
-pub use machine::NodeMachine;
+pub use machine::{NodeMachine, is_node_name};
 pub use node::RealNode;
 pub use policy::AGENT_ROLE;
 pub use programs::NodePrograms;

@@ -43,7 +43,7 @@ impl NodeMachine {
 }
 
 /// Whether a name is a valid DNS subdomain of RFC 1123, as Kubernetes requires.
-fn is_node_name(name: &str) -> bool {
+pub fn is_node_name(name: &str) -> bool {
     let is_plain = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
     let is_label = |label: &str| {
         label.starts_with(is_plain) && label.ends_with(is_plain) && label.chars().all(|c| is_plain(c) || c == '-')

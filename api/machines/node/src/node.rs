@@ -165,9 +165,7 @@ impl RealNode {
             },
             None => self.bootstrap.clone(),
         };
-        let programs = &self.programs;
-        let machine = &self.machine;
-        let layout = &self.layout;
+        let RealNode { programs, machine, layout, .. } = self;
         Session { programs, machine, layout, settings: self.settings_in(info), bootstrap, has_password: info.is_some() }
     }
 

@@ -140,11 +140,8 @@ impl Session<'_> {
         annotations.set(EXTERNAL_ADDRESS, settings.external_address);
         annotations.set(VOLUME_DIR, features.local_storage.then(|| volume_dir.display()));
         if features.network != PodNetwork::External {
-            start_loop(
-                tasks,
-                "network",
-                network::keep(nodes.clone(), name.clone(), port, programs.clone(), self.layout.clone()),
-            );
+            let routing = network::keep(nodes.clone(), name.clone(), port, programs.clone(), self.layout.clone());
+            start_loop(tasks, "network", routing);
         }
         if features.local_storage {
             start_loop(tasks, "volumes", volumes::keep(client.clone(), name.clone(), annotations.clone()));
@@ -152,11 +149,8 @@ impl Session<'_> {
         let enforced = CancellationToken::new();
         let mut removed = if port.is_none() { network::remove_vxlan(programs).await } else { Ok(()) };
         if features.network_policy {
-            start_loop(
-                tasks,
-                "policies",
-                policy::keep(client.clone(), name.clone(), programs.clone(), enforced.clone()),
-            );
+            let enforcing = policy::keep(client.clone(), name.clone(), programs.clone(), enforced.clone());
+            start_loop(tasks, "policies", enforcing);
         } else {
             removed = removed.and(policy::remove(programs).await);
             enforced.cancel();

@@ -9,6 +9,7 @@ use kelson_common::cidr::{self, Ipv4Net};
 use kelson_kube::pki::TlsOptions;
 use kelson_node::Worker;
 use kelson_node::discovery::JoinToken;
+pub(crate) use kelson_node::is_node_name as is_server_name;
 
 use crate::backup::BackupSettings;
 use crate::data_dir::DataDir;
@@ -148,13 +149,4 @@ impl ClusterSettings {
     pub fn service_address(&self, number: u32) -> IpAddr {
         Ipv4Addr::from(u32::from(self.services().network()) | number).into()
     }
-}
-
-/// Whether a name is a DNS subdomain of RFC 1123, as that of a Node must be.
-pub(crate) fn is_server_name(name: &str) -> bool {
-    let is_plain = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
-    let is_label = |label: &str| {
-        label.starts_with(is_plain) && label.ends_with(is_plain) && label.chars().all(|c| is_plain(c) || c == '-')
-    };
-    name.len() <= 253 && name.split('.').all(is_label)
 }

@@ -104,12 +104,8 @@ impl Routes {
                 require(user, MASTERS)?;
                 let failed = |error: anyhow::Error| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}"));
                 let slow = |_| Refusal::conflict("the backup takes long, and continues: see `kelson server backups`");
-                json(
-                    &tokio::time::timeout(BACKUP_WAIT, context.backups.back_up())
-                        .await
-                        .map_err(slow)?
-                        .map_err(failed)?,
-                )
+                let made = tokio::time::timeout(BACKUP_WAIT, context.backups.back_up()).await.map_err(slow)?;
+                json(&made.map_err(failed)?)
             }
             (Method::GET, ROTATION_PATH, None) => {
                 require(user, MASTERS)?;

@@ -53,16 +53,9 @@ pub struct NameGrant {
 }
 
 /// The message of a server that has refused a claim, and has bound nothing.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Refused(String);
-
-impl std::fmt::Display for Refused {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refused {}
 
 /// Claims the name of this machine's node.
 #[derive(Clone)]

@@ -110,19 +110,12 @@ pub struct RotationStatus {
 }
 
 /// The message of a server that has refused a request.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct Refused {
     pub status: StatusCode,
     pub message: String,
 }
-
-impl std::fmt::Display for Refused {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Refused {}
 
 /// Sends a request, and reads the response. The error of a refusal is [`Refused`].
 pub async fn call<T: DeserializeOwned>(server: &Https, request: Request<Bytes>) -> Result<T> {

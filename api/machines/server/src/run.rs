@@ -1,6 +1,5 @@
 //! The life of a server: its start in the order of the dependencies, and its end in the reverse order.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -44,23 +43,12 @@ pub struct RunningServer {
 }
 
 /// The error of a start after the server was removed from its cluster. A repeated start cannot succeed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("this server was removed from its cluster; delete store/ and member.json in {data_dir}, and use --join")]
 #[non_exhaustive]
 pub struct RemovedServer {
     data_dir: PathBuf,
 }
-
-impl fmt::Display for RemovedServer {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            formatter,
-            "this server was removed from its cluster; delete store/ and member.json in {}, and use --join",
-            self.data_dir.display()
-        )
-    }
-}
-
-impl std::error::Error for RemovedServer {}
 
 /// The tasks of a server. Each group needs those after it.
 #[derive(Default)]

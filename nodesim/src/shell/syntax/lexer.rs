@@ -100,15 +100,25 @@ impl Lexer {
         found
     }
 
+    fn take_while(&mut self, is_wanted: impl Fn(char) -> bool) -> String {
+        let start = self.at;
+        self.at += self.chars[start..].iter().take_while(|c| is_wanted(**c)).count();
+        self.chars[start..self.at].iter().collect()
+    }
+
+    /// Takes the text up to `end`, and skips that. `None` if it is missing.
+    fn until(&mut self, end: char) -> Option<String> {
+        let text = self.take_while(|c| c != end);
+        self.eat(end).then_some(text)
+    }
+
     fn run(&mut self) -> Option<()> {
         while let Some(c) = self.next_char() {
             match c {
                 ' ' | '\t' | '\r' => self.end_word(),
                 '\n' => self.operator("\n"),
                 '#' if self.word.is_none() => {
-                    while self.peek().is_some_and(|c| c != '\n') {
-                        self.at += 1;
-                    }
+                    self.take_while(|c| c != '\n');
                 }
                 ';' => {
                     // `;;` ends a case branch, which is not simulated.
@@ -127,12 +137,8 @@ impl Lexer {
                 '>' | '<' => self.redirection(c)?,
                 '\'' => {
                     self.mark_quoted();
-                    loop {
-                        match self.next_char()? {
-                            '\'' => break,
-                            c => self.text.push(c),
-                        }
-                    }
+                    let quoted = self.until('\'')?;
+                    self.text.push_str(&quoted);
                 }
                 '"' => {
                     self.mark_quoted();
@@ -174,11 +180,7 @@ impl Lexer {
         }
         let append = self.eat('>');
         if self.eat('&') {
-            let mut from = String::new();
-            while let Some(c) = self.peek().filter(|c| c.is_ascii_digit() || *c == '-') {
-                from.push(c);
-                self.at += 1;
-            }
+            let from = self.take_while(|c| c.is_ascii_digit() || c == '-');
             self.redirect(Redirect::Copy { descriptor: number, from: from.parse().unwrap_or(u8::MAX) });
             return Some(());
         }
@@ -232,13 +234,7 @@ impl Lexer {
                 None => self.text.push('\\'),
             },
             '`' => {
-                let mut inner = String::new();
-                loop {
-                    match self.next_char()? {
-                        '`' => break,
-                        c => inner.push(c),
-                    }
-                }
+                let inner = self.until('`')?;
                 self.push_part(Part::Command(inner.into()));
             }
             '$' => self.expansion()?,
@@ -273,13 +269,7 @@ impl Lexer {
             }
             Some('{') => {
                 self.at += 1;
-                let mut inner = String::new();
-                loop {
-                    match self.next_char()? {
-                        '}' => break,
-                        c => inner.push(c),
-                    }
-                }
+                let inner = self.until('}')?;
                 let (name, fallback) = inner.split_once(":-").or(inner.split_once('-')).unwrap_or((&inner, ""));
                 if !is_name(name) {
                     return None;
@@ -291,11 +281,7 @@ impl Lexer {
                 self.push_part(Part::Var(c.to_string().into(), "".into()));
             }
             Some(c) if c.is_ascii_alphabetic() || c == '_' => {
-                let mut name = String::new();
-                while let Some(c) = self.peek().filter(|c| c.is_ascii_alphanumeric() || *c == '_') {
-                    name.push(c);
-                    self.at += 1;
-                }
+                let name = self.take_while(|c| c.is_ascii_alphanumeric() || c == '_');
                 self.push_part(Part::Var(name.into(), "".into()));
             }
             _ => self.text.push('$'),

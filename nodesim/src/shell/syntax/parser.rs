@@ -227,20 +227,13 @@ impl Parser {
             let condition = self.list(&["then"])?;
             self.expect("then")?;
             branches.push((condition, self.list(&["elif", "else", "fi"])?));
-            match self.reserved() {
-                Some("elif") => {}
-                Some("else") => {
-                    self.at += 1;
-                    let otherwise = self.list(&["fi"])?;
-                    self.expect("fi")?;
-                    return Ok(SyntaxNode::If(branches, Some(Box::new(otherwise))));
-                }
-                _ => {
-                    self.expect("fi")?;
-                    return Ok(SyntaxNode::If(branches, None));
-                }
+            if self.reserved() != Some("elif") {
+                break;
             }
         }
+        let otherwise = if self.expect("else").is_ok() { Some(Box::new(self.list(&["fi"])?)) } else { None };
+        self.expect("fi")?;
+        Ok(SyntaxNode::If(branches, otherwise))
     }
 
     fn for_command(&mut self) -> Result<SyntaxNode, SyntaxError> {

@@ -31,7 +31,7 @@ pub(crate) struct LogReader {
 
 impl LogReader {
     pub fn new(environment: ProgramEnvironment, end: Option<Millis>) -> LogReader {
-        LogReader { environment, run: Interpreter::new(), ready: VecDeque::new(), begun: false, end }
+        LogReader { environment, run: Interpreter::default(), ready: VecDeque::new(), begun: false, end }
     }
 
     /// Returns the start time of the run.

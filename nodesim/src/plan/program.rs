@@ -110,7 +110,7 @@ impl Program {
                 Outcome { exit: Some((*after, *code)), on_term: Some(TERMINATED), files: Vec::new() }
             }
             Program::Script(script) => {
-                let mut run = Interpreter::new();
+                let mut run = Interpreter::default();
                 let exit = loop {
                     match run.next(script, environment, Millis::MAX, false) {
                         RunEvent::Line(..) => {}

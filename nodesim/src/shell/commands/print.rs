@@ -128,12 +128,8 @@ pub(super) fn unescape(text: &str) -> String {
             Some('n') => out.push('\n'),
             Some('t') => out.push('\t'),
             Some('r') => out.push('\r'),
-            Some('\\') => out.push('\\'),
-            Some(other) => {
-                out.push('\\');
-                out.push(other);
-            }
-            None => out.push('\\'),
+            Some('\\') | None => out.push('\\'),
+            Some(other) => out.extend(['\\', other]),
         }
     }
     out
@@ -154,10 +150,7 @@ fn format_words(args: &[String]) -> String {
         match chars.next() {
             Some('s' | 'd' | 'i' | 'u') => out.push_str(values.next().map_or("", String::as_str)),
             Some('%') | None => out.push('%'),
-            Some(other) => {
-                out.push('%');
-                out.push(other);
-            }
+            Some(other) => out.extend(['%', other]),
         }
     }
     out

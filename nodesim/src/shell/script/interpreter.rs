@@ -52,7 +52,7 @@ pub(crate) enum RunEvent {
 }
 
 /// Run of a script that can be continued.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Interpreter {
     pc: usize,
     pub(super) status: i32,
@@ -79,27 +79,6 @@ pub(crate) struct Interpreter {
 }
 
 impl Interpreter {
-    pub fn new() -> Interpreter {
-        Interpreter {
-            pc: 0,
-            status: 0,
-            body_status: 0,
-            time: 0,
-            vars: Vec::new(),
-            files: Vec::new(),
-            lists: Vec::new(),
-            steps: 0,
-            idle_iterations: 0,
-            lines: VecDeque::new(),
-            partial: String::new(),
-            background: 0,
-            ended: None,
-            last_iteration: None,
-            ignores_term: false,
-            depth: 0,
-        }
-    }
-
     /// Continues until a line is printed, the run ends, or the next result is after `horizon`. With `skip`, iterations
     /// of an endless loop long before the horizon are skipped. Without it, an endless loop is reported as such.
     pub fn next(
@@ -134,10 +113,7 @@ impl Interpreter {
                 continue;
             }
             match script.ops.get(self.pc) {
-                None => {
-                    let status = self.status;
-                    self.end(Some(status));
-                }
+                None => self.end(Some(self.status)),
                 Some(op) => self.step(op, environment, horizon, skip),
             }
         }

@@ -28,7 +28,7 @@ impl ScriptEnvironment for TestEnvironment {
 /// Returns the run as text: `offset:line` for each line, then its end.
 fn run_script(text: &str, horizon: Millis) -> String {
     let script = compile(text).unwrap();
-    let mut run = Interpreter::new();
+    let mut run = Interpreter::default();
     let mut out = Vec::new();
     loop {
         match run.next(&script, &TestEnvironment, horizon, true) {

@@ -51,6 +51,7 @@ enum Flow {
 }
 
 /// A process in a container: a program, or a shell with its state.
+#[derive(Clone)]
 pub(crate) struct Session {
     container: Arc<dyn SessionContainer>,
     pub(super) files: Arc<Mutex<FileSystem>>,
@@ -71,14 +72,11 @@ impl Session {
         interrupts: Arc<Interrupts>,
     ) -> Session {
         let mut variables = container.variables();
-        let defaults = [("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"), ("HOME", "/root")];
-        for (name, value) in defaults.map(|(name, value)| (name.to_string(), value.to_string())) {
-            if !variables.iter().any(|(known, _)| *known == name) {
-                variables.push((name, value));
+        let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+        for (name, value) in [("PATH", path), ("HOME", "/root"), ("HOSTNAME", container.hostname().as_str())] {
+            if !variables.iter().any(|(known, _)| known == name) {
+                variables.push((name.into(), value.into()));
             }
-        }
-        if !variables.iter().any(|(known, _)| known == "HOSTNAME") {
-            variables.push(("HOSTNAME".into(), container.hostname()));
         }
         Session {
             container,
@@ -155,17 +153,7 @@ impl Session {
 
     /// Runs a script whose variables and directory do not change this one (`sh -c`, `$(…)`).
     async fn nested(&mut self, text: &str, arguments: Vec<String>, streams: &Streams) -> i32 {
-        let mut inner = Session {
-            container: self.container.clone(),
-            files: self.files.clone(),
-            interrupts: self.interrupts.clone(),
-            directory: self.directory.clone(),
-            variables: self.variables.clone(),
-            arguments,
-            status: 0,
-            flow: Flow::Next,
-            commands: self.commands,
-        };
+        let mut inner = Session { arguments, status: 0, flow: Flow::Next, ..self.clone() };
         let status = inner.script(text, streams).await;
         self.commands = inner.commands;
         status
@@ -325,16 +313,11 @@ impl Session {
 
     fn redirect(&mut self, redirect: Redirect, target: &str, streams: &mut Streams) -> Result<(), FileError> {
         let open = |append: bool| -> Result<Output, FileError> {
-            if target == "/dev/null" {
-                return Ok(Output::Null);
-            }
-            let standard = match target {
-                "/dev/stdout" | "/proc/1/fd/1" => Some(&streams.output),
-                "/dev/stderr" | "/proc/1/fd/2" => Some(&streams.errors),
-                _ => None,
-            };
-            if let Some(standard) = standard {
-                return Ok(standard.clone());
+            match target {
+                "/dev/null" => return Ok(Output::Null),
+                "/dev/stdout" | "/proc/1/fd/1" => return Ok(streams.output.clone()),
+                "/dev/stderr" | "/proc/1/fd/2" => return Ok(streams.errors.clone()),
+                _ => {}
             }
             let path = self.path(target);
             let mut files = self.files.lock();

@@ -388,26 +388,19 @@ impl Node {
         };
         let memory = self.health.memory;
         let disk = self.health.disk;
-        let no_memory = "kubelet has insufficient memory available";
-        let enough_memory = "kubelet has sufficient memory available";
-        let pids = "kubelet has sufficient PID available";
         let ready = "kubelet is posting ready status";
+        let of_memory = |status, reason, message| condition("MemoryPressure", status, reason, message, memory.since);
+        let of_disk = |status, reason, message| condition("DiskPressure", status, reason, message, disk.since);
         json!([
             match memory.is_reported() {
-                true => condition("MemoryPressure", "True", "KubeletHasInsufficientMemory", no_memory, memory.since),
-                false =>
-                    condition("MemoryPressure", "False", "KubeletHasSufficientMemory", enough_memory, memory.since),
+                true => of_memory("True", "KubeletHasInsufficientMemory", "kubelet has insufficient memory available"),
+                false => of_memory("False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
             },
             match disk.is_reported() {
-                true => {
-                    condition("DiskPressure", "True", "KubeletHasDiskPressure", "kubelet has disk pressure", disk.since)
-                }
-                false => {
-                    let message = "kubelet has no disk pressure";
-                    condition("DiskPressure", "False", "KubeletHasNoDiskPressure", message, disk.since)
-                }
+                true => of_disk("True", "KubeletHasDiskPressure", "kubelet has disk pressure"),
+                false => of_disk("False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
             },
-            condition("PIDPressure", "False", "KubeletHasSufficientPID", pids, None),
+            condition("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available", None),
             match self.has_network() {
                 true => condition("Ready", "True", "KubeletReady", ready, self.plugin_installed),
                 false => condition("Ready", "False", "KubeletNotReady", NO_NETWORK, None),

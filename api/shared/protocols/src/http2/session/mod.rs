@@ -3,7 +3,8 @@
 //!
 //! A driver owns the socket, the output and the table of streams, each of which contains a [`StreamState`]. It passes
 //! its input to [`Session::receive`], and acts on the [`Event`]s. The drivers are [`connection`](super::connection),
-//! with a task for each stream, and the store's server, which executes calls in the task that reads them.
+//! with a task for each stream; the store's server, which executes calls in the task that reads them; and the load
+//! generator's client in `benches/src/transport.rs`.
 
 mod event;
 mod fields;

@@ -362,6 +362,25 @@ pub(super) fn attach(
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn control_d_ends_the_input_of_one_program() {
+        let (near, far) = tokio::io::duplex(4096);
+        let client = kelson_wire::spdy::Session::client(near);
+        let (_server, mut incoming) = kelson_wire::spdy::Session::server(far);
+        let (keyboard, stdin) = tokio::join!(client.open(&[("streamtype", "stdin")]), incoming.recv());
+        let keyboard = keyboard.unwrap();
+        let (screen, _shown) = mpsc::channel(QUEUED_CHUNKS);
+        let input = Input::client(read_input(stdin.unwrap(), Some(screen), Arc::default()));
+
+        keyboard.writer.write(Bytes::from("for cat\r\x04for sh\r\x04")).await.unwrap();
+        let read = async {
+            assert_eq!(input.all().await, b"for cat\n");
+            assert_eq!(input.line().await, Some(Bytes::from("for sh\n")));
+            assert_eq!(input.line().await, None);
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(10), read).await.expect("the input ends");
+    }
+
     #[test]
     fn queries_name_streams_and_words() {
         let options = ExecOptions::parse("input=1&output=1&tty=1&error=1&command=sh&command=a%20b%2Bc").unwrap();

@@ -309,6 +309,7 @@ fn read_input(
             let Some(data) = data else { return };
             match &mut terminal {
                 Some(terminal) => terminal.typed(&data).await,
+                None if data.is_empty() => {}
                 None => drop(sender.send(data).await),
             }
         }

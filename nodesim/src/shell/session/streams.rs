@@ -17,6 +17,12 @@ pub(crate) struct ClientInput {
     rest: BytesMut,
 }
 
+impl ClientInput {
+    async fn receive(&mut self) -> Option<Bytes> {
+        self.chunks.recv().await.filter(|chunk| !chunk.is_empty())
+    }
+}
+
 /// Standard input. Clones read from the same position.
 #[derive(Clone)]
 pub(crate) enum Input {
@@ -25,7 +31,7 @@ pub(crate) enum Input {
 }
 
 impl Input {
-    /// Input from a client.
+    /// Input from a client. An empty chunk is the end for one reader, like Control-D on a terminal.
     pub fn client(chunks: mpsc::Receiver<Bytes>) -> Input {
         Input::Client(Arc::new(tokio::sync::Mutex::new(ClientInput { chunks, rest: BytesMut::new() })))
     }
@@ -42,7 +48,7 @@ impl Input {
     pub async fn chunk(&self) -> Option<Bytes> {
         let Input::Client(client) = self else { return None };
         let mut client = client.lock().await;
-        if client.rest.is_empty() { client.chunks.recv().await } else { Some(client.rest.split().freeze()) }
+        if client.rest.is_empty() { client.receive().await } else { Some(client.rest.split().freeze()) }
     }
 
     /// The next line with its end; `None` at the end.
@@ -55,7 +61,7 @@ impl Input {
                 return Some(client.rest.split_to(searched + end + 1).freeze());
             }
             searched = client.rest.len();
-            match client.chunks.recv().await {
+            match client.receive().await {
                 Some(chunk) if searched < MAX_BUFFER => client.rest.extend_from_slice(&chunk),
                 _ if client.rest.is_empty() => return None,
                 _ => return Some(client.rest.split().freeze()),

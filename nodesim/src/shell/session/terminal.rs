@@ -13,7 +13,7 @@ const MAX_LINE: usize = 4096;
 /// A terminal between a client's keyboard and the programs of a container.
 pub(crate) struct Terminal {
     /// Lines for the programs.
-    lines: Option<mpsc::Sender<Bytes>>,
+    lines: mpsc::Sender<Bytes>,
     /// What the client sees.
     screen: mpsc::Sender<Bytes>,
     interrupts: Arc<Interrupts>,
@@ -22,7 +22,7 @@ pub(crate) struct Terminal {
 
 impl Terminal {
     pub fn new(lines: mpsc::Sender<Bytes>, screen: mpsc::Sender<Bytes>, interrupts: Arc<Interrupts>) -> Terminal {
-        Terminal { lines: Some(lines), screen, interrupts, line: Vec::new() }
+        Terminal { lines, screen, interrupts, line: Vec::new() }
     }
 
     /// Takes what the client typed.
@@ -46,11 +46,8 @@ impl Terminal {
                     self.show(&mut echo).await;
                     self.interrupts.press();
                 }
-                // Control-D ends the input if the line is empty.
-                0x04 => match self.line.is_empty() {
-                    true => self.lines = None,
-                    false => self.submit().await,
-                },
+                // Control-D. An empty line ends the input of the program that reads it.
+                0x04 => self.submit().await,
                 byte if self.line.len() < MAX_LINE => {
                     self.line.push(byte);
                     echo.push(byte);
@@ -62,9 +59,7 @@ impl Terminal {
     }
 
     async fn submit(&mut self) {
-        if let Some(lines) = &self.lines {
-            let _ = lines.send(std::mem::take(&mut self.line).into()).await;
-        }
+        let _ = self.lines.send(std::mem::take(&mut self.line).into()).await;
     }
 
     async fn show(&self, echo: &mut Vec<u8>) {
@@ -88,6 +83,7 @@ mod tests {
         terminal.typed(b"\x04").await;
         drop(terminal);
         assert_eq!(received.recv().await, Some(Bytes::from("echo\n")));
+        assert_eq!(received.recv().await, Some(Bytes::new()));
         assert_eq!(received.recv().await, None);
         let mut all = Vec::new();
         while let Some(part) = shown.recv().await {

@@ -183,3 +183,11 @@ fn the_load_test_refuses_wrong_files_before_it_starts_and_does_not_print_them() 
         assert!(!said.contains("starting") && !said.contains("a-secret-token"), "{said}");
     }
 }
+
+#[test]
+fn a_rollout_needs_the_folder_of_dir() {
+    let folder = tempfile::tempdir().unwrap();
+    let missing = folder.path().join("missing").display().to_string();
+    let (success, _, said) = benchmark(&["cluster", "--nodes=1", "--pods=1", "--idle=1", "--dir", &missing]);
+    assert!(!success && said.contains(&missing), "{said}");
+}

@@ -113,7 +113,7 @@ impl Server {
 
 /// Runs the workload.
 pub async fn run(options: &ClusterBench) -> Result<Report> {
-    let folder = tempfile::tempdir().context("a temporary folder")?;
+    let folder = options.folder()?;
     let bar = ProgressBar::new(u64::from(options.pods));
     bar.set_style(ProgressStyle::with_template("{msg:24} [{bar:40}] {pos}/{len} {elapsed}")?.progress_chars("=> "));
     bar.set_message(format!("starting {} nodes", options.nodes));

@@ -40,8 +40,7 @@ impl Session {
         }
         let mut status = 0;
         for (file, error) in self.change_files(name, &arguments) {
-            streams.errors.write(format!("{name}: {file}: {error}\n").as_bytes()).await;
-            status = 1;
+            status = streams.fail(1, format!("{name}: {file}: {error}")).await;
         }
         status
     }
@@ -137,10 +136,7 @@ impl Session {
             }
             match self.read(name) {
                 Ok(content) => streams.output.write(&content).await,
-                Err(error) => {
-                    streams.errors.write(format!("cat: {name}: {error}\n").as_bytes()).await;
-                    status = 1;
-                }
+                Err(error) => status = streams.fail(1, format!("cat: {name}: {error}")).await,
             }
         }
         status
@@ -176,8 +172,7 @@ impl Session {
                 Err(FileError::NotDirectory) => (String::new(), vec![(*name).to_string()]),
                 Err(_) if self.read(name).is_ok() => (String::new(), vec![(*name).to_string()]),
                 Err(error) => {
-                    streams.errors.write(format!("ls: {name}: {error}\n").as_bytes()).await;
-                    status = 1;
+                    status = streams.fail(1, format!("ls: {name}: {error}")).await;
                     continue;
                 }
             };

@@ -53,8 +53,7 @@ impl TarOptions {
 impl Session {
     pub(in crate::shell) async fn tar(&mut self, args: &[String], streams: &Streams) -> i32 {
         let Some(options) = TarOptions::parse(args) else {
-            streams.errors.write(b"tar: invalid options\n").await;
-            return 2;
+            return streams.fail(2, "tar: invalid options".into()).await;
         };
         let directory = self.path(options.directory.as_deref().unwrap_or("."));
         let done = if options.creates {
@@ -87,10 +86,7 @@ impl Session {
         match done {
             Ok(true) => 0,
             Ok(false) => 1,
-            Err(error) => {
-                streams.errors.write(format!("tar: {error}\n").as_bytes()).await;
-                1
-            }
+            Err(error) => streams.fail(1, format!("tar: {error}")).await,
         }
     }
 }

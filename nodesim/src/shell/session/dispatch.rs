@@ -22,8 +22,7 @@ fn is_program(name: &str) -> bool {
 }
 
 async fn refuse_arguments(name: &str, streams: &Streams) -> i32 {
-    streams.errors.write(format!("{name}: the arguments are invalid or not simulated\n").as_bytes()).await;
-    USAGE_ERROR
+    streams.fail(USAGE_ERROR, format!("{name}: the arguments are invalid or not simulated")).await
 }
 
 impl ProcessInfo for Session {
@@ -78,8 +77,7 @@ impl Session {
                     let text = String::from_utf8_lossy(&content).into_owned();
                     return Box::pin(self.nested(&text, argv.to_vec(), streams)).await;
                 }
-                streams.errors.write(format!("sh: {}: not found\n", argv[0]).as_bytes()).await;
-                NOT_FOUND
+                streams.fail(NOT_FOUND, format!("sh: {}: not found", argv[0])).await
             }
         }
     }
@@ -91,10 +89,7 @@ impl Session {
         for file in &arguments.files {
             match self.read(file) {
                 Ok(content) => input.extend(content),
-                Err(error) => {
-                    streams.errors.write(format!("{name}: {file}: {error}\n").as_bytes()).await;
-                    return 1;
-                }
+                Err(error) => return streams.fail(1, format!("{name}: {file}: {error}")).await,
             }
         }
         let Some(output) = filter(&arguments, &input) else { return refuse_arguments(name, streams).await };
@@ -198,10 +193,7 @@ impl Session {
                     let text = String::from_utf8_lossy(&content).into_owned();
                     Box::pin(self.nested(&text, rest.to_vec(), streams)).await
                 }
-                Err(error) => {
-                    streams.errors.write(format!("sh: can't open '{file}': {error}\n").as_bytes()).await;
-                    NOT_FOUND
-                }
+                Err(error) => streams.fail(NOT_FOUND, format!("sh: can't open '{file}': {error}")).await,
             },
             None => {
                 let has_terminal = matches!(streams.output, Output::Client(_, true));

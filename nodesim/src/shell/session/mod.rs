@@ -127,8 +127,7 @@ impl Session {
                 Err(error) if error.is_incomplete => {}
                 Err(error) => {
                     pending.clear();
-                    streams.errors.write(format!("sh: {error}\n").as_bytes()).await;
-                    self.status = 2;
+                    self.status = streams.fail(2, format!("sh: {error}")).await;
                 }
             }
             if self.flow == Flow::Exit {
@@ -144,8 +143,7 @@ impl Session {
         match syntax::parse(text) {
             Ok(script) => self.execute(&script, streams).await,
             Err(error) => {
-                streams.errors.write(format!("sh: {error}\n").as_bytes()).await;
-                self.status = 2;
+                self.status = streams.fail(2, format!("sh: {error}")).await;
                 2
             }
         }
@@ -294,8 +292,7 @@ impl Session {
                 None => String::new(),
             };
             if let Err(error) = self.redirect(*redirect, &target, &mut own) {
-                streams.errors.write(format!("sh: can't open {target}: {error}\n").as_bytes()).await;
-                self.status = 1;
+                self.status = streams.fail(1, format!("sh: can't open {target}: {error}")).await;
                 return;
             }
         }

@@ -139,3 +139,11 @@ pub(crate) struct Streams {
     pub output: Output,
     pub errors: Output,
 }
+
+impl Streams {
+    /// Writes a line to standard error, and returns `status`.
+    pub async fn fail(&self, status: i32, message: String) -> i32 {
+        self.errors.write((message + "\n").as_bytes()).await;
+        status
+    }
+}

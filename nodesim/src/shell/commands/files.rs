@@ -77,21 +77,15 @@ impl Session {
                 for file in names {
                     let path = self.path(file);
                     let mut files = self.files.lock();
-                    check(
-                        file,
-                        match name {
-                            "mkdir" => files.make_directory(&path, arguments.has(&['p'])),
-                            "rmdir" => files.remove_directory(&path),
-                            "touch" => files.append(&path, b"").or_else(|error| match error {
-                                FileError::IsDirectory => Ok(()),
-                                error => Err(error),
-                            }),
-                            _ => match files.remove(&path, arguments.has(&['r', 'R'])) {
-                                Err(FileError::Missing) if arguments.has(&['f']) => Ok(()),
-                                result => result,
-                            },
-                        },
-                    );
+                    let result = match name {
+                        "mkdir" => files.make_directory(&path, arguments.has(&['p'])),
+                        "rmdir" => files.remove_directory(&path),
+                        "touch" if files.is_directory(&path) => Ok(()),
+                        "touch" => files.append(&path, b""),
+                        _ if arguments.has(&['f']) && files.get(&path).is_none() => Ok(()),
+                        _ => files.remove(&path, arguments.has(&['r', 'R'])),
+                    };
+                    check(file, result);
                 }
             }
         }

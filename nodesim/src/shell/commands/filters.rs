@@ -215,15 +215,12 @@ fn awk_field<'a>(line: &'a str, field: &str, separator: Option<&str>) -> Option<
 }
 
 pub(super) fn wc(arguments: &FilterArguments<'_>, input: &[u8]) -> Option<FilterOutput> {
-    let lines = arguments.has('l');
-    let words = arguments.has('w');
-    let bytes = arguments.has('c');
-    let all = !(lines || words || bytes);
+    let all = !['l', 'w', 'c'].into_iter().any(|letter| arguments.has(letter));
     let text = String::from_utf8_lossy(input);
     let counts = [
-        (lines || all, input.iter().filter(|byte| **byte == b'\n').count()),
-        (words || all, text.split_whitespace().count()),
-        (bytes || all, input.len()),
+        (all || arguments.has('l'), input.iter().filter(|byte| **byte == b'\n').count()),
+        (all || arguments.has('w'), text.split_whitespace().count()),
+        (all || arguments.has('c'), input.len()),
     ];
     let shown: Vec<_> = counts.iter().filter(|(is_shown, _)| *is_shown).map(|(_, count)| count.to_string()).collect();
     Some(FilterOutput::of(shown.join(" ") + "\n"))

@@ -10,11 +10,8 @@ pub(crate) fn sleep_duration(args: &[String]) -> Option<Millis> {
         if text.starts_with("inf") {
             return None;
         }
-        let (number, unit) = match text.strip_suffix(['s', 'm', 'h', 'd']) {
-            Some(number) => (number, &text[number.len()..]),
-            None => (text.as_str(), "s"),
-        };
-        let factor = match unit {
+        let number = text.strip_suffix(['s', 'm', 'h', 'd']).unwrap_or(text);
+        let factor = match &text[number.len()..] {
             "m" => 60_000.0,
             "h" => 3_600_000.0,
             "d" => 86_400_000.0,

@@ -1,6 +1,6 @@
 //! `tar`, by which `kubectl cp` copies files in both directions.
 
-use std::io::{Cursor, Read};
+use std::io::Read;
 
 use tar::{Archive, Builder, EntryType, Header};
 
@@ -75,8 +75,8 @@ impl Session {
             let archive = if options.file == "-" { Ok(streams.input.all().await) } else { self.read(&options.file) };
             let mut names = String::new();
             let done = archive.map_err(|error| format!("{}: {error}", options.file)).and_then(|archive| {
-                let target = options.extracts.then(|| self.files.lock());
-                unpack(archive, &directory, target, &mut names)
+                let mut target = options.extracts.then(|| self.files.lock());
+                unpack(&archive, &directory, target.as_deref_mut(), &mut names)
             });
             if options.lists || options.verbose {
                 streams.output.write(names.as_bytes()).await;
@@ -119,20 +119,15 @@ fn build(files: &FileSystem, directory: &str, names: &[String], errors: &mut Str
 }
 
 /// Reads an archive, writes its files if there is a `target`, and adds their names to `names`.
-fn unpack<T: std::ops::DerefMut<Target = FileSystem>>(
-    archive: Vec<u8>,
-    directory: &str,
-    mut target: Option<T>,
-    names: &mut String,
-) -> Result<(), String> {
+fn unpack(archive: &[u8], base: &str, mut target: Option<&mut FileSystem>, names: &mut String) -> Result<(), String> {
     let failed = |error: std::io::Error| error.to_string();
-    for entry in Archive::new(Cursor::new(archive)).entries().map_err(failed)? {
+    for entry in Archive::new(archive).entries().map_err(failed)? {
         let mut entry = entry.map_err(failed)?;
         let name = entry.path().map_err(failed)?.to_string_lossy().into_owned();
         names.push_str(&format!("{name}\n"));
         let Some(files) = &mut target else { continue };
         // `..` cannot leave the root of the container.
-        let path = absolute(directory, name.trim_start_matches('/'));
+        let path = absolute(base, name.trim_start_matches('/'));
         let context = |error| format!("{name}: {error}");
         match entry.header().entry_type() {
             EntryType::Directory => files.make_directory(&path, true).map_err(context)?,

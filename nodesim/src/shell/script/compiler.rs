@@ -205,12 +205,8 @@ impl ScriptCompiler {
                 self.ops.push(Op::Jump(0));
             }
             (Some("continue"), Some(open)) => {
-                self.ops.push(Op::Succeed);
-                self.ops.push(if open.is_for {
-                    Op::Jump(open.head)
-                } else {
-                    Op::Loop { head: open.head, endless: false }
-                });
+                let jump = if open.is_for { Op::Jump(open.head) } else { Op::Loop { head: open.head, endless: false } };
+                self.ops.extend([Op::Succeed, jump]);
             }
             (name, innermost) => {
                 if let (Some("exit" | "exec" | "return" | "kill"), Some(open)) = (name, innermost) {

@@ -21,19 +21,13 @@ fn first_pipeline(node: &SyntaxNode) -> Option<Vec<&SimpleCommand>> {
 impl Interpreter {
     fn value(&self, name: &str, environment: &dyn ScriptEnvironment) -> String {
         match name {
-            "?" => return self.status.to_string(),
-            "$" => return "1".into(),
-            "RANDOM" => {
-                return (crate::digest::mix(environment.started(), &self.time.to_string()) % 32_768).to_string();
-            }
-            _ => {}
+            "?" => self.status.to_string(),
+            "$" => "1".into(),
+            "RANDOM" => (crate::digest::mix(environment.started(), &self.time.to_string()) % 32_768).to_string(),
+            _ if let Some((_, value)) = self.vars.iter().find(|(known, _)| known == name) => value.clone(),
+            "HOSTNAME" => environment.variable(name).unwrap_or_else(|| environment.hostname()),
+            _ => environment.variable(name).unwrap_or_default(),
         }
-        if let Some((_, value)) = self.vars.iter().find(|(known, _)| known == name) {
-            return value.clone();
-        }
-        environment
-            .variable(name)
-            .unwrap_or_else(|| if name == "HOSTNAME" { environment.hostname() } else { String::new() })
     }
 
     pub(super) fn expand(&mut self, word: &Word, environment: &dyn ScriptEnvironment) -> String {
@@ -50,9 +44,7 @@ impl Interpreter {
                     out.push_str(&value.to_string());
                 }
                 Part::Command(text) => {
-                    if let Some(text) = self.substitute(text, environment) {
-                        out.push_str(text.trim_end_matches('\n'));
-                    }
+                    out.push_str(self.substitute(text, environment).unwrap_or_default().trim_end_matches('\n'));
                 }
             }
             if out.len() > MAX_LINE {

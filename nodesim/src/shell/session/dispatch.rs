@@ -189,10 +189,7 @@ impl Session {
                 Box::pin(self.nested(script, arguments, streams)).await
             }
             Some((file, _)) => match self.read(file) {
-                Ok(content) => {
-                    let text = String::from_utf8_lossy(&content).into_owned();
-                    Box::pin(self.nested(&text, rest.to_vec(), streams)).await
-                }
+                Ok(content) => Box::pin(self.nested(&String::from_utf8_lossy(&content), rest.to_vec(), streams)).await,
                 Err(error) => streams.fail(NOT_FOUND, format!("sh: can't open '{file}': {error}")).await,
             },
             None => {

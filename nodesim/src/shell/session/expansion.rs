@@ -16,13 +16,8 @@ impl Session {
             "#" => (self.arguments.len().saturating_sub(1)).to_string(),
             "@" | "*" => self.arguments.get(1..).unwrap_or_default().join(" "),
             "PWD" => self.directory.clone(),
-            _ => match name.parse::<usize>() {
-                Ok(number) => self.arguments.get(number).cloned().unwrap_or_default(),
-                Err(_) => {
-                    let known = self.variables.iter().find(|(known, _)| known == name);
-                    known.map_or(String::new(), |(_, value)| value.clone())
-                }
-            },
+            _ if let Ok(number) = name.parse::<usize>() => self.arguments.get(number).cloned().unwrap_or_default(),
+            _ => self.variables.iter().find(|(known, _)| known == name).map_or(String::new(), |found| found.1.clone()),
         }
     }
 

@@ -208,10 +208,8 @@ impl FileSystem {
 
     /// Names in a directory in order.
     pub fn list(&self, path: &str) -> Result<Vec<String>, FileError> {
-        match self.get(path) {
-            None => return Err(FileError::Missing),
-            Some(entry) if !entry.is_directory => return Err(FileError::NotDirectory),
-            Some(_) => {}
+        if !self.get(path).ok_or(FileError::Missing)?.is_directory {
+            return Err(FileError::NotDirectory);
         }
         let start = if path == "/" { 1 } else { path.len() + 1 };
         let names = self.below(path).into_iter().map(|path| path[start..].to_string());

@@ -91,6 +91,15 @@ impl Source {
     }
 }
 
+/// Why a container cannot start yet, or a volume cannot be mounted.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum SourceError {
+    /// An object exists, but its state does not allow it yet, or it is not known whether it exists.
+    Waiting,
+    /// Message of the state `CreateContainerConfigError`, or of the event `FailedMount`.
+    Failed(String),
+}
+
 /// Result of looking up an object.
 #[derive(Clone, Debug)]
 pub(crate) enum Found {
@@ -126,10 +135,7 @@ impl SourceTable {
         if table.states.get(kind as usize) != Some(&WatchState::Synced) {
             return Found::Unknown;
         }
-        match table.objects.get(&(kind, Arc::from(key))) {
-            Some(source) => Found::Present(source.clone()),
-            None => Found::Missing,
-        }
+        table.objects.get(&(kind, Arc::from(key))).cloned().map_or(Found::Missing, Found::Present)
     }
 }
 
@@ -155,6 +161,13 @@ impl Sources {
             self.wait(kind, key, pod);
         }
         found
+    }
+
+    /// Wakes the pod when a required object appears, and returns why it waits.
+    pub fn wait_for_missing(&mut self, kind: SourceKind, key: &str, pod: &Arc<str>) -> SourceError {
+        let Found::Missing = self.get_or_wait(kind, key, pod) else { return SourceError::Waiting };
+        let name = key.split_once('/').map_or(key, |(_, name)| name);
+        SourceError::Failed(format!("{} \"{name}\" not found", kind.name()))
     }
 
     /// Asks for the watch of a resource, unless it has one.
@@ -185,13 +198,10 @@ impl Sources {
     /// Sets or removes an object. Returns the keys of the pods to wake.
     pub fn set(&mut self, kind: SourceKind, key: Arc<str>, source: Option<Source>) -> Vec<Arc<str>> {
         let entry = (kind, key);
-        {
-            let mut table = self.table.0.write();
-            match source {
-                Some(source) => table.objects.insert(entry.clone(), Arc::new(source)),
-                None => table.objects.remove(&entry),
-            };
-        }
+        match source {
+            Some(source) => self.table.0.write().objects.insert(entry.clone(), Arc::new(source)),
+            None => self.table.0.write().objects.remove(&entry),
+        };
         self.waiting.remove(&entry).unwrap_or_default()
     }
 

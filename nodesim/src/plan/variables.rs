@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kelson_wire::kube::{ObjectKey, ObjectMeta};
 
-use crate::sources::{Found, Source, SourceKind, Sources};
+use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 use crate::view;
 
 /// Field of a pod or container (downward API).
@@ -36,10 +36,7 @@ impl DownwardField {
     /// Replaces references to labels and annotations with their values.
     pub fn resolved(self, meta: &ObjectMeta) -> DownwardField {
         match &self {
-            DownwardField::Path(path) => match metadata_field(meta, path) {
-                Some(text) => DownwardField::Text(text.into()),
-                None => self,
-            },
+            DownwardField::Path(path) if let Some(text) = metadata_field(meta, path) => Self::Text(text.into()),
             _ => self,
         }
     }
@@ -95,14 +92,6 @@ pub(crate) struct EnvPlan {
 /// Objects of [`EnvPlan::objects`] at the start of a container. Later changes have no effect on its variables.
 pub(crate) type EnvObjects = Arc<[Option<Arc<Source>>]>;
 
-/// Why a container cannot start yet.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum EnvError {
-    Waiting,
-    /// Message of the state `CreateContainerConfigError`.
-    Failed(String),
-}
-
 impl EnvPlan {
     /// Compiles the environment of a container.
     pub fn of(container: &view::Container, meta: &ObjectMeta) -> EnvPlan {
@@ -151,7 +140,7 @@ impl EnvPlan {
     ///
     /// # Errors
     /// Returns the first reason why the container cannot start. The pod is woken when this changes.
-    pub fn load(&self, pod: &Arc<str>, sources: &mut Sources) -> Result<Option<EnvObjects>, EnvError> {
+    pub fn load(&self, pod: &Arc<str>, sources: &mut Sources) -> Result<Option<EnvObjects>, SourceError> {
         if self.objects.is_empty() {
             return Ok(None);
         }
@@ -166,12 +155,7 @@ impl EnvPlan {
             match sources.table.get(*kind, &key) {
                 Found::Present(source) => loaded.push(Some(source)),
                 Found::Missing if !is_required => loaded.push(None),
-                _ => {
-                    return Err(match sources.get_or_wait(*kind, &key, pod) {
-                        Found::Missing => EnvError::Failed(format!("{} \"{name}\" not found", kind.name())),
-                        _ => EnvError::Waiting,
-                    });
-                }
+                _ => return Err(sources.wait_for_missing(*kind, &key, pod)),
             }
         }
         for (_, value) in &self.variables {
@@ -181,7 +165,7 @@ impl EnvPlan {
                 let (kind, name) = &self.objects[*object];
                 let kind_name = if *kind == SourceKind::Secret { "Secret" } else { "ConfigMap" };
                 sources.wait(*kind, &format!("{namespace}/{name}"), pod);
-                return Err(EnvError::Failed(format!("couldn't find key {key} in {kind_name} {namespace}/{name}")));
+                return Err(SourceError::Failed(format!("couldn't find key {key} in {kind_name} {namespace}/{name}")));
             }
         }
         Ok(Some(loaded.into()))

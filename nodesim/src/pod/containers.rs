@@ -6,11 +6,11 @@ use crate::plan::PullPolicy;
 use crate::plan::image;
 use crate::plan::image::ImageError;
 use crate::plan::probe::{ProbeKind, ProbeOutcome};
-use crate::plan::variables::EnvError;
 use crate::pod::container_state::{Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
 use crate::pod::events::EventObject;
 use crate::shell::FileChange;
+use crate::sources::SourceError;
 
 /// Time for which `ErrImagePull` is reported before `ImagePullBackOff`.
 const PULL_ERROR_SHOWN: Millis = 2_000;
@@ -163,10 +163,10 @@ impl Pod {
     }
 
     /// Reports that a container cannot start: without a ConfigMap or Secret, or with NetworkPolicies.
-    fn wait_for_config(&mut self, index: usize, error: EnvError, context: &mut StepContext) {
+    fn wait_for_config(&mut self, index: usize, error: SourceError, context: &mut StepContext) {
         let container = &mut self.containers[index];
         container.stage = Stage::ConfigError;
-        let EnvError::Failed(message) = error else { return };
+        let SourceError::Failed(message) = error else { return };
         if container.error.as_deref() != Some(message.as_str()) {
             container.error = Some(message.as_str().into());
             self.record_warning(index, context, "Failed", || format!("Error: {message}"));

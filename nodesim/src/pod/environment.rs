@@ -319,14 +319,13 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::plan::variables::EnvError;
-    use crate::sources::{Source, Sources};
+    use crate::sources::{Source, SourceError, Sources};
     use crate::view;
 
     /// Kind, name and values of an object that variables come from.
     type SourceObject<'a> = (SourceKind, &'a str, &'a [(&'a str, &'a str)]);
 
-    fn start(spec: Value, objects: &[SourceObject<'_>]) -> Result<ProgramEnvironment, EnvError> {
+    fn start(spec: Value, objects: &[SourceObject<'_>]) -> Result<ProgramEnvironment, SourceError> {
         let pod: view::Pod = serde_json::from_value(json!({
             "metadata": {"name": "web", "namespace": "n", "uid": "u", "labels": {"app": "web", "tier": "a"}}, "spec": spec,
         }))
@@ -376,7 +375,7 @@ mod tests {
         let error = |env: Value, objects: &[SourceObject<'_>]| {
             let container = json!({"name": "c", "image": "i", "env": env["env"], "envFrom": env["envFrom"]});
             match start(json!({"containers": [container]}), objects) {
-                Err(EnvError::Failed(message)) => message,
+                Err(SourceError::Failed(message)) => message,
                 other => panic!("{:?}", other.map(|environment| environment.variables())),
             }
         };

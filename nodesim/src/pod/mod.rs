@@ -25,9 +25,8 @@ use crate::plan::usage::Usage;
 use crate::plan::{ContainerPlan, Plan};
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::events::{EventObject, EventQueue};
-use crate::pod::mounts::MountError;
 use crate::pod::resize::Resize;
-use crate::sources::Sources;
+use crate::sources::{SourceError, Sources};
 
 /// Exit code of a killed process.
 pub(crate) const KILLED: i32 = 128 + 9;
@@ -316,8 +315,8 @@ impl Pod {
                     self.dirty.get_or_insert(context.now);
                 }
             }
-            Err(MountError::Waiting) => {}
-            Err(MountError::Failed(message)) => self.warn_once("FailedMount", message, context),
+            Err(SourceError::Waiting) => {}
+            Err(SourceError::Failed(message)) => self.warn_once("FailedMount", message, context),
         }
     }
 

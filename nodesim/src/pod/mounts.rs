@@ -7,42 +7,26 @@ use kelson_wire::kube::ObjectKey;
 use crate::inline_volume::{InlineVolume, source_key};
 use crate::node::Node;
 use crate::plan::volumes::{FileSource, VolumeContent, VolumePlan};
-use crate::sources::{Found, Source, SourceKind, Sources};
-
-/// Why volumes cannot be mounted yet.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum MountError {
-    /// An object exists, but its state does not allow it yet, or it is not known whether it exists.
-    Waiting,
-    /// Message of the event `FailedMount`.
-    Failed(String),
-}
+use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 
 /// Checks a source of files.
-fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Result<(), MountError> {
+fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Result<(), SourceError> {
     let FileSource::Object { kind, name, items, optional } = file else { return Ok(()) };
     let namespace = ObjectKey::parse(pod).namespace;
     let key = format!("{namespace}/{name}");
-    match sources.table.get(*kind, &key) {
-        Found::Missing if *optional => return Ok(()),
-        Found::Present(source) => {
-            let data = source.data();
-            let missing = items.iter().find(|(item, _)| data.is_none_or(|data| !data.contains_key(item)));
-            let Some((item, _)) = missing.filter(|_| !optional) else { return Ok(()) };
-            sources.wait(*kind, &key, pod);
-            let what = if *kind == SourceKind::Secret {
-                "references non-existent secret"
-            } else {
-                "configmap references non-existent config"
-            };
-            return Err(MountError::Failed(format!("{what} key: {item}")));
-        }
-        _ => {}
-    }
-    match sources.get_or_wait(*kind, &key, pod) {
-        Found::Missing => Err(MountError::Failed(format!("{} \"{name}\" not found", kind.name()))),
-        _ => Err(MountError::Waiting),
-    }
+    let source = match sources.table.get(*kind, &key) {
+        Found::Present(_) | Found::Missing if *optional => return Ok(()),
+        Found::Present(source) => source,
+        _ => return Err(sources.wait_for_missing(*kind, &key, pod)),
+    };
+
+    let missing = items.iter().find(|(item, _)| source.data().is_none_or(|data| !data.contains_key(item)));
+    let Some((item, _)) = missing else { return Ok(()) };
+    sources.wait(*kind, &key, pod);
+    Err(SourceError::Failed(match kind {
+        SourceKind::Secret => format!("references non-existent secret key: {item}"),
+        _ => format!("configmap references non-existent config key: {item}"),
+    }))
 }
 
 /// Returns the name of a claim's volume in the status of nodes, when it is attached. `None` for volumes without
@@ -52,8 +36,8 @@ fn check_claim(
     pod: &Arc<str>,
     node: &Node,
     sources: &mut Sources,
-) -> Result<Option<Arc<str>>, MountError> {
-    let waiting = MountError::Waiting;
+) -> Result<Option<Arc<str>>, SourceError> {
+    let waiting = SourceError::Waiting;
     let namespace = ObjectKey::parse(pod).namespace;
     let key = format!("{namespace}/{claim}");
     let Found::Present(found) = sources.get_or_wait(SourceKind::Claim, &key, pod) else { return Err(waiting) };
@@ -84,7 +68,7 @@ pub(crate) fn check_inline(
     pod: &Arc<str>,
     uid: &Arc<str>,
     sources: &mut Sources,
-) -> Result<(), MountError> {
+) -> Result<(), SourceError> {
     for VolumePlan { name, content } in volumes {
         if !matches!(content, VolumeContent::Inline(driver) if sources.inline.driver.as_ref() == Some(driver)) {
             continue;
@@ -92,11 +76,11 @@ pub(crate) fn check_inline(
         sources.inline.request(InlineVolume { pod: pod.clone(), pod_uid: uid.clone(), name: name.clone() });
         let key = source_key(uid, name);
         let Found::Present(source) = sources.get_or_wait(SourceKind::Inline, &key, pod) else {
-            return Err(MountError::Waiting);
+            return Err(SourceError::Waiting);
         };
         if let Source::Failure(reason) = &*source {
             sources.wait(SourceKind::Inline, &key, pod);
-            return Err(MountError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}")));
+            return Err(SourceError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}")));
         }
     }
     Ok(())
@@ -111,7 +95,7 @@ pub(crate) fn check(
     pod: &Arc<str>,
     node: &Node,
     sources: &mut Sources,
-) -> Result<Vec<Arc<str>>, MountError> {
+) -> Result<Vec<Arc<str>>, SourceError> {
     let mut attached = Vec::new();
     for volume in volumes {
         let name = &volume.name;
@@ -125,10 +109,10 @@ pub(crate) fn check(
             VolumeContent::Files(files) => {
                 for file in files {
                     check_files(file, pod, sources).map_err(|error| match error {
-                        MountError::Failed(reason) => {
-                            MountError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}"))
+                        SourceError::Failed(reason) => {
+                            SourceError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}"))
                         }
-                        MountError::Waiting => MountError::Waiting,
+                        SourceError::Waiting => SourceError::Waiting,
                     })?;
                 }
             }
@@ -160,10 +144,10 @@ mod tests {
         let mut sources = Sources::default();
         let pod = Arc::from("n/web");
         let node = node();
-        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(MountError::Waiting));
+        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(SourceError::Waiting));
         sources.synced(SourceKind::ConfigMap);
         let message = "MountVolume.SetUp failed for volume \"config\" : configmap \"settings\" not found";
-        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(MountError::Failed(message.into())));
+        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(SourceError::Failed(message.into())));
         let data = Source::Data([("a".into(), Box::from(*b"1"))].into());
         assert_eq!(sources.set(SourceKind::ConfigMap, "n/settings".into(), Some(data)), std::slice::from_ref(&pod));
         assert_eq!(check(&volumes, &pod, &node, &mut sources), Ok(Vec::new()));
@@ -178,14 +162,14 @@ mod tests {
         let uid = Arc::from("u");
         assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Ok(()));
         sources.inline.driver = Some("d".into());
-        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(MountError::Waiting));
+        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(SourceError::Waiting));
         assert_eq!(sources.take_requested(), [SourceKind::Inline]);
         assert_eq!(sources.inline.due(0, 9).len(), 1);
         sources.synced(SourceKind::Inline);
         sources.inline.published(0, "u/v", &Err("denied".into()));
         sources.set(SourceKind::Inline, "u/v".into(), Some(Source::Failure("denied".into())));
         let message = "MountVolume.SetUp failed for volume \"v\" : denied";
-        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(MountError::Failed(message.into())));
+        assert_eq!(check_inline(&volumes, &pod, &uid, &mut sources), Err(SourceError::Failed(message.into())));
         assert_eq!([499, 500].map(|now| sources.inline.due(now, 9).len()), [0, 1]);
         let woken = sources.set(SourceKind::Inline, "u/v".into(), Some(Source::Data([].into())));
         assert_eq!((woken.len(), check_inline(&volumes, &pod, &uid, &mut sources)), (1, Ok(())));
@@ -202,12 +186,12 @@ mod tests {
             sources.synced(kind);
         }
         let set = |sources: &mut Sources, kind, key: &str, source| sources.set(kind, key.into(), Some(source)).len();
-        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(MountError::Waiting));
+        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(SourceError::Waiting));
         assert_eq!(set(&mut sources, SourceKind::Claim, "n/data-0", Source::Claim(Some("pv".into()))), 1);
-        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(MountError::Waiting));
+        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(SourceError::Waiting));
         let volume = Source::Volume(Some(("d".into(), "kubernetes.io/csi/d^1".into())));
         assert_eq!(set(&mut sources, SourceKind::Volume, "pv", volume), 1);
-        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(MountError::Waiting));
+        assert_eq!(check(&volumes, &pod, &node, &mut sources), Err(SourceError::Waiting));
         assert_eq!(sources.wake(SourceKind::Attachment, "node-1/kubernetes.io/csi/d^1"), std::slice::from_ref(&pod));
         node.volumes.attached = Box::new(["kubernetes.io/csi/d^1".into()]);
         assert_eq!(check(&volumes, &pod, &node, &mut sources), Ok(vec!["kubernetes.io/csi/d^1".into()]));

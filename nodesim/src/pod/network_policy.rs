@@ -4,8 +4,7 @@
 
 use super::{Pod, StepContext};
 use crate::node::Node;
-use crate::plan::variables::EnvError;
-use crate::sources::SourceKind;
+use crate::sources::{SourceError, SourceKind};
 
 /// Label of the nodes of a managed cluster with a `networkPolicy`.
 const POLICY_LABEL: &str = "kubernetes.azure.com/network-policy";
@@ -26,12 +25,12 @@ impl Pod {
     }
 
     /// Checks that a container may start. Otherwise the pod is woken when the policies change.
-    pub(super) fn check_policies(&self, index: usize, context: &mut StepContext) -> Result<(), EnvError> {
+    pub(super) fn check_policies(&self, index: usize, context: &mut StepContext) -> Result<(), SourceError> {
         let Some(client) = self.filtered_client(index, context.node) else { return Ok(()) };
         let error = match context.sources.has_any(SourceKind::Policy) {
             Some(false) => return Ok(()),
-            Some(true) => EnvError::Failed(reason(client)),
-            None => EnvError::Waiting,
+            Some(true) => SourceError::Failed(reason(client)),
+            None => SourceError::Waiting,
         };
         context.sources.wait(SourceKind::Policy, "", &self.key);
         Err(error)

@@ -94,10 +94,10 @@ pub(super) fn stream(
                     if !chunk.is_empty() {
                         break;
                     }
-                    if tail.end().is_none() {
-                        tail.set_end(followed.end());
+                    if tail.reader.end.is_none() {
+                        tail.reader.end = followed.end();
                     }
-                    if tail.end().is_none() {
+                    if tail.reader.end.is_none() {
                         let pause = Duration::from_millis(at.saturating_sub(now).max(1)).min(FOLLOW_INTERVAL);
                         tokio::time::sleep(pause).await;
                     }

@@ -42,19 +42,14 @@ impl Tokens {
             let key = (uid.clone(), wanted.clone());
             let known =
                 self.0.lock().get(&key).filter(|token| token.until > Instant::now()).map(|token| token.content.clone());
-            let content = match known {
-                Some(content) => content,
-                None => match tokio::time::timeout(TIMEOUT, request(shared, container, &wanted)).await {
-                    Ok(Some(content)) => {
-                        let life = u64::try_from(wanted.expiration_seconds).unwrap_or(0);
-                        let until = Instant::now() + Duration::from_secs(life) * 4 / 5;
-                        self.0.lock().insert(key, Issued { content: content.clone(), until });
-                        content
-                    }
-                    _ => continue,
-                },
-            };
-            tokens.insert(wanted, content);
+            if let Some(content) = known {
+                tokens.insert(wanted, content);
+            } else if let Ok(Some(content)) = tokio::time::timeout(TIMEOUT, request(shared, container, &key.1)).await {
+                let life = u64::try_from(wanted.expiration_seconds).unwrap_or(0);
+                let until = Instant::now() + Duration::from_secs(life) * 4 / 5;
+                self.0.lock().insert(key.clone(), Issued { content: content.clone(), until });
+                tokens.insert(wanted, content);
+            }
         }
         tokens
     }
@@ -72,7 +67,7 @@ async fn request(shared: &SimulatorState, container: &ProgramEnvironment, wanted
             "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid},
         },
     });
-    let plan = container.plan();
+    let plan = &container.plan;
     let account = if plan.service_account.is_empty() { "default" } else { &*plan.service_account };
     match shared.client.create_sub::<TokenRequest>(&Gvr::SERVICE_ACCOUNTS, namespace, account, "token", &body).await {
         Ok(answer) => Some(answer.status().token().as_bytes().to_vec()).filter(|token| !token.is_empty()),

@@ -43,8 +43,8 @@ impl LogReader {
     pub fn next(&mut self, now: Millis) -> LogNext {
         let started = self.environment.started();
         let horizon = self.end.map_or(now, |end| end.min(now)).saturating_sub(started);
-        let plan = self.environment.plan();
-        let program = &plan.containers[self.environment.index()].program;
+        let plan = self.environment.plan.clone();
+        let program = &plan.containers[self.environment.index].program;
         if let Program::Script(script) = program {
             return match self.run.next(script, &self.environment, horizon, true) {
                 RunEvent::Line(at, line) => LogNext::Line(started + at, line),

@@ -55,7 +55,7 @@ impl LogOptions {
 
 /// Log reader that applies the parameters.
 pub(crate) struct Tail {
-    reader: LogReader,
+    pub reader: LogReader,
     options: LogOptions,
     /// The last lines, until all existing lines were read.
     held: Option<VecDeque<(Millis, String)>>,
@@ -67,14 +67,6 @@ impl Tail {
     pub fn new(reader: LogReader, options: LogOptions) -> Tail {
         let held = options.tail.map(|_| VecDeque::new());
         Tail { reader, options, held, released: VecDeque::new(), sent: 0 }
-    }
-
-    pub fn end(&self) -> Option<Millis> {
-        self.reader.end
-    }
-
-    pub fn set_end(&mut self, end: Option<Millis>) {
-        self.reader.end = end;
     }
 
     /// Whether `limitBytes` is reached.

@@ -38,8 +38,9 @@ pub(crate) struct TokenWanted {
 /// Environment of a container's program.
 #[derive(Clone)]
 pub(crate) struct ProgramEnvironment {
-    plan: Arc<Plan>,
-    index: usize,
+    pub plan: Arc<Plan>,
+    /// Of the container in the plan.
+    pub index: usize,
     key: Arc<str>,
     uid: Arc<str>,
     node: Arc<str>,
@@ -73,16 +74,6 @@ impl ProgramEnvironment {
         }
     }
 
-    /// Returns the plan of the pod.
-    pub fn plan(&self) -> Arc<Plan> {
-        self.plan.clone()
-    }
-
-    /// Returns the index of the container in the plan.
-    pub fn index(&self) -> usize {
-        self.index
-    }
-
     fn pod_key(&self) -> ObjectKey<'_> {
         ObjectKey::parse(&self.key)
     }
@@ -92,7 +83,6 @@ impl ProgramEnvironment {
     }
 
     fn field(&self, field: &DownwardField) -> String {
-        let ip = || self.ip.map(|ip| ip.to_string()).unwrap_or_default();
         match field {
             DownwardField::Text(text) => text.to_string(),
             DownwardField::Path(path) => match &**path {
@@ -102,7 +92,7 @@ impl ProgramEnvironment {
                 "spec.nodeName" => self.node.to_string(),
                 "spec.serviceAccountName" => self.plan.service_account.to_string(),
                 "status.hostIP" | "status.hostIPs" => self.address.to_string(),
-                "status.podIP" | "status.podIPs" => ip(),
+                "status.podIP" | "status.podIPs" => self.ip.map(|ip| ip.to_string()).unwrap_or_default(),
                 _ => String::new(),
             },
             DownwardField::Resource { container, resource, divisor } => self.amount(container, resource, divisor),
@@ -220,9 +210,7 @@ impl ProgramEnvironment {
         }
         files
     }
-}
 
-impl ProgramEnvironment {
     /// Returns the tokens on the mounted volumes, each once.
     pub fn tokens(&self) -> Vec<TokenWanted> {
         let mut tokens = Vec::new();

@@ -169,15 +169,11 @@ impl Config {
         if self.timings.beat == 0 || self.timings.lease < self.timings.beat || self.timings.start == 0 {
             return bad("timings: beat and start must be positive and lease at least one beat".into());
         }
-        let sizes: Result<Vec<_>, _> = self
-            .sizes
-            .iter()
-            .map(|name| size::find(name).ok_or_else(|| Error::Config(format!("unknown VM size {name:?}"))))
-            .collect();
-        match sizes? {
-            sizes if sizes.is_empty() => bad("no VM size given".into()),
-            sizes => Ok(sizes),
+        if self.sizes.is_empty() {
+            return bad("no VM size given".into());
         }
+        let find = |name: &String| size::find(name).ok_or_else(|| Error::Config(format!("unknown VM size {name:?}")));
+        self.sizes.iter().map(find).collect()
     }
 
     /// Returns the name of a node by index. It has at least five digits, so that names sort by index.

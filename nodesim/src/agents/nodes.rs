@@ -55,8 +55,7 @@ impl Agents {
         if self.nodes.get(slot).is_some_and(|own| own.lease.version.is_empty()) && self.started {
             self.queue_lease_renewal(slot);
         }
-        let stale = self.started && self.nodes.get(slot).is_some_and(|own| own.stale);
-        if stale {
+        if self.started && self.nodes.get(slot).is_some_and(|own| own.stale) {
             // The delay avoids a tight loop with another client that changes the status.
             self.timers.push(Reverse((now + RETRY.0, Timer::NodeRetry(slot))));
         }

@@ -79,8 +79,7 @@ impl Agents {
             return;
         };
         let Some(pod) = self.pods.get(slot).filter(|pod| uid.is_empty() || *pod.uid == *uid) else { return };
-        let up = self.nodes.at(pod.node).is_none_or(|node| node.mode == Mode::Up);
-        if up {
+        if self.nodes.at(pod.node).is_none_or(|node| node.mode == Mode::Up) {
             self.drop_pod(slot);
         } else {
             self.deferred_updates.insert(key.into(), None);
@@ -172,12 +171,7 @@ impl Agents {
     /// Advances a pod to the current time and sets its timer.
     pub(crate) fn sync_pod(&mut self, slot: Slot, now: Millis) {
         let Some(pod) = self.pods.get_mut(slot) else { return };
-        let Some(node) = self.nodes.at_mut(pod.node) else {
-            return;
-        };
-        if node.mode == Mode::Crashed {
-            return;
-        }
+        let Some(node) = self.nodes.at_mut(pod.node).filter(|node| node.mode != Mode::Crashed) else { return };
         let was_running = pod.phase == Phase::Running;
         let was_stale = node.stale;
         let mut context = self.runtime.context(now, node);
@@ -240,10 +234,8 @@ impl Agents {
 }
 
 fn event_reason(reason: &str) -> &'static str {
-    ["OutOfcpu", "OutOfmemory", "OutOfpods", "NodeAffinity", "NodePorts", "TaintToleration"]
-        .into_iter()
-        .find(|known| *known == reason)
-        .unwrap_or("AdmissionRejected")
+    let known = ["OutOfcpu", "OutOfmemory", "OutOfpods", "NodeAffinity", "NodePorts", "TaintToleration"];
+    known.into_iter().find(|known| *known == reason).unwrap_or("AdmissionRejected")
 }
 
 /// Applies a changed spec if the node has room for its requests.

@@ -81,10 +81,7 @@ impl Agents {
     fn pod_request(&mut self, slot: Slot) -> Option<Request> {
         let pod = self.pods.get_mut(slot)?;
         pod.queued = false;
-        let up = self.nodes.at(pod.node).is_some_and(|n| n.mode == Mode::Up);
-        if !up {
-            return None;
-        }
+        self.nodes.at(pod.node).filter(|node| node.mode == Mode::Up)?;
         if pod.dirty.is_some() && (!pod.is_deletable() || pod.needs_final_status) {
             pod.dirty = None;
             let patch = status::patch(pod, &self.settings.address, &self.runtime.timings).ok()?;

@@ -82,9 +82,8 @@ pub(super) fn port_forward(
     let server = {
         let core = shared.core.lock();
         let found = core.agents.find(namespace, name).filter(|(_, node)| node.mode == Mode::Up);
-        let Some((pod, _)) = found else {
-            return Err((StatusCode::NOT_FOUND, format!("pod {name}_{namespace} does not exist")));
-        };
+        let (pod, _) =
+            found.ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod {name}_{namespace} does not exist")))?;
         if pod.phase != Phase::Running {
             let message =
                 format!("unable to forward port because pod is not running. Current status={}", pod.phase.name());
@@ -135,10 +134,7 @@ async fn forward(server: Server, data: Stream, error: Stream) {
     let (near, far) = tokio::io::duplex(BUFFER);
     let Stream { mut reader, writer, .. } = data;
     let (mut input, mut output) = tokio::io::split(far);
-    let service = service_fn(|request: Request<Incoming>| {
-        let answer = server.answer(&request);
-        async move { Ok::<_, Infallible>(answer) }
-    });
+    let service = service_fn(|request| std::future::ready(Ok::<_, Infallible>(server.answer(&request))));
     let serve = async {
         let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(near), service).await;
     };

@@ -35,20 +35,16 @@ struct Summary {
 
 pub(super) fn pods(shared: &SimulatorState, node: Option<&str>) -> String {
     let core = shared.core.lock();
-    let items: Vec<_> = core
-        .agents
-        .pods()
-        .filter(|(_, own)| node.is_none_or(|node| *own.name == *node))
-        .take(MAX_LISTED)
-        .map(|(pod, node)| {
-            let ObjectKey { namespace, name } = pod.object_key();
-            json!({
-                "metadata": {"namespace": namespace, "name": name, "uid": &*pod.uid},
-                "spec": {"nodeName": &*node.name},
-                "status": {"phase": pod.phase.name(), "startTime": format_time(pod.started)},
-            })
-        })
-        .collect();
+    let selected = core.agents.pods().filter(|(_, own)| node.is_none_or(|node| *own.name == *node));
+    let mut items = Vec::new();
+    for (pod, node) in selected.take(MAX_LISTED) {
+        let ObjectKey { namespace, name } = pod.object_key();
+        items.push(json!({
+            "metadata": {"namespace": namespace, "name": name, "uid": &*pod.uid},
+            "spec": {"nodeName": &*node.name},
+            "status": {"phase": pod.phase.name(), "startTime": format_time(pod.started)},
+        }));
+    }
     json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}).to_string()
 }
 
@@ -86,25 +82,20 @@ pub(super) fn summary(shared: &SimulatorState, node: Option<&str>) -> String {
         }
     }
 
-    let nodes: Vec<_> = core
-        .agents
-        .nodes()
-        .filter(|own| node.is_none_or(|node| *own.name == *node))
-        .take(MAX_LISTED)
-        .map(|node| {
-            let (cpu, memory) = used.get(&node.name).copied().unwrap_or_default();
-            let mut own = figures((cpu + SYSTEM_CPU, memory + SYSTEM_MEMORY));
-            own.set_node_name(&*node.name);
-            own.set_start_time(format_time(node.booted));
-            json!({
-                "nodeName": &*node.name,
-                "startTime": format_time(node.booted),
-                "requested": {"cpuMillis": node.used.cpu, "memoryBytes": node.used.memory, "pods": node.pods},
-                "node": own,
-                "pods": pods.remove(&node.name).unwrap_or_default(),
-            })
-        })
-        .collect();
+    let mut nodes = Vec::new();
+    for node in core.agents.nodes().filter(|own| node.is_none_or(|node| *own.name == *node)).take(MAX_LISTED) {
+        let (cpu, memory) = used.get(&node.name).copied().unwrap_or_default();
+        let mut own = figures((cpu + SYSTEM_CPU, memory + SYSTEM_MEMORY));
+        own.set_node_name(&*node.name);
+        own.set_start_time(format_time(node.booted));
+        nodes.push(json!({
+            "nodeName": &*node.name,
+            "startTime": format_time(node.booted),
+            "requested": {"cpuMillis": node.used.cpu, "memoryBytes": node.used.memory, "pods": node.pods},
+            "node": own,
+            "pods": pods.remove(&node.name).unwrap_or_default(),
+        }));
+    }
 
     let mut summary = Summary::default();
     if let Some(selected) = nodes.first().filter(|_| node.is_some()).map(Summary::of) {

@@ -92,18 +92,13 @@ impl LogCollector {
         let timings = &core.agents.runtime.timings;
         for (pod, node) in core.agents.pods().filter(|(_, node)| node.mode == Mode::Up) {
             for (index, container) in pod.containers.iter().enumerate().filter(|(_, container)| container.has_run()) {
-                let current = match (container.running_since(), &container.exited) {
-                    (Some(since), _) => Some((since, None)),
-                    (None, Some(exited)) => Some((exited.started, Some(exited.finished))),
-                    (None, None) => None,
-                };
+                let exited = container.exited.as_ref().map(|exited| (exited.started, Some(exited.finished)));
+                let current = container.running_since().map(|since| (since, None)).or(exited);
                 let last = container.last.as_ref().map(|last| (last.started, Some(last.finished)));
-                for (is_last, (started, end)) in
-                    [(true, last), (false, current)].into_iter().filter_map(|(is_last, run)| Some((is_last, run?)))
-                {
+                for (is_last, run) in [(true, last), (false, current)] {
+                    let Some((started, end)) = run else { continue };
                     let key = (pod.uid.clone(), index);
-                    let known = self.followed.get_mut(&key);
-                    match known {
+                    match self.followed.get_mut(&key) {
                         Some(known) if known.started > started => known.round = self.round,
                         Some(known) if known.started == started => {
                             known.round = self.round;
@@ -117,21 +112,16 @@ impl LogCollector {
                         _ => {
                             let run = container.restarts.saturating_sub(u32::from(is_last));
                             let pod_key = pod.object_key();
-                            let source = LogSource {
+                            let source = Arc::new(LogSource {
                                 namespace: pod_key.namespace.into(),
                                 pod: pod_key.name.into(),
                                 container: pod.plan.containers[index].name.to_string(),
                                 container_id: crate::pod::status::container_id(pod, index, run),
                                 node: node.name.to_string(),
-                            };
+                            });
                             let environment = ProgramEnvironment::new(pod, index, started, node, timings);
-                            let followed = Followed {
-                                started,
-                                source: Arc::new(source),
-                                reader: Some(LogReader::new(environment, end)),
-                                next: 0,
-                                round: self.round,
-                            };
+                            let reader = Some(LogReader::new(environment, end));
+                            let followed = Followed { started, source, reader, next: 0, round: self.round };
                             if let Some(mut earlier) = self.followed.insert(key, followed) {
                                 // Its end is no longer known exactly.
                                 if let Some(reader) = &mut earlier.reader {

@@ -310,11 +310,8 @@ impl Node {
 
     /// Returns the Node object for the registration, including its status.
     pub fn object(&self, settings: &ClusterSettings, images: &Images, now: Millis) -> Value {
-        let labels: Map<String, Value> = self
-            .default_labels(settings)
-            .into_iter()
-            .map(|(key, value)| (key.into(), Value::from(value.as_ref())))
-            .collect();
+        let labels = self.default_labels(settings).into_iter();
+        let labels: Map<String, Value> = labels.map(|(key, value)| (key.into(), Value::from(value))).collect();
         let cidr = self.pod_cidr();
         let mut node = json!({
             "apiVersion": "v1",

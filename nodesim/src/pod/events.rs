@@ -56,23 +56,17 @@ impl EventQueue {
     }
 
     /// Records a `Normal` event. The message is created only if the event is sent.
-    pub fn normal(&mut self, now: Millis, object: EventObject, reason: &'static str, message: impl FnOnce() -> String) {
+    pub fn normal(&mut self, now: Millis, object: EventObject, reason: &'static str, text: impl FnOnce() -> String) {
         // A fifth of the burst is reserved for warnings.
         if self.grant(now, self.per_second * 2_000) {
-            self.queued.push_back(object.event(false, reason, message()));
+            self.queued.push_back(object.event(false, reason, text()));
         }
     }
 
     /// Records a `Warning` event.
-    pub fn warning(
-        &mut self,
-        now: Millis,
-        object: EventObject,
-        reason: &'static str,
-        message: impl FnOnce() -> String,
-    ) {
+    pub fn warning(&mut self, now: Millis, object: EventObject, reason: &'static str, text: impl FnOnce() -> String) {
         if self.grant(now, 0) {
-            self.queued.push_back(object.event(true, reason, message()));
+            self.queued.push_back(object.event(true, reason, text()));
         }
     }
 }

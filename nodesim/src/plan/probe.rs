@@ -162,15 +162,8 @@ impl ProbeState {
         ProbeState { next: Millis::MAX, successes_in_row: 0, failures_in_row: 0 }
     }
 
-    /// Executes the runs that are due. `passing` is the current state of the probe.
-    pub fn run(
-        &mut self,
-        probe: &Probe,
-        since: Millis,
-        now: Millis,
-        files: &[FileChange],
-        mut passing: bool,
-    ) -> ProbeOutcome {
+    /// Executes the runs that are due.
+    pub fn run(&mut self, probe: &Probe, since: Millis, now: Millis, files: &[FileChange]) -> ProbeOutcome {
         let mut outcome = ProbeOutcome::None;
         if now.saturating_sub(self.next) / probe.period > MAX_CATCH_UP {
             self.next = now - MAX_CATCH_UP * probe.period;
@@ -182,21 +175,17 @@ impl ProbeState {
             self.next += probe.period;
             if passes {
                 (self.successes_in_row, self.failures_in_row) = (self.successes_in_row.saturating_add(1), 0);
-                if self.successes_in_row >= probe.successes {
-                    (outcome, passing) = (ProbeOutcome::Passed, true);
-                }
             } else {
                 (self.successes_in_row, self.failures_in_row) = (0, self.failures_in_row.saturating_add(1));
-                if self.failures_in_row >= probe.failures {
-                    outcome = ProbeOutcome::Failed;
-                    passing = false;
-                }
             }
             let decided =
                 if passes { self.successes_in_row >= probe.successes } else { self.failures_in_row >= probe.failures };
+            if decided {
+                outcome = if passes { ProbeOutcome::Passed } else { ProbeOutcome::Failed };
+            }
             if probe.kind != ProbeKind::Readiness && outcome == ProbeOutcome::Failed
                 || probe.kind == ProbeKind::Startup && outcome == ProbeOutcome::Passed
-                || settled && decided && passing == passes
+                || settled && decided
             {
                 self.next = Millis::MAX;
             }
@@ -223,8 +212,8 @@ mod tests {
         let probe = probe(ProbeKind::Readiness, ProbeResult::Passes);
         let mut state = ProbeState::start(&probe, 1_000, 1_000);
         assert_eq!(state.next, 6_000);
-        assert_eq!(state.run(&probe, 1_000, 5_999, &[], false), ProbeOutcome::None);
-        assert_eq!(state.run(&probe, 1_000, 6_000, &[], false), ProbeOutcome::Passed);
+        assert_eq!(state.run(&probe, 1_000, 5_999, &[]), ProbeOutcome::None);
+        assert_eq!(state.run(&probe, 1_000, 6_000, &[]), ProbeOutcome::Passed);
         assert_eq!(state.next, Millis::MAX);
     }
 
@@ -241,7 +230,7 @@ mod tests {
             (45_000, ProbeOutcome::Failed),
         ] {
             assert_eq!(state.next, now);
-            assert_eq!(state.run(&probe, 0, now, &[], true), outcome, "{now}");
+            assert_eq!(state.run(&probe, 0, now, &[]), outcome, "{now}");
         }
         assert_eq!(state.next, Millis::MAX);
     }
@@ -252,8 +241,8 @@ mod tests {
         let files = [change(0, true), change(30_000, false)];
         let probe = probe(ProbeKind::Readiness, exec(&["cat", "/tmp/healthy"]));
         let mut state = ProbeState::start(&probe, 0, 0);
-        assert_eq!(state.run(&probe, 0, 5_000, &files, false), ProbeOutcome::Passed);
-        assert_eq!(state.run(&probe, 0, 65_000, &files, true), ProbeOutcome::Failed);
+        assert_eq!(state.run(&probe, 0, 5_000, &files), ProbeOutcome::Passed);
+        assert_eq!(state.run(&probe, 0, 65_000, &files), ProbeOutcome::Failed);
         assert_eq!(state.next, Millis::MAX);
     }
 

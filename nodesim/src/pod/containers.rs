@@ -205,12 +205,7 @@ impl Pod {
                 continue;
             }
             let container = &mut self.containers[index];
-            let passing = match probe.kind {
-                ProbeKind::Startup => container.started,
-                ProbeKind::Readiness => container.ready,
-                ProbeKind::Liveness => true,
-            };
-            let outcome = container.probe_states[at].run(probe, running.since, now, &container.files, passing);
+            let outcome = container.probe_states[at].run(probe, running.since, now, &container.files);
             match (probe.kind, outcome) {
                 (_, ProbeOutcome::None) => {}
                 (ProbeKind::Readiness, ProbeOutcome::Passed) => {

@@ -1,6 +1,6 @@
 //! Protocol versions, cipher suites, further certificates and response headers, from flags.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use kelson_kube::pki::{Identity, NamedIdentity, TlsOptions};
 use kelson_wire::tls::supported_cipher_suites;
 
@@ -92,9 +92,7 @@ fn files_and_names(text: &str) -> Result<([String; 2], Vec<String>)> {
     let (files, names) = text.split_once(':').map_or((text, None), |(files, names)| (files, Some(names)));
     let names: Vec<String> =
         names.into_iter().flat_map(|names| names.split(',')).map(|name| name.trim().into()).collect();
-    if names.iter().any(String::is_empty) {
-        bail!("--tls-sni-cert-key {text}: empty names list is not allowed");
-    }
+    ensure!(!names.iter().any(String::is_empty), "--tls-sni-cert-key {text}: empty names list is not allowed");
     let (certificate, key) = files
         .split_once(',')
         .ok_or_else(|| anyhow!("--tls-sni-cert-key {text}: expected comma separated certificate and key file paths"))?;

@@ -10,7 +10,7 @@ mod workload;
 
 use std::time::Instant;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use hdrhistogram::Histogram;
 
@@ -90,9 +90,7 @@ fn measure(workload: Workload, nodes: usize, pods: usize, threads: usize, seed: 
     let began = Instant::now();
     let placed = scene.act();
     let seconds = began.elapsed().as_secs_f64();
-    if placed != pods {
-        bail!("{}: {placed} of {pods} pods were placed on {nodes} nodes", workload.name());
-    }
+    ensure!(placed == pods, "{}: {placed} of {pods} pods were placed on {nodes} nodes", workload.name());
     // Up to a minute.
     let mut latency = Histogram::<u64>::new_with_bounds(1, 60_000_000_000, 3)?;
     for _ in 0..workload.singles(nodes, SINGLES.min(pods)) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
 use kelson_sched::{
     Cluster, ContainerRequests, Decision, LabelSelector, NodeSelectorTerm, NodeSpec, Operator, Pod, PodAffinityTerm,
@@ -196,9 +196,7 @@ impl Scene {
             Workload::Preemption => preempt(&mut self.cluster, std::slice::from_ref(&pod)) == 1,
             _ => matches!(self.cluster.schedule(std::slice::from_ref(&pod))[0], Decision::Bound(_)),
         };
-        if !placed {
-            bail!("{}: there is no room for one pod more", self.workload.name());
-        }
+        ensure!(placed, "{}: there is no room for one pod more", self.workload.name());
         Ok(())
     }
 

@@ -11,7 +11,7 @@ mod workload;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal;
@@ -171,9 +171,7 @@ fn compare(options: &StoreBench, lower_priority: fn(), stop: CancellationToken) 
                     show: &|phase, done| bar.show(&what, phase, done),
                 };
                 let figures = bench.run(workload, side, rate).with_context(|| what.clone())?;
-                if stop.is_cancelled() {
-                    bail!("interrupted");
-                }
+                ensure!(!stop.is_cancelled(), "interrupted");
                 rate = rate.or(figures.get("rate"));
                 bar.done(&what, &figures);
                 runs.push(figures);

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::{ConnectionPool, Method, child, frame, free_port, source};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
@@ -229,9 +229,7 @@ impl Server {
                 Err(error) => error,
             };
             self.check("instead of serving")?;
-            if Instant::now() >= end {
-                bail!("{} does not serve in time (see --deadline): {error}", self.side.name);
-            }
+            ensure!(Instant::now() < end, "{} does not serve in time (see --deadline): {error}", self.side.name);
             std::thread::sleep(PAUSE);
         }
     }
@@ -300,9 +298,7 @@ impl Running {
             if let Some(status) = self.child.try_wait()? {
                 break status;
             }
-            if Instant::now() >= limit {
-                bail!("{} does not end {} s after SIGTERM", side.name, END.as_secs());
-            }
+            ensure!(Instant::now() < limit, "{} does not end {} s after SIGTERM", side.name, END.as_secs());
             std::thread::sleep(PAUSE);
         };
         if !status.success() && status.signal() != Some(libc::SIGTERM) {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::process::Command;
 use tokio::time::Instant;
 
@@ -93,9 +93,7 @@ impl ContainerRuntime {
             if running.is_empty() {
                 return Ok(());
             }
-            if Instant::now() > deadline {
-                bail!("{} containers still run", running.len());
-            }
+            ensure!(Instant::now() <= deadline, "{} containers still run", running.len());
             for task in running {
                 // It may have ended since.
                 let _ = self.call(&["tasks", "kill", "--signal", "SIGKILL", task]).await;

@@ -44,23 +44,20 @@ struct Status {
 
 impl From<Fields> for PodView {
     fn from(Fields { metadata, spec, status }: Fields) -> PodView {
-        let ObjectMeta {
-            name, namespace, uid, resource_version, creation_timestamp, deletion_timestamp, labels, ..
-        } = metadata;
         PodView {
             metadata: ObjectMeta {
-                name,
-                namespace,
-                uid,
-                resource_version,
-                creation_timestamp,
-                deletion_timestamp,
+                name: metadata.name,
+                namespace: metadata.namespace,
+                uid: metadata.uid,
+                resource_version: metadata.resource_version,
+                creation_timestamp: metadata.creation_timestamp,
+                deletion_timestamp: metadata.deletion_timestamp,
                 ..ObjectMeta::default()
             },
             node_name: spec.node_name,
             is_running: &*status.phase == "Running",
-            workload: labels.get(WORKLOAD_LABEL).map(|name| name.as_str().into()),
-            is_updated: labels.contains_key(UPDATED_LABEL),
+            workload: metadata.labels.get(WORKLOAD_LABEL).map(|name| name.as_str().into()),
+            is_updated: metadata.labels.contains_key(UPDATED_LABEL),
         }
     }
 }

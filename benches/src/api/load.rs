@@ -40,12 +40,8 @@ pub async fn send(
     encoding: Encoding,
     (kind, body): (&str, Bytes),
 ) -> Result<Body> {
-    let request = Request::builder()
-        .method(method)
-        .uri(path)
-        .header(header::ACCEPT, encoding.accept())
-        .header(header::CONTENT_TYPE, kind)
-        .body(body)?;
+    let request = Request::builder().method(method).uri(path);
+    let request = request.header(header::ACCEPT, encoding.accept()).header(header::CONTENT_TYPE, kind).body(body)?;
     let response = client.call(request).await.map_err(anyhow::Error::from_boxed)?;
     let status = response.status();
     if status.is_success() {

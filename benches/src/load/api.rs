@@ -90,10 +90,7 @@ impl ApiClient {
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, exchange)
-            .await
-            .map_err(Into::into)
-            .flatten()
-            .with_context(|| format!("{method} {path}"))
+        let answered = tokio::time::timeout(TIMEOUT, exchange).await;
+        answered.map_err(Into::into).flatten().with_context(|| format!("{method} {path}"))
     }
 }

@@ -164,13 +164,9 @@ pub async fn run(
             *current.lock() = phase;
             let began = Instant::now();
             test.run(phase).await?;
-            let pod_start = {
-                let starts = &mut test.pods.lock().starts;
-                let latency = Latency::of(starts);
-                starts.reset();
-                latency
-            };
-            phases.push(PhaseResult { phase, seconds: began.elapsed().as_secs_f64(), pod_start });
+            let starts = &mut test.pods.lock().starts;
+            phases.push(PhaseResult { phase, seconds: began.elapsed().as_secs_f64(), pod_start: Latency::of(starts) });
+            starts.reset();
         }
         Ok::<_, anyhow::Error>(phases)
     };

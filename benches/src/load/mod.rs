@@ -118,10 +118,8 @@ impl LoadBench {
         if let Some(missing) = peer.iter().flatten().find(|program| !program.is_file()) {
             bail!("--peer: {} is missing; the folder needs {}", missing.display(), PROGRAMS.join(", "));
         }
-        Ok([("Kelson", ours)]
-            .into_iter()
-            .chain(peer.map(|peer| ("Kubernetes", ControlPlane::Processes(peer))))
-            .collect())
+        let theirs = peer.map(|peer| ("Kubernetes", ControlPlane::Processes(peer)));
+        Ok([("Kelson", ours)].into_iter().chain(theirs).collect())
     }
 
     async fn on_new_clusters(

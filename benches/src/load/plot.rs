@@ -30,12 +30,8 @@ pub fn svg(report: &LoadReport) -> String {
     let most = |figure: Figure| report.sides.iter().flat_map(|side| &side.samples).map(figure).fold(0.0, f64::max);
     let panels: Vec<_> = PANELS.into_iter().filter(|(_, figure)| most(*figure) > 0.0).collect();
     let mut svg = Svg::new(LEFT + WIDTH + 30.0, GAP + panels.len() as f64 * (HEIGHT + GAP) - 20.0);
-    let nodes = report.nodes;
-    let pods = report.pods;
-    let rate = report.pods_per_second;
-    svg.line(format_args!(
-        r#"<text x="{LEFT}" y="20" font-size="14">{nodes} nodes, {pods} pods, {rate} per second</text>"#
-    ));
+    let title = format!("{} nodes, {} pods, {} per second", report.nodes, report.pods, report.pods_per_second);
+    svg.line(format_args!(r#"<text x="{LEFT}" y="20" font-size="14">{title}</text>"#));
     for (at, (side, colour)) in report.sides.iter().zip(COLOURS).enumerate() {
         let x = LEFT + WIDTH - 220.0 + at as f64 * 110.0;
         svg.line(format_args!(r#"<text x="{x}" y="20" font-size="14" fill="{colour}">{}</text>"#, escape(&side.name)));

@@ -50,16 +50,13 @@ impl Axis {
 /// The picture of a report with two sides, as an SVG document. A bar to the right of the line at 1 means that the first
 /// side is better.
 pub fn svg(report: &Report) -> String {
-    let groups: Vec<(&str, Vec<(f64, &str)>)> = report
-        .comparisons
-        .iter()
-        .map(|comparison| {
-            let ratios = comparison.ratios();
-            let of = |wanted| ratios.iter().find(|(name, _)| *name == wanted).and_then(|(_, ratio)| *ratio);
-            let bars = BARS.iter().filter_map(|(name, _, colour)| Some((of(*name)?, *colour))).collect();
-            (comparison.name, bars)
-        })
-        .collect();
+    let mut groups: Vec<(&str, Vec<(f64, &str)>)> = Vec::new();
+    for comparison in &report.comparisons {
+        let ratios = comparison.ratios();
+        let of = |wanted| ratios.iter().find(|(name, _)| *name == wanted).and_then(|(_, ratio)| *ratio);
+        let bars = BARS.iter().filter_map(|(name, _, colour)| Some((of(*name)?, *colour))).collect();
+        groups.push((comparison.name, bars));
+    }
     let axis = Axis::around(groups.iter().flat_map(|(_, bars)| bars.iter().map(|(ratio, _)| *ratio)));
     let bars: usize = groups.iter().map(|(_, bars)| bars.len()).sum();
     let bottom = TOP + bars as f64 * BAR + groups.len() as f64 * GAP;
@@ -90,11 +87,8 @@ pub fn svg(report: &Report) -> String {
     let mut y = TOP;
     for (name, bars) in &groups {
         let middle = y + bars.len() as f64 * BAR / 2.0 + 4.0;
-        svg.line(format_args!(
-            r#"<text x="{}" y="{middle:.1}" text-anchor="end">{}</text>"#,
-            LABELS - 10.0,
-            escape(name)
-        ));
+        let name = escape(name);
+        svg.line(format_args!(r#"<text x="{}" y="{middle:.1}" text-anchor="end">{name}</text>"#, LABELS - 10.0));
         for (ratio, colour) in bars {
             let one = axis.at(1.0);
             let end = axis.at(*ratio);
@@ -104,11 +98,8 @@ pub fn svg(report: &Report) -> String {
                 r#"<rect x="{left:.1}" y="{y:.1}" width="{long:.1}" height="{}" fill="{colour}"/>"#,
                 BAR - 2.0
             ));
-            svg.line(format_args!(
-                r#"<text x="{:.1}" y="{:.1}" font-size="9">{ratio:.2}</text>"#,
-                one.max(end) + 4.0,
-                y + 8.0
-            ));
+            let right = one.max(end) + 4.0;
+            svg.line(format_args!(r#"<text x="{right:.1}" y="{:.1}" font-size="9">{ratio:.2}</text>"#, y + 8.0));
             y += BAR;
         }
         y += GAP;

@@ -60,10 +60,8 @@ impl Frame {
 /// A line through points.
 pub fn polyline(svg: &mut Svg, points: impl IntoIterator<Item = (f64, f64)>, colour: &str) {
     let points: Vec<String> = points.into_iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
-    svg.line(format_args!(
-        r#"<polyline points="{}" fill="none" stroke="{colour}" stroke-width="2"/>"#,
-        points.join(" ")
-    ));
+    let points = points.join(" ");
+    svg.line(format_args!(r#"<polyline points="{points}" fill="none" stroke="{colour}" stroke-width="2"/>"#));
 }
 
 /// Text between tags.

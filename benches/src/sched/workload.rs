@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
 use kelson_sched::{
     Cluster, ContainerRequests, Decision, LabelSelector, NodeSelectorTerm, NodeSpec, Operator, Pod, PodAffinityTerm,
-    PodClass, PodId, PodRequests, PodTemplate, Requirement, Resources, SpreadConstraint,
+    PodId, PodRequests, PodTemplate, Requirement, Resources, SpreadConstraint,
 };
 
 const MIB: i64 = 1 << 20;
@@ -146,7 +146,7 @@ impl Scene {
         for namespace in ["sched-0", "sched-1"] {
             cluster.set_namespace(&namespace.into(), Some(Vec::new()));
         }
-        let before = class(&mut cluster, &before(workload));
+        let before = cluster.class(&Arc::new(before(workload)));
         let initial = workload.initial(nodes);
         let ready: Vec<Pod> =
             (0..initial).map(|at| Pod { id: PodId(at as u64), class: before.clone(), priority: 0 }).collect();
@@ -154,7 +154,7 @@ impl Scene {
         if unplaced > 0 {
             bail!("{unplaced} of the {initial} pods that should be there before do not fit on {nodes} nodes");
         }
-        let measured = class(&mut cluster, &measured(workload));
+        let measured = cluster.class(&Arc::new(measured(workload)));
         let priority = if workload == Workload::Preemption { 10 } else { 0 };
         let pod = |at: usize| Pod { id: PodId((initial + at) as u64), class: measured.clone(), priority };
         Ok(Scene { workload, cluster, nodes, pods: (0..pods).map(pod).collect(), next: (initial + pods) as u64 })
@@ -248,10 +248,6 @@ fn node(at: usize, zones: usize) -> NodeSpec {
     }
 }
 
-fn class(cluster: &mut Cluster, template: &PodTemplate) -> Arc<PodClass> {
-    cluster.class(&Arc::new(template.clone()))
-}
-
 fn template(milli_cpu: i64, namespace: &str, colour: &str) -> PodTemplate {
     let container =
         ContainerRequests { milli_cpu: Some(milli_cpu), memory: Some(500 * MIB), ..ContainerRequests::default() };
@@ -283,10 +279,8 @@ fn measured(workload: Workload) -> PodTemplate {
         Workload::NodeAffinity => {
             let values = vec!["zone-1".into(), "zone-2".into()];
             let in_zone = Requirement { key: ZONE.into(), operator: Operator::In, values };
-            PodTemplate {
-                required: Some(vec![NodeSelectorTerm { expressions: vec![in_zone], fields: vec![] }]),
-                ..plain
-            }
+            let required = Some(vec![NodeSelectorTerm { expressions: vec![in_zone], fields: vec![] }]);
+            PodTemplate { required, ..plain }
         }
         Workload::AntiAffinity => PodTemplate { anti_affinity: vec![term("blue", HOSTNAME)], ..plain },
         Workload::PodAffinity => PodTemplate { affinity: vec![term("blue", ZONE)], ..plain },

@@ -83,15 +83,10 @@ impl Source for Pages {
         let answer: RangeResponse = decode(message)?;
         let left = self.keys - self.next;
         let expected = self.limit.min(left);
-        if answer.kvs.len() as u64 != expected
-            || answer.count.unsigned_abs() != left
-            || answer.more != (left > expected)
-        {
-            return Err(Error::Answer(format!(
-                "a page of {expected} of {left} keys was answered with {} of {}",
-                answer.kvs.len(),
-                answer.count
-            )));
+        let found = answer.kvs.len() as u64;
+        if found != expected || answer.count.unsigned_abs() != left || answer.more != (left > expected) {
+            let why = format!("a page of {expected} of {left} keys was answered with {found} of {}", answer.count);
+            return Err(Error::Answer(why));
         }
         self.next += expected;
         if self.revision == 0 {

@@ -32,16 +32,10 @@ impl Mixed {
 impl Source for Mixed {
     fn next(&mut self, number: u64, due: Instant) -> Call {
         self.reading = Mixed::reads(number);
-        match self.reading {
-            true => self.get.next(number, due),
-            false => self.put.next(number, due),
-        }
+        if self.reading { self.get.next(number, due) } else { self.put.next(number, due) }
     }
 
     fn answered(&mut self, message: Bytes) -> Result<(), Error> {
-        match self.reading {
-            true => self.get.answered(message),
-            false => self.put.answered(message),
-        }
+        if self.reading { self.get.answered(message) } else { self.put.answered(message) }
     }
 }

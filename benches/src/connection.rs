@@ -117,15 +117,10 @@ impl Connection {
     pub async fn unary(&mut self, method: Method, framed: Bytes, keep: Keep) -> Result<Bytes, Error> {
         let stream = self.begin(method, framed, true).await?;
         let mut message = Assembly::new(keep);
-        loop {
-            match poll_fn(|task| stream.poll_piece(task)).await? {
-                Ok(part) => message.push(part),
-                Err(end) => {
-                    check(method, end)?;
-                    return Ok(message.finish());
-                }
-            }
+        while let Some(part) = next_part(&stream, method).await? {
+            message.push(part);
         }
+        Ok(message.finish())
     }
 
     /// Starts a call with many requests and many responses.
@@ -139,12 +134,13 @@ impl Connection {
     }
 }
 
-/// Converts the end of a stream to an error, unless its status is OK.
-fn check(method: Method, end: End) -> Result<(), Error> {
-    match end {
-        End::Status(0, _) => Ok(()),
-        End::Status(code, message) => Err(Error::Status { method: method.path(), code, message }),
-        End::Reset(reason) => Err(Error::Reset { method: method.path(), reason }),
+/// The next part of a response. `None` after the status OK.
+async fn next_part(stream: &Handle, method: Method) -> Result<Option<Bytes>, Error> {
+    match poll_fn(|task| stream.poll_piece(task)).await? {
+        Ok(part) => Ok(Some(part)),
+        Err(End::Status(0, _)) => Ok(None),
+        Err(End::Status(code, message)) => Err(Error::Status { method: method.path(), code, message }),
+        Err(End::Reset(reason)) => Err(Error::Reset { method: method.path(), reason }),
     }
 }
 
@@ -195,10 +191,8 @@ impl Receiving {
             if let Some(message) = self.cutter.next() {
                 return Ok(Some(message));
             }
-            match poll_fn(|task| self.stream.poll_piece(task)).await? {
-                Ok(part) => self.cutter.push(part),
-                Err(end) => return check(self.method, end).map(|()| None),
-            }
+            let Some(part) = next_part(&self.stream, self.method).await? else { return Ok(None) };
+            self.cutter.push(part);
         }
     }
 }
@@ -219,9 +213,6 @@ impl Parts {
         if let Some(first) = self.first.pop_front() {
             return Ok(Some(first));
         }
-        match poll_fn(|task| self.stream.poll_piece(task)).await? {
-            Ok(part) => Ok(Some(part)),
-            Err(end) => check(self.method, end).map(|()| None),
-        }
+        next_part(&self.stream, self.method).await
     }
 }

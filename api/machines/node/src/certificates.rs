@@ -94,10 +94,8 @@ impl KubeletCertificates {
     }
 
     fn validity(&self, info: &ClusterInfo) -> [Option<bool>; 2] {
-        [
-            self.is_valid(&self.client(), &info.client_signer),
-            self.is_valid(&self.current(SERVING), &info.kubelet_signer),
-        ]
+        let client = self.is_valid(&self.client(), &info.client_signer);
+        [client, self.is_valid(&self.current(SERVING), &info.kubelet_signer)]
     }
 
     /// Whether both certificates exist, and are of the CAs that sign now.

@@ -51,12 +51,8 @@ pub struct Daemon {
 impl Daemon {
     /// A program of a node, with its log in the node's folder.
     pub fn new(programs: &NodePrograms, layout: &NodeLayout, program: &str, arguments: Vec<String>) -> Daemon {
-        Daemon {
-            program: programs.path(program),
-            arguments,
-            search_path: programs.search_path(),
-            log: layout.log(program),
-        }
+        let search_path = programs.search_path();
+        Daemon { program: programs.path(program), arguments, search_path, log: layout.log(program) }
     }
 
     /// The containerd of a node.

@@ -71,26 +71,16 @@ fn elf(machine: u16, code: &[u8]) -> Vec<u8> {
     let mut file = Vec::new();
     file.extend(*b"\x7fELF\x02\x01\x01");
     file.extend([0; 9]);
-    for half in [2, machine] {
-        file.extend(half.to_le_bytes());
-    }
+    file.extend([2, machine].map(u16::to_le_bytes).concat());
     file.extend(1u32.to_le_bytes());
     // Entry point, offset of the program headers, no sections.
-    for offset in [BASE + HEADERS, 64, 0] {
-        file.extend(offset.to_le_bytes());
-    }
+    file.extend([BASE + HEADERS, 64, 0].map(u64::to_le_bytes).concat());
     file.extend(0u32.to_le_bytes());
     // Sizes and numbers of headers.
-    for half in [64u16, 56, 1, 0, 0, 0] {
-        file.extend(half.to_le_bytes());
-    }
+    file.extend([64, 56, 1, 0, 0, 0].map(u16::to_le_bytes).concat());
     // One loadable segment, readable and executable.
-    for word in [1u32, 5] {
-        file.extend(word.to_le_bytes());
-    }
-    for field in [0, BASE, BASE, size, size, 0x1000] {
-        file.extend(field.to_le_bytes());
-    }
+    file.extend([1, 5].map(u32::to_le_bytes).concat());
+    file.extend([0, BASE, BASE, size, size, 0x1000].map(u64::to_le_bytes).concat());
     file.extend(code);
     file
 }

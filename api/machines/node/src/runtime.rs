@@ -105,11 +105,8 @@ impl ContainerRuntime {
 
 /// IDs in a table with the columns task, process and status.
 fn running(tasks: &str) -> impl Iterator<Item = &str> {
-    tasks
-        .lines()
-        .skip(1)
-        .filter(|line| !line.trim_end().ends_with("STOPPED"))
-        .filter_map(|line| line.split_whitespace().next())
+    let lines = tasks.lines().skip(1).filter(|line| !line.trim_end().ends_with("STOPPED"));
+    lines.filter_map(|line| line.split_whitespace().next())
 }
 
 #[cfg(test)]

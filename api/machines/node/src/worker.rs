@@ -83,12 +83,9 @@ impl Worker {
                 None => return Ok(()),
             },
         };
-        let mut bootstrap = Kubeconfig {
-            server: url,
-            certificate_authority: authority.into(),
-            token: token.credential,
-            ..Default::default()
-        };
+        let certificate_authority = authority.into();
+        let mut bootstrap =
+            Kubeconfig { server: url, certificate_authority, token: token.credential, ..Default::default() };
         bootstrap.options.tls_server_name = SERVER_NAME.into();
         self.with_kubeconfig(bootstrap).join(stop, ready).await
     }

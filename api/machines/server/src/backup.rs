@@ -81,12 +81,8 @@ impl BackupTask {
         let cluster = records.known.borrow().cluster_id.chars().take(CLUSTER_DIGITS).collect();
         let latest = BackupName { time: 0, server: server.into(), cluster };
         let settings = settings.clone();
-        let node = node.clone();
-        let records = records.clone();
-        (
-            BackupTask { settings, node, records, latest, requests, status },
-            BackupHandle { requests: sender, status: receiver },
-        )
+        let task = BackupTask { settings, node: node.clone(), records: records.clone(), latest, requests, status };
+        (task, BackupHandle { requests: sender, status: receiver })
     }
 
     /// Runs until it is dropped. Failures are logged and retried, and do not end the server.

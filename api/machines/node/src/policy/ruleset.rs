@@ -135,10 +135,8 @@ impl Compiler<'_> {
         // An unknown address may be that of an isolated pod whose status lacks it yet. IPv6 is dropped as well, because
         // pods on the bridge have link-local addresses.
         let known = set(verdicts).map(|verdicts| format!("{own} vmap {verdicts}"));
-        self.chain(
-            name,
-            [Some("ct state established,related accept".into()), known, Some("drop".into())].into_iter().flatten(),
-        );
+        let rules = [Some("ct state established,related accept".into()), known, Some("drop".into())];
+        self.chain(name, rules.into_iter().flatten());
         for hook in direction.hooks {
             let head = format!("type filter hook {hook} priority filter - 1;");
             self.chain(&format!("{name}_{hook}"), [head, format!("{link} \"{BRIDGE}\" goto {name}")]);

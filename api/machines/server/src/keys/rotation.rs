@@ -23,9 +23,7 @@ impl RotationKind {
 
     /// The kind of this name.
     pub fn parse(name: &str) -> Option<RotationKind> {
-        [RotationKind::Ca, RotationKind::EncryptionKey, RotationKind::Token]
-            .into_iter()
-            .find(|kind| kind.name() == name)
+        [Self::Ca, Self::EncryptionKey, Self::Token].into_iter().find(|kind| kind.name() == name)
     }
 }
 

@@ -89,10 +89,8 @@ pub async fn withdraw(context: &ServerContext, id: &str) -> Result<(), Refusal> 
 pub async fn remove(context: &ServerContext, name: &str) -> Result<(), Refusal> {
     context.node.read_barrier().await?;
     let Some(member) = context.node.members().into_iter().find(|member| member_name(member) == name) else {
-        return Err(Refusal::new(
-            StatusCode::NOT_FOUND,
-            format!("there is no server {name}: see `kelson server list`"),
-        ));
+        let why = format!("there is no server {name}: see `kelson server list`");
+        return Err(Refusal::new(StatusCode::NOT_FOUND, why));
     };
     if member.id == context.node.status().member_id {
         return Err(Refusal::conflict("a server cannot remove itself: run the command on one that stays"));

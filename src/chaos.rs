@@ -62,10 +62,8 @@ impl Failure {
 async fn set(client: &Client, nodes: &[String], failure: Failure) -> Result<()> {
     let patch = json!({"metadata": {"annotations": {ANNOTATION: failure.annotation()}}});
     for node in nodes {
-        client
-            .patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, &patch)
-            .await
-            .with_context(|| format!("node {node}"))?;
+        let patched = client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, &patch).await;
+        patched.with_context(|| format!("node {node}"))?;
     }
     Ok(())
 }

@@ -94,10 +94,8 @@ impl CertificateFiles {
 
     fn poll(mut self, gateway: &Gateway, tls: &ServerTls) -> CertificateFiles {
         for group in &mut self.groups {
-            let failure = group
-                .update(&self.values, self.managed_identity.as_ref(), gateway, tls)
-                .err()
-                .map(|error| format!("{error:#}"));
+            let updated = group.update(&self.values, self.managed_identity.as_ref(), gateway, tls);
+            let failure = updated.err().map(|error| format!("{error:#}"));
             if let Some(error) = failure.as_ref().filter(|failure| **failure != group.failure) {
                 let files = group.paths.join(",");
                 tracing::warn!(files, error, "Keeping the earlier certificates until the files are corrected");

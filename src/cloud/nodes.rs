@@ -71,13 +71,8 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     vms.apply(specs, &handle).await?;
     let mut tasks = Tasks::default();
     components::start_simulator(&mut tasks, "nodes", simulator);
-    let nodes = handle.clone();
-    let path = folder.join(logs::CONTAINER_LOG);
-    let token = tasks.token();
-    tasks.start(
-        "container logs",
-        async move { token.run_until_cancelled(write_logs(nodes, path)).await.unwrap_or(Ok(())) },
-    );
+    let writing = tasks.token().run_until_cancelled_owned(write_logs(handle.clone(), folder.join(logs::CONTAINER_LOG)));
+    tasks.start("container logs", async { writing.await.unwrap_or(Ok(())) });
     let started = tokio::time::timeout(START, async {
         while !handle.has_started() {
             tokio::time::sleep(START_POLL).await;

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::log_filter::VARIABLE as LOG_VARIABLE;
 use crate::logs::FILTER;
 
 /// Longest time until the process has taken its settings.
@@ -29,9 +30,6 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 const STABLE: Duration = Duration::from_secs(30);
 /// Size from which a log file makes room for a new one, in bytes.
 const MAX_LOG: u64 = 16 << 20;
-
-/// Variable with the filter of what a process logs.
-const LOG_VARIABLE: &str = crate::log_filter::VARIABLE;
 
 /// This program, also after its file was replaced by a newer one.
 const PROGRAM: &str = "/proc/self/exe";
@@ -77,10 +75,8 @@ impl Service {
 
     async fn send(&self, line: String, is_request: bool) -> Result<String> {
         let (taken, result) = oneshot::channel();
-        self.settings
-            .send(Settings { line, is_request, taken })
-            .await
-            .map_err(|_| anyhow!("the process is being stopped"))?;
+        let sent = self.settings.send(Settings { line, is_request, taken }).await;
+        sent.map_err(|_| anyhow!("the process is being stopped"))?;
         result.await.context("the process is being stopped")?
     }
 
@@ -201,13 +197,8 @@ impl Supervisor {
 
 /// Waits for the end of the process and says how it ended.
 async fn ended(process: &mut Option<Process>) -> String {
-    match process {
-        Some(process) => match process.child.wait().await {
-            Ok(status) => status.to_string(),
-            Err(error) => error.to_string(),
-        },
-        None => std::future::pending().await,
-    }
+    let Some(process) = process else { return std::future::pending().await };
+    process.child.wait().await.map_or_else(|error| error.to_string(), |status| status.to_string())
 }
 
 fn start(arguments: &[String], log: &Path) -> Result<Process> {

@@ -1,7 +1,7 @@
 //! Logs on the standard error, as JSON or as text. Under the names of Kubernetes' programs the text is klog's:
 //! `W0102 15:04:05.000000   1234 file.rs:12] text`.
 
-use std::fmt::Write;
+use std::fmt;
 use std::io::IsTerminal;
 
 use anyhow::Result;
@@ -68,12 +68,7 @@ where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
-    fn format_event(
-        &self,
-        context: &FmtContext<'_, S, N>,
-        mut writer: Writer<'_>,
-        event: &Event<'_>,
-    ) -> std::fmt::Result {
+    fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let metadata = event.metadata();
         let file = metadata.file().and_then(|path| path.rsplit('/').next()).unwrap_or("kelson");
         write!(writer, "{}", header(*metadata.level(), OffsetDateTime::now_utc(), file, metadata.line().unwrap_or(0)))?;
@@ -88,9 +83,7 @@ fn header(level: Level, now: OffsetDateTime, file: &str, line: u32) -> String {
         Level::WARN => 'W',
         _ => 'I',
     };
-    let mut text = String::with_capacity(64);
-    let _ = write!(
-        text,
+    format!(
         "{letter}{:02}{:02} {:02}:{:02}:{:02}.{:06} {:>7} {file}:{line}] ",
         u8::from(now.month()),
         now.day(),
@@ -99,8 +92,7 @@ fn header(level: Level, now: OffsetDateTime, file: &str, line: u32) -> String {
         now.second(),
         now.microsecond(),
         std::process::id(),
-    );
-    text
+    )
 }
 
 #[cfg(test)]

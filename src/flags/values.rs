@@ -47,10 +47,8 @@ impl FlagValues {
     /// Names of the given flags with this effect whose value is not the default.
     pub fn changed(&self, effect: FlagEffect) -> impl Iterator<Item = &'static str> {
         let differs = |flag: &Flag, value: &FlagValue| flag.kind.parse(flag.default).as_ref() != Ok(value);
-        self.given
-            .values()
-            .filter(move |(flag, value)| flag.effect == effect && differs(flag, value))
-            .map(|(flag, _)| flag.name)
+        let changed = self.given.values().filter(move |(flag, value)| flag.effect == effect && differs(flag, value));
+        changed.map(|(flag, _)| flag.name)
     }
 
     /// Given flags that upstream is about to remove, with its advice.

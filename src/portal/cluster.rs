@@ -22,17 +22,12 @@ pub fn new(
     ca_pem: &str,
     socket: &PortalSocket,
 ) -> Result<(Site, String)> {
-    let api = Kubeconfig {
-        server: api_url.into(),
-        certificate_authority: ca_pem.as_bytes().to_vec(),
-        ..Kubeconfig::default()
-    };
-    let explain: Option<Arc<dyn Explain>> = Some(Arc::new(SchedulerReasons));
+    let api = Kubeconfig { server: api_url.into(), certificate_authority: ca_pem.into(), ..Kubeconfig::default() };
     let portal = Portal::new(Config {
         cluster: "dev".into(),
         api,
         region: None,
-        explain,
+        explain: Some(Arc::new(SchedulerReasons)),
         prices: Some(Arc::new(ListPrices)),
         assets: super::assets(),
     });
@@ -85,10 +80,7 @@ impl Explain for SchedulerReasons {
         let explained = kelson_scheduler::explain(&client, namespace, pod).await.map_err(|error| error.to_string())?;
         let mut reasons: HashMap<String, Reason> = HashMap::new();
         for node in explained.nodes {
-            let text = match node.rejected {
-                Some(rejection) => rejection.reasons.join(", "),
-                None => "takes the pod".into(),
-            };
+            let text: String = node.rejected.map_or("takes the pod".into(), |rejection| rejection.reasons.join(", "));
             let reason = reasons.entry(text.clone()).or_insert(Reason { nodes: 0, text, example: node.node });
             reason.nodes += 1;
         }

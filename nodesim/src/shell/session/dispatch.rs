@@ -54,7 +54,7 @@ impl Session {
     }
 
     /// Runs a program and returns its exit code.
-    pub(super) async fn program(&mut self, argv: &[String], streams: &Streams) -> i32 {
+    pub async fn run(&mut self, argv: &[String], streams: &Streams) -> i32 {
         let Some((name, args)) = argv.split_first() else { return 0 };
         let name = program_name(name);
         match CommandKind::find(name) {
@@ -163,7 +163,7 @@ impl Session {
     async fn wrapped(&mut self, args: &[String], streams: &Streams) -> i32 {
         let start = args.iter().position(|arg| !arg.contains('=')).unwrap_or(args.len());
         self.assign_all(&args[..start]);
-        Box::pin(self.program(&args[start..], streams)).await
+        Box::pin(self.run(&args[start..], streams)).await
     }
 
     async fn which(&mut self, args: &[String], streams: &Streams) -> i32 {

@@ -91,11 +91,6 @@ impl Session {
         }
     }
 
-    /// Runs a program with its arguments and returns its exit code.
-    pub async fn run(&mut self, argv: &[String], streams: &Streams) -> i32 {
-        self.program(argv, streams).await
-    }
-
     /// Reads commands from standard input until its end. With a terminal there is a prompt.
     async fn interactive(&mut self, streams: &Streams, prompt: bool) -> i32 {
         let mut pending = String::new();
@@ -138,21 +133,13 @@ impl Session {
         self.status
     }
 
-    /// Runs a script and returns its exit code.
-    async fn script(&mut self, text: &str, streams: &Streams) -> i32 {
-        match syntax::parse(text) {
-            Ok(script) => self.execute(&script, streams).await,
-            Err(error) => {
-                self.status = streams.fail(2, format!("sh: {error}")).await;
-                2
-            }
-        }
-    }
-
     /// Runs a script whose variables and directory do not change this one (`sh -c`, `$(…)`).
     async fn nested(&mut self, text: &str, arguments: Vec<String>, streams: &Streams) -> i32 {
         let mut inner = Session { arguments, status: 0, flow: Flow::Next, ..self.clone() };
-        let status = inner.script(text, streams).await;
+        let status = match syntax::parse(text) {
+            Ok(script) => inner.execute(&script, streams).await,
+            Err(error) => streams.fail(2, format!("sh: {error}")).await,
+        };
         self.commands = inner.commands;
         status
     }
@@ -172,22 +159,14 @@ impl Session {
                 SyntaxNode::AndOr(first, rest) => {
                     self.execute(first, streams).await;
                     for (is_and, node) in rest {
-                        if self.flow != Flow::Next {
-                            break;
-                        }
-                        if (self.status == 0) == *is_and {
+                        if self.flow == Flow::Next && (self.status == 0) == *is_and {
                             self.execute(node, streams).await;
                         }
                     }
                 }
-                SyntaxNode::Not(node) => {
-                    let status = self.execute(node, streams).await;
-                    self.status = i32::from(status == 0);
-                }
+                SyntaxNode::Not(node) => self.status = i32::from(self.execute(node, streams).await == 0),
                 // A session has one process, so a background command ends before the next one starts.
-                SyntaxNode::Background(node) => {
-                    self.execute(node, streams).await;
-                }
+                SyntaxNode::Background(node) => return self.execute(node, streams).await,
                 SyntaxNode::Subshell(node) => {
                     let before = (self.directory.clone(), self.variables.clone());
                     self.execute(node, streams).await;
@@ -195,65 +174,52 @@ impl Session {
                     self.flow = Flow::Next;
                 }
                 SyntaxNode::Pipeline(stages) => self.pipeline(stages, streams).await,
-                SyntaxNode::If(branches, otherwise) => self.branches(branches, otherwise.as_deref(), streams).await,
+                SyntaxNode::If(branches, otherwise) => {
+                    for (condition, body) in branches {
+                        let holds = self.execute(condition, streams).await == 0;
+                        if self.flow != Flow::Next {
+                            return self.status;
+                        }
+                        if holds {
+                            return self.execute(body, streams).await;
+                        }
+                    }
+                    self.status = 0;
+                    if let Some(otherwise) = otherwise {
+                        self.execute(otherwise, streams).await;
+                    }
+                }
                 SyntaxNode::While { condition, body, until } => {
                     let mut body_status = 0;
                     while self.flow == Flow::Next && (self.execute(condition, streams).await == 0) != *until {
                         body_status = self.execute(body, streams).await;
-                        self.end_iteration();
+                        self.resume_after(Flow::Continue);
                     }
                     if self.flow == Flow::Next {
                         self.status = body_status;
                     }
-                    self.end_loop();
+                    self.resume_after(Flow::Break);
                 }
                 SyntaxNode::For { variable, words, body } => {
                     for value in self.expand_all(words).await {
                         self.assign(variable, value);
                         self.execute(body, streams).await;
-                        self.end_iteration();
+                        self.resume_after(Flow::Continue);
                         if self.flow != Flow::Next {
                             break;
                         }
                     }
-                    self.end_loop();
+                    self.resume_after(Flow::Break);
                 }
             }
             self.status
         })
     }
 
-    fn end_iteration(&mut self) {
-        if self.flow == Flow::Continue {
+    /// Marks the place that `continue` or `break` leads to.
+    fn resume_after(&mut self, jump: Flow) {
+        if self.flow == jump {
             self.flow = Flow::Next;
-        }
-    }
-
-    fn end_loop(&mut self) {
-        if self.flow == Flow::Break {
-            self.flow = Flow::Next;
-        }
-    }
-
-    async fn branches(
-        &mut self,
-        branches: &[(SyntaxNode, SyntaxNode)],
-        otherwise: Option<&SyntaxNode>,
-        streams: &Streams,
-    ) {
-        for (condition, body) in branches {
-            let holds = self.execute(condition, streams).await == 0;
-            if self.flow != Flow::Next {
-                return;
-            }
-            if holds {
-                self.execute(body, streams).await;
-                return;
-            }
-        }
-        self.status = 0;
-        if let Some(otherwise) = otherwise {
-            self.execute(otherwise, streams).await;
         }
     }
 
@@ -296,14 +262,13 @@ impl Session {
                 return;
             }
         }
-        let before = if argv.is_empty() { None } else { Some(self.variables.clone()) };
-        let has_assigned = !assigned.is_empty();
+        let before = (!argv.is_empty() && !assigned.is_empty()).then(|| self.variables.clone());
         for (name, value) in assigned {
             self.assign(name, value);
         }
-        self.status = if argv.is_empty() { 0 } else { self.program(&argv, &own).await };
+        self.status = if argv.is_empty() { 0 } else { self.run(&argv, &own).await };
         // Assignments before a command are for that command only.
-        if let Some(before) = before.filter(|_| has_assigned) {
+        if let Some(before) = before {
             self.variables = before;
         }
     }

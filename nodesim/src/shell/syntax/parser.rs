@@ -72,10 +72,7 @@ pub(crate) fn parse(text: &str) -> Result<SyntaxNode, SyntaxError> {
     })?;
     let mut parser = Parser { tokens, at: 0, depth: 0 };
     let list = parser.list(&[])?;
-    match parser.tokens.get(parser.at) {
-        None => Ok(list),
-        Some(_) => Err(parser.unexpected()),
-    }
+    if parser.at < parser.tokens.len() { Err(parser.unexpected()) } else { Ok(list) }
 }
 
 struct Parser {
@@ -114,10 +111,15 @@ impl Parser {
         Ok(())
     }
 
+    /// Skips this operator if it is the next token.
+    fn eat(&mut self, operator: &str) -> bool {
+        let found = self.operator() == Some(operator);
+        self.at += usize::from(found);
+        found
+    }
+
     fn skip_ends(&mut self) {
-        while matches!(self.operator(), Some(";" | "\n")) {
-            self.at += 1;
-        }
+        while self.eat(";") || self.eat("\n") {}
     }
 
     /// Commands up to one of the reserved words or a closing parenthesis.
@@ -153,56 +155,36 @@ impl Parser {
         let mut rest = Vec::new();
         while let Some(operator @ ("&&" | "||")) = self.operator() {
             self.at += 1;
-            self.skip_lines();
+            while self.eat("\n") {}
             rest.push((operator == "&&", self.pipeline()?));
         }
         Ok(if rest.is_empty() { first } else { SyntaxNode::AndOr(Box::new(first), rest) })
     }
 
-    fn skip_lines(&mut self) {
-        while self.operator() == Some("\n") {
-            self.at += 1;
-        }
-    }
-
     fn pipeline(&mut self) -> Result<SyntaxNode, SyntaxError> {
         let is_negated = self.expect("!").is_ok();
         let mut stages = vec![self.command()?];
-        while self.operator() == Some("|") {
-            self.at += 1;
-            self.skip_lines();
+        while self.eat("|") {
+            while self.eat("\n") {}
             stages.push(self.command()?);
         }
-        let node = match <[SyntaxNode; 1]>::try_from(stages) {
-            Ok([stage]) => stage,
-            Err(stages) => SyntaxNode::Pipeline(stages),
-        };
+        let node = if stages.len() == 1 { stages.remove(0) } else { SyntaxNode::Pipeline(stages) };
         Ok(if is_negated { SyntaxNode::Not(Box::new(node)) } else { node })
     }
 
     fn command(&mut self) -> Result<SyntaxNode, SyntaxError> {
-        if self.operator() == Some("(") {
-            self.at += 1;
+        if self.eat("(") {
             let list = self.list(&[])?;
-            if self.operator() != Some(")") {
-                return Err(self.unexpected());
-            }
-            self.at += 1;
-            return Ok(SyntaxNode::Subshell(Box::new(list)));
+            return if self.eat(")") { Ok(SyntaxNode::Subshell(Box::new(list))) } else { Err(self.unexpected()) };
         }
         match self.reserved() {
-            Some("{") => {
-                self.at += 1;
-                let list = self.list(&["}"])?;
-                self.expect("}")?;
-                Ok(list)
-            }
+            Some("{") => self.block("{", "}"),
             Some("if") => self.if_command(),
             Some(word @ ("while" | "until")) => {
                 let until = word == "until";
                 self.at += 1;
                 let condition = Box::new(self.list(&["do"])?);
-                Ok(SyntaxNode::While { condition, body: Box::new(self.body()?), until })
+                Ok(SyntaxNode::While { condition, body: Box::new(self.block("do", "done")?), until })
             }
             Some("for") => self.for_command(),
             Some("then" | "do" | "done" | "fi" | "else" | "elif" | "}" | "in" | "case" | "function") => {
@@ -212,24 +194,19 @@ impl Parser {
         }
     }
 
-    fn body(&mut self) -> Result<SyntaxNode, SyntaxError> {
-        self.expect("do")?;
-        let body = self.list(&["done"])?;
-        self.expect("done")?;
+    fn block(&mut self, begin: &str, end: &str) -> Result<SyntaxNode, SyntaxError> {
+        self.expect(begin)?;
+        let body = self.list(&[end])?;
+        self.expect(end)?;
         Ok(body)
     }
 
     fn if_command(&mut self) -> Result<SyntaxNode, SyntaxError> {
         let mut branches = Vec::new();
-        loop {
-            // `if` or `elif`.
-            self.at += 1;
-            let condition = self.list(&["then"])?;
-            self.expect("then")?;
-            branches.push((condition, self.list(&["elif", "else", "fi"])?));
-            if self.reserved() != Some("elif") {
-                break;
-            }
+        let mut keyword = "if";
+        while self.reserved() == Some(keyword) {
+            branches.push((self.block(keyword, "then")?, self.list(&["elif", "else", "fi"])?));
+            keyword = "elif";
         }
         let otherwise = if self.expect("else").is_ok() { Some(Box::new(self.list(&["fi"])?)) } else { None };
         self.expect("fi")?;
@@ -248,7 +225,7 @@ impl Parser {
             self.at += 1;
         }
         self.skip_ends();
-        Ok(SyntaxNode::For { variable, words, body: Box::new(self.body()?) })
+        Ok(SyntaxNode::For { variable, words, body: Box::new(self.block("do", "done")?) })
     }
 
     fn simple(&mut self) -> Result<SyntaxNode, SyntaxError> {

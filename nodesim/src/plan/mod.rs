@@ -138,28 +138,20 @@ impl Plan {
             restart: RestartPolicy::Never,
             ..container_plan(pod, container, false, restart, timings)
         };
-        let containers = spec
-            .init_containers
-            .iter()
-            .map(|container| (container, true))
-            .chain(spec.containers.iter().map(|container| (container, false)))
-            .map(|(container, init)| container_plan(pod, container, init, restart, timings))
-            .chain(spec.ephemeral_containers.iter().map(ephemeral))
-            .collect();
+        let init = spec.init_containers.iter().map(|container| container_plan(pod, container, true, restart, timings));
+        let regular = spec.containers.iter().map(|container| container_plan(pod, container, false, restart, timings));
+        let containers = init.chain(regular).chain(spec.ephemeral_containers.iter().map(ephemeral)).collect();
         let volumes: Box<[VolumePlan]> =
             spec.volumes.iter().map(|volume| VolumePlan::of(volume, &pod.metadata)).collect();
         let all = spec.init_containers.iter().filter(|c| c.restart_policy == "Always").chain(&spec.containers);
-        let host_ports = all
-            .flat_map(|container| &container.ports)
-            .map(|port| (port, if spec.host_network { port.container_port } else { port.host_port }))
-            .filter_map(|(port, number)| {
-                Some(HostPort {
-                    port: u16::try_from(number).ok().filter(|number| *number > 0)?,
-                    protocol: if port.protocol.is_empty() { "TCP".into() } else { port.protocol.as_str().into() },
-                    ip: port.host_ip.as_str().into(),
-                })
+        let host_port = |port: &view::Port| {
+            let number = if spec.host_network { port.container_port } else { port.host_port };
+            Some(HostPort {
+                port: u16::try_from(number).ok().filter(|number| *number > 0)?,
+                protocol: if port.protocol.is_empty() { "TCP".into() } else { port.protocol.as_str().into() },
+                ip: port.host_ip.as_str().into(),
             })
-            .collect();
+        };
         Plan {
             containers,
             init_count: spec.init_containers.len(),
@@ -171,7 +163,7 @@ impl Plan {
             hostname: spec.hostname.as_str().into(),
             readiness_gates: spec.readiness_gates.iter().map(|gate| gate.condition_type.as_str().into()).collect(),
             requests: resources::requests(spec),
-            host_ports,
+            host_ports: all.flat_map(|container| &container.ports).filter_map(host_port).collect(),
             has_volume_sources: volumes.iter().any(VolumePlan::has_sources),
             uses_metadata: volumes.iter().any(VolumePlan::uses_metadata),
             volumes,
@@ -217,11 +209,13 @@ fn container_plan(
         let text = annotations.get(&own).or_else(|| annotations.get(&format!("{ANNOTATION}{}", kind.name())));
         text.map(String::as_str)
     };
+    let probe = |kind, spec: &Option<view::Probe>| Some(Probe::of(kind, spec.as_ref()?, container, annotation(kind)));
     let probes = [
-        (ProbeKind::Startup, &container.startup_probe),
-        (ProbeKind::Readiness, &container.readiness_probe),
-        (ProbeKind::Liveness, &container.liveness_probe),
+        probe(ProbeKind::Startup, &container.startup_probe),
+        probe(ProbeKind::Readiness, &container.readiness_probe),
+        probe(ProbeKind::Liveness, &container.liveness_probe),
     ];
+    let restarting = container.resize_policy.iter().filter(|policy| policy.restart_policy == "RestartContainer");
     let resources = ContainerResources::of(&container.resources.requests, &container.resources.limits);
     let mount = |mount: &view::VolumeMount| {
         Some(Mount {
@@ -244,18 +238,10 @@ fn container_plan(
         mounts: container.volume_mounts.iter().filter_map(mount).collect(),
         usage: Usage::of(&container.name, &resources, &pod.metadata.annotations),
         resources,
-        resize_restarts: container
-            .resize_policy
-            .iter()
-            .filter(|policy| policy.restart_policy == "RestartContainer")
-            .map(|policy| policy.resource_name.as_str().into())
-            .collect(),
+        resize_restarts: restarting.map(|policy| policy.resource_name.as_str().into()).collect(),
         restart,
         sidecar,
-        probes: probes
-            .into_iter()
-            .filter_map(|(kind, probe)| Some(Probe::of(kind, probe.as_ref()?, container, annotation(kind))))
-            .collect(),
+        probes: probes.into_iter().flatten().collect(),
         post_start: container.lifecycle.post_start.as_ref().map(|hook| hook_plan(hook, timings)),
         pre_stop: container.lifecycle.pre_stop.as_ref().map(|hook| hook_plan(hook, timings)),
     }

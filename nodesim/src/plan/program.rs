@@ -47,14 +47,11 @@ impl Program {
         let entry = image::entry(&container.image);
         if container.command.is_empty() {
             match (entry, argv.first()) {
-                (Entry::Service(lines, on_term), Some(&arg))
+                // The image of the e2e suite interprets its first argument. These three exit.
+                (Entry::Service(..), Some(&("entrypoint-tester" | "mounttest" | "inclusterclient")))
                     if image::repository(&container.image).ends_with("/agnhost") =>
                 {
-                    // The image of the e2e suite interprets its first argument. These two exit.
-                    if matches!(arg, "entrypoint-tester" | "mounttest" | "inclusterclient") {
-                        return batch(timings.work, Output::Line(format!("{argv:?}").into()));
-                    }
-                    return Program::Service { lines, on_term };
+                    return batch(timings.work, Output::Line(format!("{argv:?}").into()));
                 }
                 // Arguments do not change the behaviour of a server.
                 (Entry::Service(lines, on_term), _) => return Program::Service { lines, on_term },
@@ -94,11 +91,9 @@ impl Program {
                 compile(&quoted.join(" ")).map_or_else(unknown, Program::Script)
             }
             "pause" => Program::Service { lines: &[], on_term: 0 },
-            _ => match entry {
-                // The command is the image's own server.
-                Entry::Service(lines, on_term) => Program::Service { lines, on_term },
-                _ => unknown(),
-            },
+            // The command is the image's own server.
+            _ if let Entry::Service(lines, on_term) = entry => Program::Service { lines, on_term },
+            _ => unknown(),
         }
     }
 

@@ -89,30 +89,20 @@ impl Interpreter {
         skip: bool,
     ) -> RunEvent {
         loop {
-            if let Some((at, _)) = self.lines.front()
-                && *at > horizon
-            {
+            if let Some((at, _)) = self.lines.front().filter(|(at, _)| *at > horizon) {
                 return RunEvent::Later(*at);
             }
             if let Some((at, line)) = self.lines.pop_front() {
                 return RunEvent::Line(at, line);
             }
-            if let Some(end) = self.ended {
-                return match end {
-                    Some(_) if self.time > horizon => RunEvent::Later(self.time),
-                    Some(code) => RunEvent::Ended(self.time, code),
-                    None => RunEvent::Forever,
-                };
-            }
-            if self.time > horizon {
-                return RunEvent::Later(self.time);
-            }
-            self.steps += 1;
-            if self.steps > MAX_STEPS {
-                self.end(None);
-                continue;
+            match self.ended {
+                Some(None) => return RunEvent::Forever,
+                _ if self.time > horizon => return RunEvent::Later(self.time),
+                Some(Some(code)) => return RunEvent::Ended(self.time, code),
+                None => self.steps += 1,
             }
             match script.ops.get(self.pc) {
+                _ if self.steps > MAX_STEPS => self.end(None),
                 None => self.end(Some(self.status)),
                 Some(op) => self.step(op, environment, horizon, skip),
             }
@@ -121,8 +111,7 @@ impl Interpreter {
 
     pub(super) fn end(&mut self, code: Option<i32>) {
         if !self.partial.is_empty() {
-            let rest = std::mem::take(&mut self.partial);
-            self.lines.push_back((self.time, rest));
+            self.lines.push_back((self.time, std::mem::take(&mut self.partial)));
         }
         self.ended = Some(code);
     }
@@ -194,12 +183,8 @@ impl Interpreter {
         if endless && !skip {
             return self.end(None);
         }
-        let Some((at, before, vars)) = self.last_iteration.replace((head, self.time, self.vars.clone())) else {
-            return;
-        };
-        if at != head {
-            return;
-        }
+        let last = self.last_iteration.replace((head, self.time, self.vars.clone()));
+        let Some((_, before, vars)) = last.filter(|(at, ..)| *at == head) else { return };
         let length = self.time - before;
         if length == 0 {
             // A loop without run time would never reach the horizon.
@@ -231,8 +216,7 @@ impl Interpreter {
     }
 
     pub(super) fn assign(&mut self, name: &str, value: String) {
-        let known = self.vars.iter().position(|(known, _)| known == name);
-        match known {
+        match self.vars.iter().position(|(known, _)| known == name) {
             Some(at) => self.vars[at].1 = value,
             None if self.vars.len() < MAX_NAMES => self.vars.push((name.into(), value)),
             None => {}
@@ -253,8 +237,7 @@ impl Interpreter {
     pub(super) fn print(&mut self, text: &str) {
         for c in text.chars() {
             if c == '\n' {
-                let line = std::mem::take(&mut self.partial);
-                self.lines.push_back((self.time, line));
+                self.lines.push_back((self.time, std::mem::take(&mut self.partial)));
             } else if self.partial.len() < MAX_LINE {
                 self.partial.push(c);
             }

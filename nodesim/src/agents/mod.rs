@@ -193,14 +193,7 @@ impl Agents {
         Arc::new(NodeClass { pool: pool.into(), max_pods: self.max_pods, ..NodeClass::default() })
     }
 
-    pub(crate) fn add(
-        &mut self,
-        name: &str,
-        size: &'static VmSize,
-        class: Arc<NodeClass>,
-        zone: Arc<str>,
-        now: Millis,
-    ) -> Slot {
+    fn add(&mut self, name: &str, size: &'static VmSize, class: Arc<NodeClass>, zone: Arc<str>, now: Millis) -> Slot {
         let slot = self.nodes.next();
         let mut node = Node::new(name, size, class, zone);
         (node.network, node.prefix) = network(slot.index, self.capacity.max(1 << 12), self.settings.pod_network);
@@ -235,23 +228,16 @@ impl Agents {
     }
 
     pub(crate) fn queue_node_update(&mut self, slot: Slot) {
-        if let Some(node) = self.nodes.get_mut(slot)
-            && !node.queued
-            && !node.in_flight
-            && node.mode == Mode::Up
-        {
+        let Some(node) = self.nodes.get_mut(slot) else { return };
+        if !node.queued && !node.in_flight && node.mode == Mode::Up {
             node.queued = true;
             self.queue.push(Job::Node(slot));
         }
     }
 
     pub(crate) fn queue_lease_renewal(&mut self, slot: Slot) {
-        if let Some(node) = self.nodes.get_mut(slot)
-            && !node.lease.queued
-            && !node.lease.in_flight
-            && node.mode == Mode::Up
-            && !node.uid.is_empty()
-        {
+        let Some(node) = self.nodes.get_mut(slot) else { return };
+        if !node.lease.queued && !node.lease.in_flight && node.mode == Mode::Up && !node.uid.is_empty() {
             node.lease.queued = true;
             self.queue.push(Job::Lease(slot));
         }
@@ -272,31 +258,25 @@ impl Agents {
         while let Some(Reverse((at, timer))) = self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now) {
             self.timers.pop();
             match timer {
+                Timer::Lease(slot) if self.nodes.get(slot).is_none() => {}
                 Timer::Lease(slot) => {
-                    if self.nodes.get(slot).is_some() {
-                        self.queue_lease_renewal(slot);
-                        self.timers
-                            .push(Reverse((next_renewal(slot.index, now, &self.runtime.timings), Timer::Lease(slot))));
-                    }
+                    self.queue_lease_renewal(slot);
+                    self.timers.push(Reverse((next_renewal(slot.index, now, &self.runtime.timings), timer)));
                 }
                 Timer::Heartbeat(slot) => {
-                    if let Some(node) = self.nodes.get_mut(slot) {
-                        node.stale = true;
-                        self.timers.push(Reverse((now + self.runtime.timings.heartbeat, Timer::Heartbeat(slot))));
-                        self.queue_node_update(slot);
-                    }
+                    let Some(node) = self.nodes.get_mut(slot) else { continue };
+                    node.stale = true;
+                    self.timers.push(Reverse((now + self.runtime.timings.heartbeat, timer)));
+                    self.queue_node_update(slot);
                 }
                 Timer::LeaseRetry(slot) => self.queue_lease_renewal(slot),
                 Timer::NodeRetry(slot) => self.queue_node_update(slot),
                 Timer::Health(slot) => self.check_health(slot, now),
                 Timer::Boot(slot) => self.boot(slot, now),
                 Timer::Pod(slot) => {
-                    if let Some(pod) = self.pods.get_mut(slot)
-                        && pod.armed == at
-                    {
-                        pod.armed = Millis::MAX;
-                        self.sync_pod(slot, now);
-                    }
+                    let Some(pod) = self.pods.get_mut(slot).filter(|pod| pod.armed == at) else { continue };
+                    pod.armed = Millis::MAX;
+                    self.sync_pod(slot, now);
                 }
             }
         }

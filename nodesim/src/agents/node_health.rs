@@ -28,10 +28,9 @@ fn eviction_message(pod: &Pod, scarce: Scarce, available: i64) -> String {
     if scarce == Scarce::Disk {
         return "The node was low on resource: ephemeral-storage. ".into();
     }
-    let mut message = format!(
-        "The node was low on resource: memory. Threshold quantity: 100Mi, available: {}. ",
-        kibibytes(available)
-    );
+    let available = kibibytes(available);
+    let mut message =
+        format!("The node was low on resource: memory. Threshold quantity: 100Mi, available: {available}. ");
     for index in pod.plan.init_count..pod.plan.main_end {
         let plan = &pod.plan.containers[index];
         let used = pod.usage(index).memory_bytes;

@@ -38,12 +38,9 @@ impl Agents {
             }
         }
         let bound = |pod: &Option<Box<view::Pod>>| pod.as_ref().is_some_and(|pod| pod.spec.node_name == name);
-        let keys: Vec<Arc<str>> =
-            self.deferred_updates.iter().filter(|(_, pod)| bound(pod)).map(|(key, _)| key.clone()).collect();
-        for key in keys {
-            if let Some(Some(pod)) = self.deferred_updates.remove(&key) {
-                self.pod_updated(now, pod);
-            }
+        let deferred: Vec<_> = self.deferred_updates.extract_if(|_, pod| bound(pod)).collect();
+        for pod in deferred.into_iter().filter_map(|(_, pod)| pod) {
+            self.pod_updated(now, pod);
         }
         Ok(())
     }

@@ -90,13 +90,8 @@ pub(super) fn stream(
                 }
                 LogNext::End => break,
                 LogNext::Later(at) => {
-                    let Some(followed) = &followed else { break };
-                    if !chunk.is_empty() {
-                        break;
-                    }
-                    if tail.reader.end.is_none() {
-                        tail.reader.end = followed.end();
-                    }
+                    let Some(followed) = followed.as_ref().filter(|_| chunk.is_empty()) else { break };
+                    tail.reader.end = tail.reader.end.or_else(|| followed.end());
                     if tail.reader.end.is_none() {
                         let pause = Duration::from_millis(at.saturating_sub(now).max(1)).min(FOLLOW_INTERVAL);
                         tokio::time::sleep(pause).await;
@@ -126,10 +121,9 @@ impl Pod {
         let run = &self.containers[index];
         let (started, end) = match (previous, run.running_since(), &run.exited, &run.last) {
             (false, Some(since), _, _) => (since, None),
-            (false, None, Some(exited), _) => (exited.started, Some(exited.finished)),
-            (false, None, None, Some(last)) => (last.started, Some(last.finished)),
-            (true, Some(_), _, Some(last)) => (last.started, Some(last.finished)),
-            (true, None, Some(exited), _) => (exited.started, Some(exited.finished)),
+            (_, None, Some(ended), _) | (false, None, None, Some(ended)) | (true, Some(_), _, Some(ended)) => {
+                (ended.started, Some(ended.finished))
+            }
             (true, ..) => {
                 let text = format!("previous terminated container \"{container}\" in pod \"{pod}\" not found");
                 return Err((StatusCode::BAD_REQUEST, text));

@@ -44,12 +44,8 @@ impl Pod {
     pub(super) fn step_container(&mut self, index: usize, context: &mut StepContext) -> bool {
         let now = context.now;
         match self.containers[index].stage {
-            Stage::Waiting => {
-                if self.stopping.is_some() || !self.mounted || now < self.sandbox_at || !self.can_start(index) {
-                    return false;
-                }
-                self.prepare(index, context);
-            }
+            Stage::Waiting if self.stopping.is_some() || !self.mounted || now < self.sandbox_at => return false,
+            Stage::Waiting if self.can_start(index) => self.prepare(index, context),
             Stage::Pulling { until } if until <= now => self.finish_pull(index, context),
             Stage::PullFailed { reason, at } if at <= now => self.back_off_pull(index, reason, context),
             Stage::Creating { until } if until <= now => self.start(index, context),
@@ -251,14 +247,12 @@ impl Pod {
         let Stage::Running(running) = self.containers[index].stage else { return };
         let kill_at = self.stopping.unwrap_or(now.saturating_add(self.plan.grace));
         let term_at = now.saturating_add(plan.pre_stop.map_or(0, |hook| hook.duration));
-        let (mut at, mut code) = match running.on_term {
+        let (at, code) = match running.on_term {
             Some(code) if term_at + context.timings.stop <= kill_at => (term_at + context.timings.stop, code),
             // Without a grace period the process is killed at once.
             _ => (kill_at, KILLED),
         };
-        if let Some((exit_at, exit)) = running.exit.filter(|(exit_at, _)| *exit_at <= at) {
-            (at, code) = (exit_at, exit);
-        }
+        let (at, code) = running.exit.filter(|(exit_at, _)| *exit_at <= at).unwrap_or((at, code));
         self.containers[index].stage = Stage::Killing { since: running.since, at, code };
         self.record_normal(index, context, "Killing", || match text {
             "" => format!("Stopping container {}", plan.name),

@@ -20,9 +20,9 @@ use crate::Millis;
 use crate::config::Timings;
 use crate::node::health::REBOOT_TIME;
 use crate::node::{Images, NO_NETWORK, Node};
+use crate::plan::Plan;
 use crate::plan::probe::ProbeState;
 use crate::plan::usage::Usage;
-use crate::plan::{ContainerPlan, Plan};
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::events::{EventObject, EventQueue};
 use crate::pod::resize::Resize;
@@ -273,10 +273,8 @@ impl Pod {
                     after.probes.iter().map(|probe| ProbeState::start(probe, running.since, context.now)).collect();
             }
             let is_resized = after.resize_restarts.iter().any(|name| {
-                let amounts = |plan: &ContainerPlan| {
-                    (plan.resources.request(name).map(String::from), plan.resources.limit(name).map(String::from))
-                };
-                amounts(before) != amounts(after)
+                before.resources.request(name) != after.resources.request(name)
+                    || before.resources.limit(name) != after.resources.limit(name)
             });
             if !new_image && !is_resized || self.stopping.is_some() {
                 continue;
@@ -360,10 +358,8 @@ impl Pod {
         let mut changed = false;
         let deadline = self.plan.deadline.map(|length| self.started.saturating_add(length));
         if self.stopping.is_none() && deadline.is_some_and(|at| at <= context.now) {
-            self.failure = Some(Box::new(Failure {
-                reason: "DeadlineExceeded".into(),
-                message: "Pod was active on the node longer than the specified deadline".into(),
-            }));
+            let message = "Pod was active on the node longer than the specified deadline".into();
+            self.failure = Some(Box::new(Failure { reason: "DeadlineExceeded".into(), message }));
             self.stop(self.plan.grace, context);
             changed = true;
         }
@@ -407,8 +403,7 @@ impl Pod {
     }
 
     fn next_phase(&self, regular_done: bool) -> Phase {
-        let down = regular_done && self.containers.iter().all(Container::is_down);
-        if down {
+        if regular_done && self.containers.iter().all(Container::is_down) {
             let succeeded =
                 self.failure.is_none() && self.regular_containers().all(|container| container.final_code() == Some(0));
             return if succeeded { Phase::Succeeded } else { Phase::Failed };
@@ -441,9 +436,8 @@ impl Pod {
             && self.initialized();
         let sandboxed = !over && now >= self.sandbox_at && self.ip.is_some() && self.has_volumes();
         let initialized = self.initialized() && self.failure.as_ref().is_none_or(|_| self.conditions[1].0);
-        for (condition, value) in
-            self.conditions.iter_mut().zip([sandboxed, initialized, ready, ready && self.gates_met])
-        {
+        let values = [sandboxed, initialized, ready, ready && self.gates_met];
+        for (condition, value) in self.conditions.iter_mut().zip(values) {
             if condition.0 != value {
                 *condition = (value, now);
                 self.dirty.get_or_insert(now);
@@ -458,10 +452,8 @@ impl Pod {
         }
         let containers = self.containers.iter().map(Container::next_change).min().unwrap_or(Millis::MAX);
         let sandbox = if self.sandbox_at > now { self.sandbox_at } else { Millis::MAX };
-        let deadline = match (self.plan.deadline, self.stopping) {
-            (Some(length), None) => self.started.saturating_add(length),
-            _ => Millis::MAX,
-        };
+        let deadline = self.plan.deadline.filter(|_| self.stopping.is_none());
+        let deadline = deadline.map_or(Millis::MAX, |length| self.started.saturating_add(length));
         containers.min(sandbox).min(deadline).min(self.next_resize(now))
     }
 

@@ -45,11 +45,9 @@ impl LoadThread {
     fn start() -> Result<LoadThread, Error> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::Threads)?;
         let handle = runtime.handle().clone();
-        let (stop, stopped) = oneshot::channel();
-        let body = move || {
-            // The runtime ends on a message, and also when the sender is dropped.
-            let _ = runtime.block_on(stopped);
-        };
+        let (stop, stopped) = oneshot::channel::<()>();
+        // The runtime ends when the sender is dropped.
+        let body = move || runtime.block_on(stopped).unwrap_or(());
         let thread = std::thread::Builder::new().name("load".into()).spawn(body).map_err(Error::Threads)?;
         Ok(LoadThread { handle, stop: Some(stop), thread: Some(thread) })
     }
@@ -57,9 +55,7 @@ impl LoadThread {
 
 impl Drop for LoadThread {
     fn drop(&mut self) {
-        if let Some(stop) = self.stop.take() {
-            let _ = stop.send(());
-        }
+        self.stop = None;
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }

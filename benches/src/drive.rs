@@ -144,13 +144,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub fn new(load: Load) -> Shared {
-        Shared {
-            load,
-            began: Instant::now(),
-            issued: AtomicU64::new(0),
-            done: AtomicU64::new(0),
-            over: AtomicBool::new(false),
-        }
+        Shared { load, began: Instant::now(), issued: 0.into(), done: 0.into(), over: false.into() }
     }
 }
 

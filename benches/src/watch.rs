@@ -169,10 +169,8 @@ async fn create(connection: &mut Connection, watch: Watch) -> Result<(Sending, R
         sending.send(request.clone())?;
     }
     for _ in 0..watch.each {
-        let answer: WatchResponse = match receiving.next().await? {
-            Some(message) => decode(message)?,
-            None => return Err(Error::Answer("the server ended a watch stream".into())),
-        };
+        let message = receiving.next().await?.ok_or_else(|| Error::Answer("the server ended a watch stream".into()))?;
+        let answer: WatchResponse = decode(message)?;
         if !answer.created || answer.canceled {
             return Err(Error::Answer(format!("a watch was not created: {:?}", answer.cancel_reason)));
         }

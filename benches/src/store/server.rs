@@ -241,10 +241,9 @@ impl Server {
     pub fn end_follower(&mut self) -> Result<usize> {
         let at = (0..self.members.len()).find(|at| *at != self.leader).context("there is no other member")?;
         self.check("under load")?;
-        let Self { side, members, .. } = self;
-        let running = members[at].running.as_mut().context("an endpoint is not ours to end")?;
+        let running = self.members[at].running.as_mut().context("an endpoint is not ours to end")?;
         child::ask_to_end(&running.child)?;
-        running.wait_for_end(side, Instant::now() + END)?;
+        running.wait_for_end(&self.side, Instant::now() + END)?;
         Ok(at)
     }
 
@@ -284,9 +283,8 @@ impl Server {
             child::ask_to_end(&running.child)?;
         }
         let limit = Instant::now() + END;
-        let Self { side, members, .. } = self;
-        for running in members.iter_mut().filter_map(|member| member.running.as_mut()) {
-            running.wait_for_end(side, limit)?;
+        for running in self.members.iter_mut().filter_map(|member| member.running.as_mut()) {
+            running.wait_for_end(&self.side, limit)?;
         }
         Ok(())
     }

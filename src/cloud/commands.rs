@@ -175,11 +175,8 @@ pub async fn run(options: Cluster) -> Result<()> {
         }
         command => command,
     };
-    let start = if matches!(command, Command::Start(_)) && folder.join(CONNECTION).exists() {
-        RegionStart::Always
-    } else {
-        RegionStart::Again
-    };
+    let is_start = matches!(command, Command::Start(_)) && folder.join(CONNECTION).exists();
+    let start = if is_start { RegionStart::Always } else { RegionStart::Again };
     let Some(session) = open(&folder, start).await? else {
         return match command {
             Command::List => print_clusters(&[], format),

@@ -158,17 +158,15 @@ impl Members {
         };
         self.running.extend(helping);
         let mut failures = results.into_iter().filter_map(Result::err);
-        let Some(first) = failures.next() else {
-            self.running.extend(started);
-            return Ok(());
-        };
-        if (failures.count() + 1) * 2 < wanted.len() {
+        if let Some(first) = failures.next() {
+            if (failures.count() + 1) * 2 >= wanted.len() {
+                join_all(started.into_iter().map(|running| running.service.stop())).await;
+                return Err(first);
+            }
             tracing::warn!("a member of a control plane is started again: {first:#}");
-            self.running.extend(started);
-            return Ok(());
         }
-        join_all(started.into_iter().map(|running| running.service.stop())).await;
-        Err(first)
+        self.running.extend(started);
+        Ok(())
     }
 
     fn service(&self, settings: &Settings) -> Service {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use kelson_client::input::read;
 use kelson_client::stack::apply;
@@ -172,14 +172,8 @@ async fn create(
         Some(client) => has_system_nodes(client).await?,
         None => true,
     };
-    let options = Options {
-        stack: name,
-        environment,
-        read: &read,
-        list: &list,
-        volume_size: &creation.volume_size,
-        has_system_nodes,
-    };
+    let volume_size = &creation.volume_size;
+    let options = Options { stack: name, environment, read: &read, list: &list, volume_size, has_system_nodes };
     let stack = convert(&options).with_context(|| source.to_owned())?;
     for note in &stack.notes {
         let line = if note.line == 0 { String::new() } else { format!(":{}", note.line) };
@@ -246,10 +240,8 @@ fn default_name(content: &[u8], file: &Path) -> Result<String> {
     }
     let folder = file.parent().and_then(|folder| folder.canonicalize().ok()).or_else(|| std::env::current_dir().ok());
     let name = folder.as_deref().and_then(Path::file_name).map(|name| dns_label(&name.to_string_lossy()));
-    match name.filter(|name| !name.is_empty() && file != Path::new("-")) {
-        Some(name) => Ok(name),
-        None => bail!("name the stack: kelson stack deploy -c {} NAME", quote_path(file)),
-    }
+    let name = name.filter(|name| !name.is_empty() && file != Path::new("-"));
+    name.with_context(|| format!("name the stack: kelson stack deploy -c {} NAME", quote_path(file)))
 }
 
 /// All services of the Swarm that the `docker` command reaches.

@@ -131,10 +131,9 @@ impl RealNode {
 
     /// After another failure than a refusal the name may be bound, so the folder keeps the password.
     async fn claim_name(&self, is_new_folder: bool) -> Result<()> {
-        let layout = self.layout.clone();
-        let machine = self.machine.clone();
         let bootstrap = self.bootstrap.clone();
-        let claimed = Claimant { layout, machine, bootstrap }.fetch_certificate().await;
+        let claimant = Claimant { layout: self.layout.clone(), machine: self.machine.clone(), bootstrap };
+        let claimed = claimant.fetch_certificate().await;
         if is_new_folder && claimed.as_ref().is_err_and(anyhow::Error::is::<Refused>) {
             // The refusal is the error that counts.
             let _ = std::fs::remove_dir_all(&self.layout.folder);

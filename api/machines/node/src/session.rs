@@ -170,7 +170,7 @@ impl Session<'_> {
             // After a boot the kernel has no rules, and no pod may start before they are back.
             enforced.cancelled().await;
         };
-        let kubelet = self.daemon("kubelet", self.kubelet_arguments());
+        let kubelet = Daemon::new(programs, self.layout, "kubelet", self.kubelet_arguments());
         let stop = tasks.token();
         tasks.start("kubelet", async move {
             match stop.run_until_cancelled(prepared).await {
@@ -180,13 +180,10 @@ impl Session<'_> {
         });
         if features.proxy {
             let config = format!("--config={}", self.layout.config("kube-proxy.json").display());
-            tasks.start("kube-proxy", self.daemon("kube-proxy", vec![config]).run(tasks.token()));
+            let proxy = Daemon::new(programs, self.layout, "kube-proxy", vec![config]);
+            tasks.start("kube-proxy", proxy.run(tasks.token()));
         }
         Ok(Agents { client, annotations, nodes })
-    }
-
-    fn daemon(&self, program: &str, arguments: Vec<String>) -> Daemon {
-        Daemon::new(self.programs, self.layout, program, arguments)
     }
 
     fn kubelet_arguments(&self) -> Vec<String> {

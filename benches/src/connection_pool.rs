@@ -55,7 +55,7 @@ impl LoadThread {
 
 impl Drop for LoadThread {
     fn drop(&mut self) {
-        self.stop = None;
+        drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }

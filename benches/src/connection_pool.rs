@@ -16,7 +16,6 @@ use crate::connection::{Connection, Method};
 use crate::drive::{Lane, Load, Outcome, Shared, Source};
 use crate::error::Error;
 use crate::frame::Keep;
-use crate::schedule::histogram;
 
 /// Progress callback: called about every 100 ms with the number of responses. Its result controls the run.
 pub type Tick<'a> = &'a mut dyn FnMut(u64) -> RunControl;
@@ -46,11 +45,9 @@ impl LoadThread {
     fn start() -> Result<LoadThread, Error> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::Threads)?;
         let handle = runtime.handle().clone();
-        let (stop, stopped) = oneshot::channel();
-        let body = move || {
-            // The runtime ends on a message, and also when the sender is dropped.
-            let _ = runtime.block_on(stopped);
-        };
+        let (stop, stopped) = oneshot::channel::<()>();
+        // The runtime ends when the sender is dropped.
+        let body = move || runtime.block_on(stopped).unwrap_or(());
         let thread = std::thread::Builder::new().name("load".into()).spawn(body).map_err(Error::Threads)?;
         Ok(LoadThread { handle, stop: Some(stop), thread: Some(thread) })
     }
@@ -58,9 +55,7 @@ impl LoadThread {
 
 impl Drop for LoadThread {
     fn drop(&mut self) {
-        if let Some(stop) = self.stop.take() {
-            let _ = stop.send(());
-        }
+        drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -252,22 +247,14 @@ fn collect<T>(
 }
 
 fn sum(lanes: &[Arc<Lane>]) -> Result<Outcome, Error> {
-    let mut outcome = Outcome {
-        answered: 0,
-        within: 0,
-        failed: 0,
-        dropped: 0,
-        refusal: None,
-        elapsed: Duration::ZERO,
-        latencies: histogram()?,
-    };
+    let mut outcome = Outcome::empty()?;
     for lane in lanes {
         let tally = lane.tally.lock();
-        outcome.answered += tally.latencies.len();
+        outcome.answered += tally.answered;
         outcome.within += tally.within;
         outcome.failed += tally.failed;
         outcome.dropped += tally.dropped;
-        outcome.elapsed = outcome.elapsed.max(tally.last);
+        outcome.elapsed = outcome.elapsed.max(tally.elapsed);
         if outcome.refusal.is_none() {
             outcome.refusal.clone_from(&tally.refusal);
         }

@@ -30,10 +30,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// If the address is taken, a file cannot be used or the store is out of reach.
 pub async fn run(values: &FlagValues) -> Result<()> {
     let stop = shutdown::token()?;
-    if let Some(file) = named_kubeconfig(values) {
+    if let Some(file) = values.optional("kubeconfig").map(PathBuf::from) {
         kubeconfig::check(&file)?;
     }
-    let listener = bind(values).await?;
+    let listener = bind(values)?;
     let address = listener.local_addr()?;
     let advertised = match values.text("advertise-address").as_str() {
         "" => listen::reachable(address.ip()),
@@ -77,14 +77,14 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     Ok(tasks.stop().await?)
 }
 
-async fn bind(values: &FlagValues) -> Result<TcpListener> {
+fn bind(values: &FlagValues) -> Result<TcpListener> {
     let address = match values.text("api-listen").as_str() {
         "" => SocketAddr::new(values.text("bind-address").parse()?, u16::try_from(values.number("secure-port"))?),
         address => address.parse()?,
     };
     if values.is_kelson() {
         let is_split = values.is_set("bind-address") || values.is_set("secure-port");
-        return listen::on(address, if is_split { "--bind-address and --secure-port" } else { "--api-listen" }).await;
+        return listen::on(address, if is_split { "--bind-address and --secure-port" } else { "--api-listen" });
     }
     let bound = listen::bind(address);
     bound.with_context(|| format!("failed to create listener: failed to listen on {address}: listen tcp {address}"))
@@ -99,13 +99,9 @@ fn open_managed_pki(values: &FlagValues, address: SocketAddr) -> Result<Option<C
     Ok(Some(Certificates::open(Path::new(&values.text("cert-dir")), address)?.with_service_ranges(&ranges)))
 }
 
-fn named_kubeconfig(values: &FlagValues) -> Option<PathBuf> {
-    Some(values.text("kubeconfig")).filter(|file| !file.is_empty()).map(PathBuf::from)
-}
-
 /// Writes the kubeconfigs of the administrator and of the components, and returns the path of the first.
 fn write_kubeconfigs(values: &FlagValues, managed: &Certificates) -> Result<PathBuf> {
-    let named = named_kubeconfig(values);
+    let named = values.optional("kubeconfig").map(PathBuf::from);
     let own = Path::new(&values.text("cert-dir")).join("admin.kubeconfig");
     match &named {
         // The context stays in the file: the next start serves the same clients.

@@ -47,10 +47,8 @@ impl FlagValues {
     /// Names of the given flags with this effect whose value is not the default.
     pub fn changed(&self, effect: FlagEffect) -> impl Iterator<Item = &'static str> {
         let differs = |flag: &Flag, value: &FlagValue| flag.kind.parse(flag.default).as_ref() != Ok(value);
-        self.given
-            .values()
-            .filter(move |(flag, value)| flag.effect == effect && differs(flag, value))
-            .map(|(flag, _)| flag.name)
+        let changed = self.given.values().filter(move |(flag, value)| flag.effect == effect && differs(flag, value));
+        changed.map(|(flag, _)| flag.name)
     }
 
     /// Given flags that upstream is about to remove, with its advice.
@@ -86,6 +84,11 @@ impl FlagValues {
             Some(FlagValue::Text(text)) => text,
             _ => String::new(),
         }
+    }
+
+    /// The text of a flag, unless it is empty.
+    pub fn optional(&self, name: &str) -> Option<String> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
     pub fn list(&self, name: &str) -> Vec<String> {

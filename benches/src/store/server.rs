@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::{ConnectionPool, Method, frame, free_port, source};
-use anyhow::{Context, Result, bail};
+use crate::{ConnectionPool, Method, child, frame, free_port, source};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper_util::client::legacy::Client;
@@ -191,9 +191,7 @@ impl Server {
         for (variable, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_")) {
             command.env_remove(variable);
         }
-        let log = std::fs::File::create(data.path().join("log"))?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().with_context(|| format!("starting {}", program.display()))?;
+        let child = child::spawn(&mut command, data.path(), "log")?;
         self.members[at].running = Some(Running { child, ended: false, data: Some(data) });
         Ok(())
     }
@@ -231,9 +229,7 @@ impl Server {
                 Err(error) => error,
             };
             self.check("instead of serving")?;
-            if Instant::now() >= end {
-                bail!("{} does not serve in time (see --deadline): {error}", self.side.name);
-            }
+            ensure!(Instant::now() < end, "{} does not serve in time (see --deadline): {error}", self.side.name);
             std::thread::sleep(PAUSE);
         }
     }
@@ -245,10 +241,9 @@ impl Server {
     pub fn end_follower(&mut self) -> Result<usize> {
         let at = (0..self.members.len()).find(|at| *at != self.leader).context("there is no other member")?;
         self.check("under load")?;
-        let Self { side, members, .. } = self;
-        let running = members[at].running.as_mut().context("an endpoint is not ours to end")?;
-        running.ask_to_end()?;
-        running.wait_for_end(side, Instant::now() + END)?;
+        let running = self.members[at].running.as_mut().context("an endpoint is not ours to end")?;
+        child::ask_to_end(&running.child)?;
+        running.wait_for_end(&self.side, Instant::now() + END)?;
         Ok(at)
     }
 
@@ -285,30 +280,23 @@ impl Server {
     pub fn end(&mut self) -> Result<()> {
         self.check("under load")?;
         for running in self.members.iter().filter_map(|member| member.running.as_ref()) {
-            running.ask_to_end()?;
+            child::ask_to_end(&running.child)?;
         }
         let limit = Instant::now() + END;
-        let Self { side, members, .. } = self;
-        for running in members.iter_mut().filter_map(|member| member.running.as_mut()) {
-            running.wait_for_end(side, limit)?;
+        for running in self.members.iter_mut().filter_map(|member| member.running.as_mut()) {
+            running.wait_for_end(&self.side, limit)?;
         }
         Ok(())
     }
 }
 
 impl Running {
-    fn ask_to_end(&self) -> Result<()> {
-        crate::child::ask_to_end(&self.child)
-    }
-
     fn wait_for_end(&mut self, side: &Side, limit: Instant) -> Result<()> {
         let status = loop {
             if let Some(status) = self.child.try_wait()? {
                 break status;
             }
-            if Instant::now() >= limit {
-                bail!("{} does not end {} s after SIGTERM", side.name, END.as_secs());
-            }
+            ensure!(Instant::now() < limit, "{} does not end {} s after SIGTERM", side.name, END.as_secs());
             std::thread::sleep(PAUSE);
         };
         if !status.success() && status.signal() != Some(libc::SIGTERM) {
@@ -343,8 +331,6 @@ fn leads(pool: &ConnectionPool) -> Result<bool, crate::Error> {
 pub fn revision(pool: &ConnectionPool) -> Result<i64, crate::Error> {
     let request = RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, ..RangeRequest::default() };
     let answer: RangeResponse = source::decode(pool.call(Method::Range, frame(&request), ANSWER)?)?;
-    answer
-        .header
-        .map(|header| header.revision)
-        .ok_or_else(|| crate::Error::Answer("a range was answered without a header".into()))
+    let header = answer.header.ok_or_else(|| crate::Error::Answer("a range was answered without a header".into()))?;
+    Ok(header.revision)
 }

@@ -28,10 +28,9 @@ fn eviction_message(pod: &Pod, scarce: Scarce, available: i64) -> String {
     if scarce == Scarce::Disk {
         return "The node was low on resource: ephemeral-storage. ".into();
     }
-    let mut message = format!(
-        "The node was low on resource: memory. Threshold quantity: 100Mi, available: {}. ",
-        kibibytes(available)
-    );
+    let available = kibibytes(available);
+    let mut message =
+        format!("The node was low on resource: memory. Threshold quantity: 100Mi, available: {available}. ");
     for index in pod.plan.init_count..pod.plan.main_end {
         let plan = &pod.plan.containers[index];
         let used = pod.usage(index).memory_bytes;
@@ -120,8 +119,7 @@ impl Agents {
         let message = eviction_message(pod, scarce, available);
         let about = EventObject { key: &pod.key, uid: &pod.uid, container: "", node: &own.name };
         self.runtime.events.warning(now, about, "Evicted", || message.clone());
-        let mut context = self.runtime.context(now, own);
-        pod.evict(message, &mut context);
+        pod.evict(message, &mut self.runtime.context(now, own));
         self.sync_pod(slot, now);
     }
 
@@ -156,12 +154,9 @@ impl Agents {
         node.health.boots += 1;
         node.booted = now;
         let name = node.name.clone();
-        let pods: Vec<Slot> =
-            self.pods.iter().filter(|(_, pod)| pod.node == slot.index).map(|(slot, _)| slot).collect();
-        for pod in pods {
+        for pod in self.pods_on(slot) {
             let (Some(pod), Some(node)) = (self.pods.get_mut(pod), self.nodes.get_mut(slot)) else { continue };
-            let mut context = self.runtime.context(now, node);
-            pod.lose_containers(&mut context);
+            pod.lose_containers(&mut self.runtime.context(now, node));
         }
         // The node exists.
         let _ = self.set_mode(&name, Mode::Up, now);

@@ -300,27 +300,18 @@ fn read_input(
     let (sender, input) = mpsc::channel(QUEUED_CHUNKS);
     tokio::spawn(async move {
         let mut stdin = stdin;
-        match screen {
-            Some(screen) => {
-                let watched = sender.clone();
-                let mut terminal = Terminal::new(sender, screen, interrupts);
-                loop {
-                    let data = tokio::select! {
-                        data = stdin.reader.next() => data,
-                        () = watched.closed() => None,
-                    };
-                    let Some(data) = data else { return };
-                    terminal.typed(&data).await;
-                }
+        let mut terminal = screen.map(|screen| Terminal::new(sender.clone(), screen, interrupts));
+        loop {
+            let data = tokio::select! {
+                data = stdin.reader.next() => data,
+                () = sender.closed() => None,
+            };
+            let Some(data) = data else { return };
+            match &mut terminal {
+                Some(terminal) => terminal.typed(&data).await,
+                None if data.is_empty() => {}
+                None => drop(sender.send(data).await),
             }
-            None => loop {
-                let data = tokio::select! {
-                    data = stdin.reader.next() => data,
-                    () = sender.closed() => None,
-                };
-                let Some(data) = data else { return };
-                let _ = sender.send(data).await;
-            },
         }
     });
     input
@@ -341,18 +332,11 @@ pub(super) fn attach(
     let follow = LogOptions::parse("follow=true&tailLines=0", now).map_err(not_found)?;
     let reader = {
         let core = shared.core.lock();
-        let (pod, node) = core
-            .agents
-            .find(namespace, name)
-            .ok_or_else(|| not_found(format!("pod {name}_{namespace} does not exist")))?;
+        let found = core.agents.find(namespace, name);
+        let (pod, node) = found.ok_or_else(|| not_found(format!("pod {name}_{namespace} does not exist")))?;
         pod.log(container, false, node, &core.agents.runtime.timings)?
     };
-    let followed = FollowedRun {
-        shared: shared.clone(),
-        key: format!("{namespace}/{name}"),
-        container: container.to_string(),
-        started: reader.started(),
-    };
+    let followed = FollowedRun::new(shared, path, &reader);
     let (response, upgrade) = accept()?;
     tokio::spawn(async move {
         let Some(client) = ExecClient::open(upgrade, &options).await else { return };
@@ -378,6 +362,25 @@ pub(super) fn attach(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn control_d_ends_the_input_of_one_program() {
+        let (near, far) = tokio::io::duplex(4096);
+        let client = kelson_wire::spdy::Session::client(near);
+        let (_server, mut incoming) = kelson_wire::spdy::Session::server(far);
+        let (keyboard, stdin) = tokio::join!(client.open(&[("streamtype", "stdin")]), incoming.recv());
+        let keyboard = keyboard.unwrap();
+        let (screen, _shown) = mpsc::channel(QUEUED_CHUNKS);
+        let input = Input::client(read_input(stdin.unwrap(), Some(screen), Arc::default()));
+
+        keyboard.writer.write(Bytes::from("for cat\r\x04for sh\r\x04")).await.unwrap();
+        let read = async {
+            assert_eq!(input.all().await, b"for cat\n");
+            assert_eq!(input.line().await, Some(Bytes::from("for sh\n")));
+            assert_eq!(input.line().await, None);
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(10), read).await.expect("the input ends");
+    }
 
     #[test]
     fn queries_name_streams_and_words() {

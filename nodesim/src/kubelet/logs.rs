@@ -41,12 +41,7 @@ pub(super) fn logs(
             .ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod \"{name}\" not found in namespace \"{namespace}\"")))?;
         pod.log(container, options.previous, node, &core.agents.runtime.timings)?
     };
-    let followed = options.follow.then(|| FollowedRun {
-        shared: shared.clone(),
-        key: format!("{namespace}/{name}"),
-        container: container.to_string(),
-        started: reader.started(),
-    });
+    let followed = options.follow.then(|| FollowedRun::new(shared, path, &reader));
     let stream = stream(Tail::new(reader, options), followed, shared.clock.now());
     let mut response = Response::new(StreamBody::new(stream).boxed_unsync());
     response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static("text/plain"));
@@ -62,6 +57,11 @@ pub(super) struct FollowedRun {
 }
 
 impl FollowedRun {
+    pub fn new(shared: &Arc<SimulatorState>, path: ContainerPath<'_>, reader: &LogReader) -> FollowedRun {
+        let key = format!("{}/{}", path.namespace, path.pod);
+        FollowedRun { shared: shared.clone(), key, container: path.container.into(), started: reader.started() }
+    }
+
     /// Returns the end of the followed run. `None` while it is running.
     fn end(&self) -> Option<Millis> {
         let core = self.shared.core.lock();
@@ -90,14 +90,9 @@ pub(super) fn stream(
                 }
                 LogNext::End => break,
                 LogNext::Later(at) => {
-                    let Some(followed) = &followed else { break };
-                    if !chunk.is_empty() {
-                        break;
-                    }
-                    if tail.end().is_none() {
-                        tail.set_end(followed.end());
-                    }
-                    if tail.end().is_none() {
+                    let Some(followed) = followed.as_ref().filter(|_| chunk.is_empty()) else { break };
+                    tail.reader.end = tail.reader.end.or_else(|| followed.end());
+                    if tail.reader.end.is_none() {
                         let pause = Duration::from_millis(at.saturating_sub(now).max(1)).min(FOLLOW_INTERVAL);
                         tokio::time::sleep(pause).await;
                     }
@@ -126,10 +121,9 @@ impl Pod {
         let run = &self.containers[index];
         let (started, end) = match (previous, run.running_since(), &run.exited, &run.last) {
             (false, Some(since), _, _) => (since, None),
-            (false, None, Some(exited), _) => (exited.started, Some(exited.finished)),
-            (false, None, None, Some(last)) => (last.started, Some(last.finished)),
-            (true, Some(_), _, Some(last)) => (last.started, Some(last.finished)),
-            (true, None, Some(exited), _) => (exited.started, Some(exited.finished)),
+            (_, None, Some(ended), _) | (false, None, None, Some(ended)) | (true, Some(_), _, Some(ended)) => {
+                (ended.started, Some(ended.finished))
+            }
             (true, ..) => {
                 let text = format!("previous terminated container \"{container}\" in pod \"{pod}\" not found");
                 return Err((StatusCode::BAD_REQUEST, text));

@@ -2,15 +2,15 @@
 
 use super::{KILLED, Pod, StepContext, backoff_duration};
 use crate::Millis;
+use crate::plan::PullPolicy;
 use crate::plan::image;
 use crate::plan::image::ImageError;
-use crate::plan::probe::{ProbeKind, ProbeOutcome, ProbeState};
-use crate::plan::variables::EnvError;
-use crate::plan::{PullPolicy, RestartPolicy};
+use crate::plan::probe::{ProbeKind, ProbeOutcome};
 use crate::pod::container_state::{Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
 use crate::pod::events::EventObject;
 use crate::shell::FileChange;
+use crate::sources::SourceError;
 
 /// Time for which `ErrImagePull` is reported before `ImagePullBackOff`.
 const PULL_ERROR_SHOWN: Millis = 2_000;
@@ -27,15 +27,25 @@ impl Pod {
         }
     }
 
+    /// Records a `Normal` event about a container. The message is created only if the event is sent.
+    fn record_normal(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
+        let container = &self.plan.containers[at].name;
+        let about = EventObject { key: &self.key, uid: &self.uid, container, node: &context.node.name };
+        context.events.normal(context.now, about, reason, text);
+    }
+
+    /// The same for a `Warning` event.
+    fn record_warning(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
+        let container = &self.plan.containers[at].name;
+        let about = EventObject { key: &self.key, uid: &self.uid, container, node: &context.node.name };
+        context.events.warning(context.now, about, reason, text);
+    }
+
     pub(super) fn step_container(&mut self, index: usize, context: &mut StepContext) -> bool {
         let now = context.now;
         match self.containers[index].stage {
-            Stage::Waiting => {
-                if self.stopping.is_some() || !self.mounted || now < self.sandbox_at || !self.can_start(index) {
-                    return false;
-                }
-                self.prepare(index, context);
-            }
+            Stage::Waiting if self.stopping.is_some() || !self.mounted || now < self.sandbox_at => return false,
+            Stage::Waiting if self.can_start(index) => self.prepare(index, context),
             Stage::Pulling { until } if until <= now => self.finish_pull(index, context),
             Stage::PullFailed { reason, at } if at <= now => self.back_off_pull(index, reason, context),
             Stage::Creating { until } if until <= now => self.start(index, context),
@@ -74,13 +84,7 @@ impl Pod {
             }
         };
         if let Stage::PullFailed { reason, .. } = stage {
-            let message = format!("Error: {reason}: image {:?}", plan.image);
-            context.events.warning(
-                context.now,
-                EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-                "Failed",
-                || message,
-            );
+            self.record_warning(index, context, "Failed", || format!("Error: {reason}: image {:?}", plan.image));
         }
         self.containers[index].stage = stage;
     }
@@ -92,23 +96,17 @@ impl Pod {
         if image::error(&plan.image).is_some() {
             container.stage = Stage::PullFailed { reason: "ErrImagePull", at: now + PULL_ERROR_SHOWN };
             let image = &plan.image;
-            context.events.warning(
-                now,
-                EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-                "Failed",
-                || format!("Failed to pull image \"{image}\": {}: not found", image::normalized(image)),
-            );
+            self.record_warning(index, context, "Failed", || {
+                format!("Failed to pull image \"{image}\": {}: not found", image::normalized(image))
+            });
             return;
         }
         container.level = 0;
         container.stage = Stage::Creating { until: now + context.timings.start };
         let image = &plan.image;
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Pulled",
-            || format!("Successfully pulled image \"{image}\". Image size: {} bytes.", image::size_bytes(image)),
-        );
+        self.record_normal(index, context, "Pulled", || {
+            format!("Successfully pulled image \"{image}\". Image size: {} bytes.", image::size_bytes(image))
+        });
     }
 
     fn back_off_pull(&mut self, index: usize, reason: &'static str, context: &mut StepContext) {
@@ -121,12 +119,7 @@ impl Pod {
         container.level = container.level.saturating_add(1);
         container.stage = Stage::PullFailed { reason: "ImagePullBackOff", at: now + pause };
         let plan = &self.plan.containers[index];
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "BackOff",
-            || format!("Back-off pulling image \"{}\"", plan.image),
-        );
+        self.record_normal(index, context, "BackOff", || format!("Back-off pulling image \"{}\"", plan.image));
     }
 
     fn start(&mut self, index: usize, context: &mut StepContext) {
@@ -158,40 +151,21 @@ impl Pod {
         }
         container.stage = Stage::Running(Running { since: now, exit, oom, on_term: outcome.on_term, post_start_done });
         let waits = plan.probes.iter().any(|probe| probe.kind == ProbeKind::Startup);
-        container.probe_states = plan
-            .probes
-            .iter()
-            .map(|probe| match probe.kind == ProbeKind::Startup || !waits {
-                true => ProbeState::start(probe, now, post_start_done),
-                false => ProbeState::waiting(),
-            })
-            .collect();
+        container.start_probes(&plan.probes, waits, now, post_start_done);
         container.files = if self.plan.needs_files(index) { outcome.files.into() } else { Box::default() };
         (container.started, container.ready) = (false, false);
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Created",
-            || format!("Container created: {}", plan.name),
-        );
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Started",
-            || format!("Container started: {}", plan.name),
-        );
+        self.record_normal(index, context, "Created", || format!("Container created: {}", plan.name));
+        self.record_normal(index, context, "Started", || format!("Container started: {}", plan.name));
     }
 
     /// Reports that a container cannot start: without a ConfigMap or Secret, or with NetworkPolicies.
-    fn wait_for_config(&mut self, index: usize, error: EnvError, context: &mut StepContext) {
+    fn wait_for_config(&mut self, index: usize, error: SourceError, context: &mut StepContext) {
         let container = &mut self.containers[index];
         container.stage = Stage::ConfigError;
-        let EnvError::Failed(message) = error else { return };
+        let SourceError::Failed(message) = error else { return };
         if container.error.as_deref() != Some(message.as_str()) {
             container.error = Some(message.as_str().into());
-            let name = &self.plan.containers[index].name;
-            let about = EventObject { key: &self.key, uid: &self.uid, container: name, node: &context.node.name };
-            context.events.warning(context.now, about, "Failed", || format!("Error: {message}"));
+            self.record_warning(index, context, "Failed", || format!("Error: {message}"));
         }
     }
 
@@ -227,12 +201,7 @@ impl Pod {
                 continue;
             }
             let container = &mut self.containers[index];
-            let passing = match probe.kind {
-                ProbeKind::Startup => container.started,
-                ProbeKind::Readiness => container.ready,
-                ProbeKind::Liveness => true,
-            };
-            let outcome = container.probe_states[at].run(probe, running.since, now, &container.files, passing);
+            let outcome = container.probe_states[at].run(probe, running.since, now, &container.files);
             match (probe.kind, outcome) {
                 (_, ProbeOutcome::None) => {}
                 (ProbeKind::Readiness, ProbeOutcome::Passed) => {
@@ -247,14 +216,7 @@ impl Pod {
                 (ProbeKind::Startup, ProbeOutcome::Passed) => {
                     container.started = true;
                     // The other probes start now.
-                    container.probe_states = plan
-                        .probes
-                        .iter()
-                        .map(|probe| match probe.kind {
-                            ProbeKind::Startup => ProbeState::waiting(),
-                            _ => ProbeState::start(probe, running.since, now),
-                        })
-                        .collect();
+                    container.start_probes(&plan.probes, false, running.since, now);
                     return true;
                 }
                 (ProbeKind::Liveness, ProbeOutcome::Passed) => {}
@@ -273,15 +235,9 @@ impl Pod {
     }
 
     fn report_probe_failure(&mut self, index: usize, kind: ProbeKind, context: &mut StepContext) {
-        let name = &self.plan.containers[index].name;
         let mut title = kind.name().to_string();
         title[..1].make_ascii_uppercase();
-        context.events.warning(
-            context.now,
-            EventObject { key: &self.key, uid: &self.uid, container: name, node: &context.node.name },
-            "Unhealthy",
-            || format!("{title} probe failed"),
-        );
+        self.record_warning(index, context, "Unhealthy", || format!("{title} probe failed"));
     }
 
     /// Sends SIGTERM after the preStop hook. SIGKILL follows after the grace period.
@@ -291,24 +247,17 @@ impl Pod {
         let Stage::Running(running) = self.containers[index].stage else { return };
         let kill_at = self.stopping.unwrap_or(now.saturating_add(self.plan.grace));
         let term_at = now.saturating_add(plan.pre_stop.map_or(0, |hook| hook.duration));
-        let (mut at, mut code) = match running.on_term {
+        let (at, code) = match running.on_term {
             Some(code) if term_at + context.timings.stop <= kill_at => (term_at + context.timings.stop, code),
             // Without a grace period the process is killed at once.
             _ => (kill_at, KILLED),
         };
-        if let Some((exit_at, exit)) = running.exit.filter(|(exit_at, _)| *exit_at <= at) {
-            (at, code) = (exit_at, exit);
-        }
+        let (at, code) = running.exit.filter(|(exit_at, _)| *exit_at <= at).unwrap_or((at, code));
         self.containers[index].stage = Stage::Killing { since: running.since, at, code };
-        context.events.normal(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "Killing",
-            || match text {
-                "" => format!("Stopping container {}", plan.name),
-                text => text.to_string(),
-            },
-        );
+        self.record_normal(index, context, "Killing", || match text {
+            "" => format!("Stopping container {}", plan.name),
+            text => text.to_string(),
+        });
     }
 
     /// Remembers what a run has written to its volumes.
@@ -335,12 +284,7 @@ impl Pod {
         (container.ready, container.started) = (false, false);
         container.probe_states = Box::default();
         let restart_requested = std::mem::take(&mut container.restart_requested);
-        let again = restart_requested
-            || match policy {
-                RestartPolicy::Always => true,
-                RestartPolicy::OnFailure => ended.code != 0,
-                RestartPolicy::Never => false,
-            };
+        let again = restart_requested || policy.restarts_after(ended.code);
         if self.stopping.is_some() || !again {
             container.stage = Stage::Ended;
             return;
@@ -360,11 +304,8 @@ impl Pod {
         }
         container.stage = Stage::BackOff { until: ended.finished + backoff_duration(level - 1, context.timings) };
         let plan = &self.plan.containers[index];
-        context.events.warning(
-            now,
-            EventObject { key: &self.key, uid: &self.uid, container: &plan.name, node: &context.node.name },
-            "BackOff",
-            || format!("Back-off restarting failed container {} in pod {}", plan.name, self.key),
-        );
+        self.record_warning(index, context, "BackOff", || {
+            format!("Back-off restarting failed container {} in pod {}", plan.name, self.key)
+        });
     }
 }

@@ -20,14 +20,13 @@ use crate::Millis;
 use crate::config::Timings;
 use crate::node::health::REBOOT_TIME;
 use crate::node::{Images, NO_NETWORK, Node};
+use crate::plan::Plan;
 use crate::plan::probe::ProbeState;
 use crate::plan::usage::Usage;
-use crate::plan::{ContainerPlan, Plan};
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::events::{EventObject, EventQueue};
-use crate::pod::mounts::MountError;
 use crate::pod::resize::Resize;
-use crate::sources::Sources;
+use crate::sources::{SourceError, Sources};
 
 /// Exit code of a killed process.
 pub(crate) const KILLED: i32 = 128 + 9;
@@ -139,7 +138,7 @@ pub(crate) struct StepContext<'a> {
 
 impl Pod {
     pub fn new(key: Arc<str>, uid: Arc<str>, node: u32, plan: Arc<Plan>, now: Millis) -> Pod {
-        let containers = plan.containers.iter().map(|_| Container::new()).collect();
+        let containers = plan.containers.iter().map(|_| Container::default()).collect();
         Pod {
             key,
             uid,
@@ -239,15 +238,11 @@ impl Pod {
         self.stopping = Some(kill_at);
         for index in 0..self.containers.len() {
             let container = &mut self.containers[index];
+            if container.is_starting() {
+                container.stage = if container.exited.is_some() { Stage::Ended } else { Stage::Waiting };
+            }
             match &mut container.stage {
                 Stage::Killing { at, code, .. } if *at > kill_at => (*at, *code) = (kill_at, KILLED),
-                Stage::Pulling { .. }
-                | Stage::PullFailed { .. }
-                | Stage::Creating { .. }
-                | Stage::ConfigError
-                | Stage::BackOff { .. } => {
-                    container.stage = if container.exited.is_some() { Stage::Ended } else { Stage::Waiting };
-                }
                 // Sidecars are stopped after the regular containers.
                 Stage::Running(_) if first && !self.plan.containers[index].sidecar => self.kill(index, context, ""),
                 _ => {}
@@ -263,7 +258,7 @@ impl Pod {
         if self.plan.containers.len() > known {
             // Ephemeral containers were added.
             let mut containers = std::mem::take(&mut self.containers).into_vec();
-            containers.resize_with(self.plan.containers.len(), Container::new);
+            containers.resize_with(self.plan.containers.len(), Container::default);
             self.containers = containers.into();
             self.dirty.get_or_insert(context.now);
         }
@@ -278,10 +273,8 @@ impl Pod {
                     after.probes.iter().map(|probe| ProbeState::start(probe, running.since, context.now)).collect();
             }
             let is_resized = after.resize_restarts.iter().any(|name| {
-                let amounts = |plan: &ContainerPlan| {
-                    (plan.resources.request(name).map(String::from), plan.resources.limit(name).map(String::from))
-                };
-                amounts(before) != amounts(after)
+                before.resources.request(name) != after.resources.request(name)
+                    || before.resources.limit(name) != after.resources.limit(name)
             });
             if !new_image && !is_resized || self.stopping.is_some() {
                 continue;
@@ -292,11 +285,7 @@ impl Pod {
                     let name = self.plan.containers[index].name.clone();
                     self.kill(index, context, &format!("Container {name} definition changed, will be restarted"));
                 }
-                Stage::Pulling { .. }
-                | Stage::PullFailed { .. }
-                | Stage::Creating { .. }
-                | Stage::ConfigError
-                | Stage::BackOff { .. } => {
+                _ if container.is_starting() => {
                     container.level = 0;
                     self.prepare(index, context);
                 }
@@ -324,8 +313,8 @@ impl Pod {
                     self.dirty.get_or_insert(context.now);
                 }
             }
-            Err(MountError::Waiting) => {}
-            Err(MountError::Failed(message)) => self.warn_once("FailedMount", message, context),
+            Err(SourceError::Waiting) => {}
+            Err(SourceError::Failed(message)) => self.warn_once("FailedMount", message, context),
         }
     }
 
@@ -369,12 +358,9 @@ impl Pod {
         let mut changed = false;
         let deadline = self.plan.deadline.map(|length| self.started.saturating_add(length));
         if self.stopping.is_none() && deadline.is_some_and(|at| at <= context.now) {
-            self.failure = Some(Box::new(Failure {
-                reason: "DeadlineExceeded".into(),
-                message: "Pod was active on the node longer than the specified deadline".into(),
-            }));
-            let grace = self.plan.grace;
-            self.stop(grace, context);
+            let message = "Pod was active on the node longer than the specified deadline".into();
+            self.failure = Some(Box::new(Failure { reason: "DeadlineExceeded".into(), message }));
+            self.stop(self.plan.grace, context);
             changed = true;
         }
         for index in 0..self.containers.len() {
@@ -384,8 +370,7 @@ impl Pod {
             !self.plan.containers[index].sidecar && self.containers[index].final_code().is_some_and(|code| code != 0)
         });
         if self.stopping.is_none() && init_failed {
-            let grace = self.plan.grace;
-            self.stop(grace, context);
+            self.stop(self.plan.grace, context);
             changed = true;
         }
         // Sidecars and ephemeral containers stop after the regular containers are finished.
@@ -418,8 +403,7 @@ impl Pod {
     }
 
     fn next_phase(&self, regular_done: bool) -> Phase {
-        let down = regular_done && self.containers.iter().all(Container::is_down);
-        if down {
+        if regular_done && self.containers.iter().all(Container::is_down) {
             let succeeded =
                 self.failure.is_none() && self.regular_containers().all(|container| container.final_code() == Some(0));
             return if succeeded { Phase::Succeeded } else { Phase::Failed };
@@ -452,9 +436,8 @@ impl Pod {
             && self.initialized();
         let sandboxed = !over && now >= self.sandbox_at && self.ip.is_some() && self.has_volumes();
         let initialized = self.initialized() && self.failure.as_ref().is_none_or(|_| self.conditions[1].0);
-        for (condition, value) in
-            self.conditions.iter_mut().zip([sandboxed, initialized, ready, ready && self.gates_met])
-        {
+        let values = [sandboxed, initialized, ready, ready && self.gates_met];
+        for (condition, value) in self.conditions.iter_mut().zip(values) {
             if condition.0 != value {
                 *condition = (value, now);
                 self.dirty.get_or_insert(now);
@@ -469,10 +452,8 @@ impl Pod {
         }
         let containers = self.containers.iter().map(Container::next_change).min().unwrap_or(Millis::MAX);
         let sandbox = if self.sandbox_at > now { self.sandbox_at } else { Millis::MAX };
-        let deadline = match (self.plan.deadline, self.stopping) {
-            (Some(length), None) => self.started.saturating_add(length),
-            _ => Millis::MAX,
-        };
+        let deadline = self.plan.deadline.filter(|_| self.stopping.is_none());
+        let deadline = deadline.map_or(Millis::MAX, |length| self.started.saturating_add(length));
         containers.min(sandbox).min(deadline).min(self.next_resize(now))
     }
 

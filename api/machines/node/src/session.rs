@@ -140,11 +140,8 @@ impl Session<'_> {
         annotations.set(EXTERNAL_ADDRESS, settings.external_address);
         annotations.set(VOLUME_DIR, features.local_storage.then(|| volume_dir.display()));
         if features.network != PodNetwork::External {
-            start_loop(
-                tasks,
-                "network",
-                network::keep(nodes.clone(), name.clone(), port, programs.clone(), self.layout.clone()),
-            );
+            let routing = network::keep(nodes.clone(), name.clone(), port, programs.clone(), self.layout.clone());
+            start_loop(tasks, "network", routing);
         }
         if features.local_storage {
             start_loop(tasks, "volumes", volumes::keep(client.clone(), name.clone(), annotations.clone()));
@@ -152,11 +149,8 @@ impl Session<'_> {
         let enforced = CancellationToken::new();
         let mut removed = if port.is_none() { network::remove_vxlan(programs).await } else { Ok(()) };
         if features.network_policy {
-            start_loop(
-                tasks,
-                "policies",
-                policy::keep(client.clone(), name.clone(), programs.clone(), enforced.clone()),
-            );
+            let enforcing = policy::keep(client.clone(), name.clone(), programs.clone(), enforced.clone());
+            start_loop(tasks, "policies", enforcing);
         } else {
             removed = removed.and(policy::remove(programs).await);
             enforced.cancel();
@@ -176,7 +170,7 @@ impl Session<'_> {
             // After a boot the kernel has no rules, and no pod may start before they are back.
             enforced.cancelled().await;
         };
-        let kubelet = self.daemon("kubelet", self.kubelet_arguments());
+        let kubelet = Daemon::new(programs, self.layout, "kubelet", self.kubelet_arguments());
         let stop = tasks.token();
         tasks.start("kubelet", async move {
             match stop.run_until_cancelled(prepared).await {
@@ -186,13 +180,10 @@ impl Session<'_> {
         });
         if features.proxy {
             let config = format!("--config={}", self.layout.config("kube-proxy.json").display());
-            tasks.start("kube-proxy", self.daemon("kube-proxy", vec![config]).run(tasks.token()));
+            let proxy = Daemon::new(programs, self.layout, "kube-proxy", vec![config]);
+            tasks.start("kube-proxy", proxy.run(tasks.token()));
         }
         Ok(Agents { client, annotations, nodes })
-    }
-
-    fn daemon(&self, program: &str, arguments: Vec<String>) -> Daemon {
-        Daemon::new(self.programs, self.layout, program, arguments)
     }
 
     fn kubelet_arguments(&self) -> Vec<String> {

@@ -40,8 +40,7 @@ impl Session {
         }
         let mut status = 0;
         for (file, error) in self.change_files(name, &arguments) {
-            streams.errors.write(format!("{name}: {file}: {error}\n").as_bytes()).await;
-            status = 1;
+            status = streams.fail(1, format!("{name}: {file}: {error}")).await;
         }
         status
     }
@@ -78,21 +77,15 @@ impl Session {
                 for file in names {
                     let path = self.path(file);
                     let mut files = self.files.lock();
-                    check(
-                        file,
-                        match name {
-                            "mkdir" => files.make_directory(&path, arguments.has(&['p'])),
-                            "rmdir" => files.remove_directory(&path),
-                            "touch" => files.append(&path, b"").or_else(|error| match error {
-                                FileError::IsDirectory => Ok(()),
-                                error => Err(error),
-                            }),
-                            _ => match files.remove(&path, arguments.has(&['r', 'R'])) {
-                                Err(FileError::Missing) if arguments.has(&['f']) => Ok(()),
-                                result => result,
-                            },
-                        },
-                    );
+                    let result = match name {
+                        "mkdir" => files.make_directory(&path, arguments.has(&['p'])),
+                        "rmdir" => files.remove_directory(&path),
+                        "touch" if files.is_directory(&path) => Ok(()),
+                        "touch" => files.append(&path, b""),
+                        _ if arguments.has(&['f']) && files.get(&path).is_none() => Ok(()),
+                        _ => files.remove(&path, arguments.has(&['r', 'R'])),
+                    };
+                    check(file, result);
                 }
             }
         }
@@ -137,10 +130,7 @@ impl Session {
             }
             match self.read(name) {
                 Ok(content) => streams.output.write(&content).await,
-                Err(error) => {
-                    streams.errors.write(format!("cat: {name}: {error}\n").as_bytes()).await;
-                    status = 1;
-                }
+                Err(error) => status = streams.fail(1, format!("cat: {name}: {error}")).await,
             }
         }
         status
@@ -176,8 +166,7 @@ impl Session {
                 Err(FileError::NotDirectory) => (String::new(), vec![(*name).to_string()]),
                 Err(_) if self.read(name).is_ok() => (String::new(), vec![(*name).to_string()]),
                 Err(error) => {
-                    streams.errors.write(format!("ls: {name}: {error}\n").as_bytes()).await;
-                    status = 1;
+                    status = streams.fail(1, format!("ls: {name}: {error}")).await;
                     continue;
                 }
             };

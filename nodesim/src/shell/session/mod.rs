@@ -51,6 +51,7 @@ enum Flow {
 }
 
 /// A process in a container: a program, or a shell with its state.
+#[derive(Clone)]
 pub(crate) struct Session {
     container: Arc<dyn SessionContainer>,
     pub(super) files: Arc<Mutex<FileSystem>>,
@@ -71,14 +72,11 @@ impl Session {
         interrupts: Arc<Interrupts>,
     ) -> Session {
         let mut variables = container.variables();
-        let defaults = [("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"), ("HOME", "/root")];
-        for (name, value) in defaults.map(|(name, value)| (name.to_string(), value.to_string())) {
-            if !variables.iter().any(|(known, _)| *known == name) {
-                variables.push((name, value));
+        let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+        for (name, value) in [("PATH", path), ("HOME", "/root"), ("HOSTNAME", container.hostname().as_str())] {
+            if !variables.iter().any(|(known, _)| known == name) {
+                variables.push((name.into(), value.into()));
             }
-        }
-        if !variables.iter().any(|(known, _)| known == "HOSTNAME") {
-            variables.push(("HOSTNAME".into(), container.hostname()));
         }
         Session {
             container,
@@ -91,11 +89,6 @@ impl Session {
             flow: Flow::Next,
             commands: 0,
         }
-    }
-
-    /// Runs a program with its arguments and returns its exit code.
-    pub async fn run(&mut self, argv: &[String], streams: &Streams) -> i32 {
-        self.program(argv, streams).await
     }
 
     /// Reads commands from standard input until its end. With a terminal there is a prompt.
@@ -129,8 +122,7 @@ impl Session {
                 Err(error) if error.is_incomplete => {}
                 Err(error) => {
                     pending.clear();
-                    streams.errors.write(format!("sh: {error}\n").as_bytes()).await;
-                    self.status = 2;
+                    self.status = streams.fail(2, format!("sh: {error}")).await;
                 }
             }
             if self.flow == Flow::Exit {
@@ -141,32 +133,13 @@ impl Session {
         self.status
     }
 
-    /// Runs a script and returns its exit code.
-    async fn script(&mut self, text: &str, streams: &Streams) -> i32 {
-        match syntax::parse(text) {
-            Ok(script) => self.execute(&script, streams).await,
-            Err(error) => {
-                streams.errors.write(format!("sh: {error}\n").as_bytes()).await;
-                self.status = 2;
-                2
-            }
-        }
-    }
-
     /// Runs a script whose variables and directory do not change this one (`sh -c`, `$(…)`).
     async fn nested(&mut self, text: &str, arguments: Vec<String>, streams: &Streams) -> i32 {
-        let mut inner = Session {
-            container: self.container.clone(),
-            files: self.files.clone(),
-            interrupts: self.interrupts.clone(),
-            directory: self.directory.clone(),
-            variables: self.variables.clone(),
-            arguments,
-            status: 0,
-            flow: Flow::Next,
-            commands: self.commands,
+        let mut inner = Session { arguments, status: 0, flow: Flow::Next, ..self.clone() };
+        let status = match syntax::parse(text) {
+            Ok(script) => inner.execute(&script, streams).await,
+            Err(error) => streams.fail(2, format!("sh: {error}")).await,
         };
-        let status = inner.script(text, streams).await;
         self.commands = inner.commands;
         status
     }
@@ -186,22 +159,14 @@ impl Session {
                 SyntaxNode::AndOr(first, rest) => {
                     self.execute(first, streams).await;
                     for (is_and, node) in rest {
-                        if self.flow != Flow::Next {
-                            break;
-                        }
-                        if (self.status == 0) == *is_and {
+                        if self.flow == Flow::Next && (self.status == 0) == *is_and {
                             self.execute(node, streams).await;
                         }
                     }
                 }
-                SyntaxNode::Not(node) => {
-                    let status = self.execute(node, streams).await;
-                    self.status = i32::from(status == 0);
-                }
+                SyntaxNode::Not(node) => self.status = i32::from(self.execute(node, streams).await == 0),
                 // A session has one process, so a background command ends before the next one starts.
-                SyntaxNode::Background(node) => {
-                    self.execute(node, streams).await;
-                }
+                SyntaxNode::Background(node) => return self.execute(node, streams).await,
                 SyntaxNode::Subshell(node) => {
                     let before = (self.directory.clone(), self.variables.clone());
                     self.execute(node, streams).await;
@@ -209,65 +174,52 @@ impl Session {
                     self.flow = Flow::Next;
                 }
                 SyntaxNode::Pipeline(stages) => self.pipeline(stages, streams).await,
-                SyntaxNode::If(branches, otherwise) => self.branches(branches, otherwise.as_deref(), streams).await,
+                SyntaxNode::If(branches, otherwise) => {
+                    for (condition, body) in branches {
+                        let holds = self.execute(condition, streams).await == 0;
+                        if self.flow != Flow::Next {
+                            return self.status;
+                        }
+                        if holds {
+                            return self.execute(body, streams).await;
+                        }
+                    }
+                    self.status = 0;
+                    if let Some(otherwise) = otherwise {
+                        self.execute(otherwise, streams).await;
+                    }
+                }
                 SyntaxNode::While { condition, body, until } => {
                     let mut body_status = 0;
                     while self.flow == Flow::Next && (self.execute(condition, streams).await == 0) != *until {
                         body_status = self.execute(body, streams).await;
-                        self.end_iteration();
+                        self.resume_after(Flow::Continue);
                     }
                     if self.flow == Flow::Next {
                         self.status = body_status;
                     }
-                    self.end_loop();
+                    self.resume_after(Flow::Break);
                 }
                 SyntaxNode::For { variable, words, body } => {
                     for value in self.expand_all(words).await {
                         self.assign(variable, value);
                         self.execute(body, streams).await;
-                        self.end_iteration();
+                        self.resume_after(Flow::Continue);
                         if self.flow != Flow::Next {
                             break;
                         }
                     }
-                    self.end_loop();
+                    self.resume_after(Flow::Break);
                 }
             }
             self.status
         })
     }
 
-    fn end_iteration(&mut self) {
-        if self.flow == Flow::Continue {
+    /// Marks the place that `continue` or `break` leads to.
+    fn resume_after(&mut self, jump: Flow) {
+        if self.flow == jump {
             self.flow = Flow::Next;
-        }
-    }
-
-    fn end_loop(&mut self) {
-        if self.flow == Flow::Break {
-            self.flow = Flow::Next;
-        }
-    }
-
-    async fn branches(
-        &mut self,
-        branches: &[(SyntaxNode, SyntaxNode)],
-        otherwise: Option<&SyntaxNode>,
-        streams: &Streams,
-    ) {
-        for (condition, body) in branches {
-            let holds = self.execute(condition, streams).await == 0;
-            if self.flow != Flow::Next {
-                return;
-            }
-            if holds {
-                self.execute(body, streams).await;
-                return;
-            }
-        }
-        self.status = 0;
-        if let Some(otherwise) = otherwise {
-            self.execute(otherwise, streams).await;
         }
     }
 
@@ -306,35 +258,28 @@ impl Session {
                 None => String::new(),
             };
             if let Err(error) = self.redirect(*redirect, &target, &mut own) {
-                streams.errors.write(format!("sh: can't open {target}: {error}\n").as_bytes()).await;
-                self.status = 1;
+                self.status = streams.fail(1, format!("sh: can't open {target}: {error}")).await;
                 return;
             }
         }
-        let before = if argv.is_empty() { None } else { Some(self.variables.clone()) };
-        let has_assigned = !assigned.is_empty();
+        let before = (!argv.is_empty() && !assigned.is_empty()).then(|| self.variables.clone());
         for (name, value) in assigned {
             self.assign(name, value);
         }
-        self.status = if argv.is_empty() { 0 } else { self.program(&argv, &own).await };
+        self.status = if argv.is_empty() { 0 } else { self.run(&argv, &own).await };
         // Assignments before a command are for that command only.
-        if let Some(before) = before.filter(|_| has_assigned) {
+        if let Some(before) = before {
             self.variables = before;
         }
     }
 
     fn redirect(&mut self, redirect: Redirect, target: &str, streams: &mut Streams) -> Result<(), FileError> {
         let open = |append: bool| -> Result<Output, FileError> {
-            if target == "/dev/null" {
-                return Ok(Output::Null);
-            }
-            let standard = match target {
-                "/dev/stdout" | "/proc/1/fd/1" => Some(&streams.output),
-                "/dev/stderr" | "/proc/1/fd/2" => Some(&streams.errors),
-                _ => None,
-            };
-            if let Some(standard) = standard {
-                return Ok(standard.clone());
+            match target {
+                "/dev/null" => return Ok(Output::Null),
+                "/dev/stdout" | "/proc/1/fd/1" => return Ok(streams.output.clone()),
+                "/dev/stderr" | "/proc/1/fd/2" => return Ok(streams.errors.clone()),
+                _ => {}
             }
             let path = self.path(target);
             let mut files = self.files.lock();

@@ -209,3 +209,26 @@ async fn copy_messages(client: Socket, server: TokioIo<Upgraded>) {
     }
     drain(&mut messages).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_holds_its_permit_until_it_ends() {
+        let permits = Arc::new(Semaphore::new(1));
+        let (parts, ()) = Request::new(()).into_parts();
+        let guard = Guard::with_permit(permits.clone().try_acquire_owned().ok(), &parts).unwrap();
+        let end = CancellationToken::new();
+        guard.spawn(end.clone().cancelled_owned());
+        tokio::task::yield_now().await;
+        assert_eq!(permits.available_permits(), 0);
+
+        end.cancel();
+        assert!(tokio::time::timeout(Duration::from_secs(30), permits.acquire_owned()).await.is_ok());
+    }
+}

@@ -69,6 +69,8 @@ impl Guard {
                 _ = panics::catch_future(recovery::COMPONENT, stream) => {}
                 () = self.closing.cancelled() => {}
             }
+            // Without this, the task captures only `closing`, and the permit is released at once.
+            drop(self);
         });
     }
 }

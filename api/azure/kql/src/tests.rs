@@ -278,3 +278,28 @@ fn chains_of_operators_have_a_limit() {
         assert!(failure(&format!("print 1{}", link.repeat(40_000))).contains("operators"), "{link}");
     }
 }
+
+#[test]
+fn the_longest_pipeline_fits_the_stack_of_a_thread() {
+    for (operator, rows) in
+        [("| take 5 ", 1), ("| extend A = A + 1 ", 1), ("| lookup (T) on A ", 1), ("| union T ", 257)]
+    {
+        let query = format!("let T = print A = 1; T {}", operator.repeat(256));
+        assert_eq!(answer(&query).unwrap().rows.len(), rows, "{operator}");
+    }
+}
+
+#[test]
+fn all_operators_count_toward_the_limit() {
+    let takes = "| take 5 ".repeat(200);
+    for operators in [
+        "| union T ".repeat(257),
+        format!("{takes} | union T {takes}"),
+        format!("| union (T {takes}) {takes}"),
+        format!("{takes} | join (T {takes}) on A"),
+        // Each `distinct` adds two stages, so their number is never exactly 256.
+        format!("| take 5 {}", "| distinct A ".repeat(256)),
+    ] {
+        assert!(failure(&format!("let T = print A = 1; T {operators}")).contains("more than 256 operators"));
+    }
+}

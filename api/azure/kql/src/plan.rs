@@ -16,6 +16,8 @@ pub struct Table {
 pub struct QueryPlan<'r> {
     pub feed: RowFeed<'r>,
     pub stages: Vec<Box<dyn Stage + 'r>>,
+    /// What the plans inside of unions and joins add to the depth.
+    pub nested_depth: usize,
     pub columns: Vec<Column>,
     /// The source's table that the columns are from; empty if they are made by the query.
     pub table: String,
@@ -27,6 +29,11 @@ pub struct QueryPlan<'r> {
 }
 
 impl QueryPlan<'_> {
+    /// Upper bound of the stages and unions that are on the stack at once while the plan runs.
+    pub fn depth(&self) -> usize {
+        self.nested_depth + self.stages.len()
+    }
+
     /// Replaces the column of this name, or adds it. Returns its position.
     pub fn set_column(&mut self, column: Column) -> usize {
         if let Some(at) = self.columns.iter().position(|known| known.name == column.name) {
@@ -60,11 +67,21 @@ pub fn table_plan<'r>(columns: Vec<Column>, rows: Vec<Row>) -> QueryPlan<'r> {
 /// A plan without operators.
 pub fn empty_plan(feed: RowFeed<'_>, columns: Vec<Column>) -> QueryPlan<'_> {
     let table = String::new();
-    QueryPlan { feed, stages: Vec::new(), columns, table, range: TimeRange::ALL, is_ordered: false, is_plain: false }
+    QueryPlan {
+        feed,
+        stages: Vec::new(),
+        nested_depth: 0,
+        columns,
+        table,
+        range: TimeRange::ALL,
+        is_ordered: false,
+        is_plain: false,
+    }
 }
 
 /// One table with the columns of all. Columns of the same name become one; missing ones are null.
 pub fn union(plans: Vec<QueryPlan<'_>>) -> QueryPlan<'_> {
+    let nested_depth = 1 + plans.iter().map(QueryPlan::depth).max().unwrap_or(0);
     let mut columns: Vec<Column> = Vec::new();
     let mut members = Vec::new();
     for plan in plans {
@@ -80,5 +97,5 @@ pub fn union(plans: Vec<QueryPlan<'_>>) -> QueryPlan<'_> {
         members.push((plan, places));
     }
     let empty = columns.iter().map(|column| column.kind.empty()).collect();
-    QueryPlan { is_plain: true, ..empty_plan(RowFeed::Union(members, empty), columns) }
+    QueryPlan { nested_depth, is_plain: true, ..empty_plan(RowFeed::Union(members, empty), columns) }
 }

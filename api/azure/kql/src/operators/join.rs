@@ -40,6 +40,7 @@ impl<'a> QueryRun<'a> {
         plan: &mut QueryPlan<'r>,
     ) -> Result<()> {
         let right = self.plan(right)?;
+        plan.nested_depth += right.depth();
         let mut left_keys = Vec::new();
         let mut right_keys = Vec::new();
         for (left, other) in on {

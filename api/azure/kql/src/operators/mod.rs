@@ -22,15 +22,12 @@ use crate::value::{Row, Type, Value};
 /// A column and how to compute its values.
 type ComputedColumn = (Column, Compiled);
 
-/// Most operators behind one table.
+/// Most operators behind one table, including those inside of unions and joins. Bounds the recursion.
 const MAX_OPERATORS: usize = 256;
 
 impl<'a> QueryRun<'a> {
     /// Puts an operator behind a plan.
     pub fn operator<'r>(&'r self, operator: &Operator, place: Place, plan: &mut QueryPlan<'r>) -> Result<()> {
-        if plan.stages.len() == MAX_OPERATORS {
-            return Err(place.error(format!("more than {MAX_OPERATORS} operators")));
-        }
         match operator {
             Operator::Where(condition) => self.filter(condition, plan)?,
             Operator::Extend(items) | Operator::Serialize(items) => {
@@ -101,6 +98,9 @@ impl<'a> QueryRun<'a> {
             Operator::Parse { expr, parts, keeps_all } => self.parse_columns(expr, parts, *keeps_all, plan)?,
             // The name would serve later references to the same rows; `let` does that, too.
             Operator::As => {}
+        }
+        if plan.depth() > MAX_OPERATORS {
+            return Err(place.error(format!("more than {MAX_OPERATORS} operators")));
         }
         Ok(())
     }

@@ -303,3 +303,9 @@ fn all_operators_count_toward_the_limit() {
         assert!(failure(&format!("let T = print A = 1; T {operators}")).contains("more than 256 operators"));
     }
 }
+
+#[test]
+fn a_range_counts_toward_the_memory_limit() {
+    assert_eq!(shown("range x from 1 to 1000 step 1 | count"), "Count\n1000");
+    assert!(failure("range x from 1 to 100000 step 1 | count").contains("needs more than 1 MiB"));
+}

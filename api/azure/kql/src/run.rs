@@ -169,7 +169,12 @@ impl<'a> QueryRun<'a> {
                 let is_growing = next(&from).is_some_and(|next| next.compare(&from).is_gt());
                 let values =
                     std::iter::successors(Some(from), next).take_while(|at| is_growing && at.compare(&to).is_le());
-                let rows = values.take(MAX_RANGE).map(|value| vec![value]).collect();
+                let mut rows = Vec::new();
+                for value in values.take(MAX_RANGE) {
+                    let row = vec![value];
+                    self.budget.keep(row_size(&row))?;
+                    rows.push(row);
+                }
                 Ok(table_plan(vec![Column { name: name.clone(), kind }], rows))
             }
         }

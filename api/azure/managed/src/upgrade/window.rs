@@ -184,6 +184,14 @@ mod tests {
     }
 
     #[test]
+    fn an_offset_out_of_range_is_utc() {
+        assert_eq!(offset("-05:30").whole_minutes(), -330);
+        for text in ["--128:00", "-00:-128", "+99:00"] {
+            assert_eq!(offset(text), UtcOffset::UTC, "{text}");
+        }
+    }
+
+    #[test]
     fn months_are_counted_by_day_or_by_week() {
         let last_day = window(json!({"absoluteMonthly": {"intervalMonths": 1, "dayOfMonth": 31}}));
         assert!(is_open(&last_day, datetime!(2026-11-30 21:00 UTC)));

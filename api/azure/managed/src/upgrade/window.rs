@@ -81,7 +81,7 @@ fn offset(text: &str) -> UtcOffset {
         let hours: i8 = hours.parse().ok()?;
         let minutes: i8 = minutes.parse().ok()?;
         let sign = if sign == "-" { -1 } else { 1 };
-        UtcOffset::from_hms(sign * hours, sign * minutes, 0).ok()
+        UtcOffset::from_hms(hours.checked_mul(sign)?, minutes.checked_mul(sign)?, 0).ok()
     };
     parse().unwrap_or(UtcOffset::UTC)
 }

@@ -133,3 +133,10 @@ async fn results_are_those_of_a_real_shell() {
     assert_eq!(script("& echo a").await, "sh: syntax error: unexpected \"&\"\n=2");
     assert_eq!(script("expr 1 +").await, "expr: the arguments are invalid or not simulated\n=2");
 }
+
+#[tokio::test]
+async fn a_failed_move_keeps_its_source() {
+    let printed = script("echo kept > /tmp/a; mv /tmp/a /missing/b 2>/dev/null; echo $?; cat /tmp/a").await;
+    assert_eq!(printed, "1\nkept\n");
+    assert_eq!(script("mv /missing /tmp").await, "mv: /missing: No such file or directory\n=1");
+}

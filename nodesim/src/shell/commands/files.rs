@@ -57,8 +57,9 @@ impl Session {
         match (name, names.split_last()) {
             ("cp" | "mv", Some((target, sources))) => {
                 for source in sources {
-                    check(source, self.copy(source, target, arguments.has(&['r', 'R', 'a']) || name == "mv"));
-                    if name == "mv" {
+                    let copied = self.copy(source, target, arguments.has(&['r', 'R', 'a']) || name == "mv");
+                    check(source, copied);
+                    if name == "mv" && copied.is_ok() {
                         let path = self.path(source);
                         check(source, self.files.lock().remove(&path, true));
                     }

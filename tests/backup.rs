@@ -388,8 +388,10 @@ fn the_data_of_a_stopped_etcd_is_moved_if_it_is_whole() {
     succeeds(migrate("moved"));
     let ours = Server::kelson(Path::new(&at("moved")));
     assert!(peers.ctl(&ours, &["get", "k/03"]).contains("again"));
-    // The killed etcd has acknowledged writes that are only in its write-ahead log.
-    let mut etcd = Server::etcd(&peers, Path::new(&at("etcd")));
+    // The killed etcd has acknowledged writes that are only in its write-ahead log: by default for 100 ms.
+    let mut command = Command::new(&peers.etcd);
+    command.arg("--backend-batch-interval=1h");
+    let mut etcd = Server::start("etcd", &mut command, Path::new(&at("etcd")), &peer);
     peers.ctl(&etcd, &["put", "last", "1"]);
     etcd.program.signal(libc::SIGKILL);
     etcd.program.ended(START);

@@ -101,10 +101,16 @@ impl Session {
         }
         if !self.files.lock().is_directory(&from) {
             let content = self.read(source)?;
+            if to == from {
+                return Err(FileError::Invalid);
+            }
             return self.files.lock().write(&to, content);
         }
         if !recursive {
             return Err(FileError::IsDirectory);
+        }
+        if std::path::Path::new(&to).starts_with(&from) {
+            return Err(FileError::Invalid);
         }
         let mut files = self.files.lock();
         for path in files.tree(&from) {

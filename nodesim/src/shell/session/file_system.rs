@@ -34,6 +34,8 @@ pub(crate) enum FileError {
     Exists,
     #[error("No space left on device")]
     Full,
+    #[error("Invalid argument")]
+    Invalid,
 }
 
 /// Bytes that all containers of a process may use together.

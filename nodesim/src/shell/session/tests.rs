@@ -140,3 +140,11 @@ async fn a_failed_move_keeps_its_source() {
     assert_eq!(printed, "1\nkept\n");
     assert_eq!(script("mv /missing /tmp").await, "mv: /missing: No such file or directory\n=1");
 }
+
+#[tokio::test]
+async fn a_move_onto_or_into_itself_loses_nothing() {
+    for names in ["/tmp/d/a /tmp/d/a", "/tmp/d/a /tmp/d", "/tmp/d /tmp/d/e"] {
+        let text = format!("mkdir /tmp/d; echo kept > /tmp/d/a; mv {names} 2>/dev/null; echo $?; cat /tmp/d/a");
+        assert_eq!(script(&text).await, "1\nkept\n", "{names}");
+    }
+}

@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn failures_have_no_body() {
-        let refused = failure(Status::not_found("no such thing"));
+        let refused = Status::not_found("no such thing").into_http::<()>();
         assert_eq!(
             (&refused.headers()["grpc-status"], &refused.headers()["grpc-message"]),
             (&"5".parse().unwrap(), &"no%20such%20thing".parse().unwrap())

@@ -103,7 +103,7 @@ mod tests {
             let [create_revision, mod_revision, version, lease] = numbers;
             let head = Head { key: &key, create_revision, mod_revision, version, lease };
             let mut written = b"before".to_vec();
-            encode(&head, &value, &mut written);
+            encode(2, &head, &value, &mut written);
             let kv = KeyValue { key: key.clone().into(), value: value.clone().into(), create_revision, mod_revision, version, lease };
             let expected = RangeResponse { kvs: vec![kv], ..RangeResponse::default() }.encode_to_vec();
             prop_assert_eq!(&written[6..], &expected[..]);

@@ -120,8 +120,6 @@ pub(crate) async fn relay(
     Ok(response.map(|body| body.map_err(Into::into).boxed_unsync()))
 }
 
-/// The failure to reach a server, without the URL: its query may hold credentials, and the message is logged.
-
 /// Asks a kubelet for SPDY. Returns the connection and the chosen inner protocol.
 async fn dial(outbound: &Outbound, kubelet: &Server, path: &str, protocols: &[&str]) -> ApiResult<(Upgraded, String)> {
     let mut request = Request::new(full(""));

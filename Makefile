@@ -33,6 +33,11 @@ export KELSON_TEST_KUBE_APISERVER = $(wildcard $(PEERS)/kube-apiserver)
 export KELSON_TEST_PEERS = $(wildcard $(PEERS))
 export KELSON_TEST_AXE = $(wildcard $(PEERS)/axe/node_modules/axe-core/axe.min.js)
 
+# The last release, and where its sources and its program are kept.
+RELEASE := c0788007
+RELEASED := $(CACHE)/released/$(RELEASE)
+export KELSON_TEST_RELEASED ?= $(wildcard $(RELEASED)/bin/kelson)
+
 .PHONY: run build test lint generate setup share-target peers etcd-peers
 
 run: build ## a cluster of 100 nodes; ARGS="--nodes 1000" and so on are passed on
@@ -53,7 +58,7 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 # What is installed finds the library in lib/kelson beside bin, and never in the cache.
 compile: export RUSTFLAGS =
 compile: setup
-	@echo "compiling kelson with the profile $(PROFILE) (a first build takes half an hour or more on two cores)"
+	@echo "compiling kelson with the profile $(PROFILE) (a first build takes a quarter of an hour or more on two cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --locked --profile $(PROFILE))
 
@@ -100,10 +105,11 @@ test: setup ## the quick tier of the tests, or any by name: make test ARGS="--te
 	@$(MAKE) --no-print-directory -j2 $(if $(ARGS),peers,etcd-peers test-programs)
 	@$(MAKE) --no-print-directory $(if $(ARGS),cargo-test,quick-tier suites-test)
 
-test-long: ## the tests that `make test` leaves out, with Kubernetes' own programs
+test-long: ## the tests that `make test` leaves out, with Kubernetes' own programs and the last release
+	@[ -n "$(KELSON_TEST_RELEASED)" ] || $(MAKE) --no-print-directory released PROFILE=dev
 	@bash .ci/kubernetes "$(PEERS)" kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy e2e.test \
 		containerd containerd-shim-runc-v2 ctr coredns
-	@$(MAKE) --no-print-directory test-slow
+	@$(MAKE) --no-print-directory test-slow KELSON_TEST_RELEASED="$(or $(KELSON_TEST_RELEASED),$(RELEASED)/bin/kelson)"
 
 test-slow: setup ## the same without building Kubernetes' programs; tests that need a missing one are skipped
 	@for program in chromium npm; do command -v $$program >/dev/null || bash .ci/packages $$program; done
@@ -281,6 +287,17 @@ lint: setup ## format, clippy, scripts, dependencies and generated files, on all
 	$(SIM) clippy --locked --all-targets -- -D warnings
 	$(LOOM) cargo check -q -p kelson-engine -p kelson-sched --lib --profile test --locked
 	cargo check -q -p kelson-raft --features loom --lib --profile test --locked
+
+.PHONY: released semver
+$(RELEASED)/source:
+	@git cat-file -e $(RELEASE) || { echo "this clone lacks the last release: run git fetch --unshallow"; exit 1; }
+	@rm -rf "$@.part" && mkdir -p "$@.part" && git archive $(RELEASE) | tar -x -C "$@.part" && mv "$@.part" "$@"
+
+released: $(RELEASED)/source ## installs the last release in the cache, for upgrade tests and as a peer of benchmarks
+	@$(MAKE) --no-print-directory -C "$<" install PREFIX="$(RELEASED)" PROFILE=$(PROFILE)
+
+semver: setup $(RELEASED)/source ## cargo-semver-checks on all crates of the last release
+	@bash .ci/semver "$(CACHE)/semver" "$(RELEASED)"
 
 .PHONY: manual
 manual: ## builds the manual into the cache, and checks its links

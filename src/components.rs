@@ -88,7 +88,7 @@ pub fn start_simulator(tasks: &mut Tasks, name: &'static str, simulator: Simulat
     tasks.start(name, simulator.run(tasks.token()).map(anyhow::Ok));
 }
 
-/// Runs a scheduler with the default configuration, whose metrics nobody serves.
+/// Runs a scheduler with the default configuration. Its metrics are not served.
 pub async fn run_scheduler(client: Client, stop: CancellationToken) -> Result<(), kelson_controllers::Error> {
     let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
     kelson_scheduler::run(client, kelson_scheduler::Config::default(), metrics, stop).await;

@@ -4,6 +4,7 @@ import glob
 import os
 import re
 
+import output
 import upstream
 from facts import Facts
 
@@ -20,5 +21,5 @@ def write(facts: Facts, path: str) -> None:
             values = set(re.findall(rf'^\s*(?:const )?\w+\s+{name}\s*=\s*"([^",]*)"', text, re.M))
             if values:
                 lines.append(f"{package.openapi_prefix}.{name} {','.join(sorted(values))}")
-    with open(path, "w") as out:
+    with output.replacing(path) as out:
         out.writelines(line + "\n" for line in sorted(lines))

@@ -3,6 +3,7 @@
 import os
 import re
 
+import output
 import upstream
 
 HEAD = """\
@@ -49,7 +50,7 @@ def dependencies() -> dict[str, list[str]]:
 
 def write(path: str) -> None:
     needed = dependencies()
-    with open(path, "w") as out:
+    with output.replacing(path) as out:
         out.write(HEAD)
         for name, all_stages in sorted(stages().items()):
             shown = ", ".join(

@@ -4,6 +4,8 @@ import os
 import re
 import sys
 
+import output
+
 HEAD = """\
 //! The built-in kinds, one file for each, with its [`Strategy`]: storage, defaults, validation, warnings and table.
 //!
@@ -25,7 +27,7 @@ def write(served: list[str], directory: str) -> None:
             sys.exit(
                 f"{kind} needs api/kubernetes/schema/{directory}/{module_name(kind)}.rs; src/strategy.rs has an example"
             )
-    with open(f"{directory}/mod.rs", "w") as out:
+    with output.replacing(f"{directory}/mod.rs") as out:
         out.write(HEAD + "\n")
         out.writelines(f"pub(crate) mod {name};\n" for name in modules)
         out.write("\nuse crate::strategy::Strategy;\n\n/// The strategy of each kind in its stored version.\n")

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import output
 import upstream
 import yaml
 
@@ -57,5 +58,5 @@ def write(path: str) -> None:
     for name in FILES:
         with open(f"{upstream.directory(DATA)}/{name}.yaml") as text:
             items += yaml.safe_load(text)["items"]
-    with open(path, "w") as out:
+    with output.replacing(path) as out:
         out.write("\n".join(map(block, items)))

@@ -5,6 +5,7 @@ import json
 import re
 from typing import Any
 
+import output
 import upstream
 from facts import Facts
 
@@ -66,6 +67,6 @@ def write(facts: Facts, path: str) -> list[str]:
             ):
                 blocks.append(block(version, entry, names))
                 served.append(entry["kind"])
-    with open(path, "w") as out:
+    with output.replacing(path) as out:
         out.write("\n".join(blocks))
     return served

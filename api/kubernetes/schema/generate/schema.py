@@ -10,6 +10,7 @@ import re
 import sys
 from typing import Any
 
+import output
 import upstream
 from facts import ApiPackage, Facts
 
@@ -290,7 +291,8 @@ def write(facts: Facts, directory: str) -> None:
         + "];\n"
     )
     for path in glob.glob(f"{directory}/schema/data/*.txt"):
-        os.remove(path)
+        if os.path.relpath(path, directory) not in files:
+            os.remove(path)
     for path, text in files.items():
-        with open(f"{directory}/{path}", "w") as out:
+        with output.replacing(f"{directory}/{path}") as out:
             out.write(text)

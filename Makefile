@@ -10,6 +10,10 @@ export CARGO_TARGET_DIR ?= $(CACHE)/target
 # The simulation has no RocksDB in it, and flags of its own, which these would replace.
 SIM := cd tests/sim && env -u RUSTFLAGS CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/sim cargo
 
+# Huge pages in rustc's allocator save page faults. Go's programs are peers of tests, and need no debug information.
+export MALLOC_CONF ?= thp:always,metadata_thp:always
+export GOFLAGS ?= $(shell go env GOFLAGS 2>/dev/null) -gcflags=all=-dwarf=false -ldflags=-w
+
 PREFIX ?= $(HOME)/.local
 PROFILE ?= release
 PROGRAM = $(CARGO_TARGET_DIR)/$(PROFILE:dev=debug)/kelson
@@ -273,7 +277,12 @@ sim-test: share-target
 	@echo "testing the simulation of a cluster (compiles for about two minutes the first time)"
 	@$(SIM) test -q --locked
 
+# Clippy compiles the dependencies while the other tools are downloaded.
+.PHONY: lint-files lint-code
 lint: setup ## format, clippy, scripts, dependencies and generated files, on all code including tests
+	@$(MAKE) --no-print-directory -j2 lint-files lint-code
+
+lint-files:
 	@bash .ci/lint-scripts "$(CACHE)/lint"
 	@bash .ci/lint-action "$(CACHE)/actionlint"
 	@bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0
@@ -283,9 +292,11 @@ lint: setup ## format, clippy, scripts, dependencies and generated files, on all
 	cargo fmt --all --check
 	$(SIM) fmt --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
+
+lint-code:
 	$(SIM) clippy --locked --all-targets -- -D warnings
 	$(LOOM) cargo check -q -p kelson-engine -p kelson-sched --lib --profile test --locked
+	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo check -q -p kelson-raft --features loom --lib --profile test --locked
 
 .PHONY: released semver

@@ -48,6 +48,7 @@ fn mask(value: &mut Value) {
                     // Only the number of addresses is compared.
                     ("peerURLs" | "clientURLs", Value::Array(urls)) => urls.fill("~".into()),
                     ("message", Value::String(message)) => *message = words(message),
+                    ("errors", Value::Array(errors)) => errors.iter_mut().for_each(single_spaces),
                     // Ids of members are large. Ids of leases are chosen by the scenario.
                     ("ID" | "memberID", Value::String(id)) if id.len() > 15 => *id = "~".into(),
                     (name, now) if OWN.contains(&name) && !(name == "leader" && now.is_object()) => *value = "~".into(),
@@ -65,5 +66,12 @@ fn words(message: &str) -> String {
     match message.strip_prefix("proto:") {
         Some(_) => "proto: ~".to_owned(),
         None => message.replace('\u{a0}', " "),
+    }
+}
+
+/// Go's text format of protobuf puts one or two spaces between fields. A hash of the program's file decides.
+fn single_spaces(error: &mut Value) {
+    if let Value::String(text) = error {
+        *text = text.replace("  ", " ");
     }
 }

@@ -37,10 +37,11 @@ export KELSON_TEST_KUBE_APISERVER = $(wildcard $(PEERS)/kube-apiserver)
 export KELSON_TEST_PEERS = $(wildcard $(PEERS))
 export KELSON_TEST_AXE = $(wildcard $(PEERS)/axe/node_modules/axe-core/axe.min.js)
 
-# The last release, and where its sources and its program are kept.
+# The last release, and where its sources and its programs are kept: one for each profile, so that a benchmark cannot
+# take an unoptimised one. Any of them serves the tests.
 RELEASE := c0788007
 RELEASED := $(CACHE)/released/$(RELEASE)
-export KELSON_TEST_RELEASED ?= $(wildcard $(RELEASED)/bin/kelson)
+export KELSON_TEST_RELEASED ?= $(firstword $(wildcard $(RELEASED)/*/bin/kelson))
 
 .PHONY: run build test lint generate setup share-target peers etcd-peers
 
@@ -113,7 +114,7 @@ test-long: ## the tests that `make test` leaves out, with Kubernetes' own progra
 	@[ -n "$(KELSON_TEST_RELEASED)" ] || $(MAKE) --no-print-directory released PROFILE=dev
 	@bash .ci/kubernetes "$(PEERS)" kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy e2e.test \
 		containerd containerd-shim-runc-v2 ctr coredns
-	@$(MAKE) --no-print-directory test-slow KELSON_TEST_RELEASED="$(or $(KELSON_TEST_RELEASED),$(RELEASED)/bin/kelson)"
+	@$(MAKE) --no-print-directory test-slow KELSON_TEST_RELEASED="$(or $(KELSON_TEST_RELEASED),$(RELEASED)/dev/bin/kelson)"
 
 test-slow: setup ## the same without building Kubernetes' programs; tests that need a missing one are skipped
 	@for program in chromium npm; do command -v $$program >/dev/null || bash .ci/packages $$program; done
@@ -153,11 +154,13 @@ fuzz: setup ## libFuzzer for a while on each target: make fuzz SECONDS=600 TARGE
 	@bash tests/suites/fuzz.sh "$(or $(SECONDS),60)" "$(CACHE)/fuzz" $(TARGETS)
 
 LOOM := CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/loom RUSTFLAGS="--cfg loom"
+# The program has no library. It is named so that the dependencies keep their features, and are not compiled again.
+RAFT_LOOM := -p kelson -p kelson-raft --features kelson-raft/loom --lib
 .PHONY: loom
 loom: setup ## the interleavings of the lock-free parts, in a target folder of their own
 	@echo "the loom tests of the lock-free parts (compiles for about a minute the first time)"
 	@$(LOOM) CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo test -q -p kelson-engine -p kelson-sched --lib loom
-	@cargo test -q -p kelson-raft --features loom --lib loom
+	@cargo test -q $(RAFT_LOOM) loom
 
 .PHONY: bench
 bench: PROFILE = dist
@@ -287,7 +290,7 @@ lint-files:
 	@bash .ci/lint-action "$(CACHE)/actionlint"
 	@bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0
 	@"$(CACHE)/deny/bin/cargo-deny" --locked --workspace --log-level error check licenses sources bans
-	@bash .ci/generated
+	+@bash .ci/generated
 	@$(MAKE) --no-print-directory manual
 	cargo fmt --all --check
 	$(SIM) fmt --check
@@ -297,7 +300,7 @@ lint-code:
 	$(SIM) clippy --locked --all-targets -- -D warnings
 	$(LOOM) cargo check -q -p kelson-engine -p kelson-sched --lib --profile test --locked
 	cargo clippy --workspace --all-targets --locked -- -D warnings
-	cargo check -q -p kelson-raft --features loom --lib --profile test --locked
+	cargo check -q $(RAFT_LOOM) --profile test --locked
 
 .PHONY: released semver
 $(RELEASED)/source:
@@ -305,7 +308,7 @@ $(RELEASED)/source:
 	@rm -rf "$@.part" && mkdir -p "$@.part" && git archive $(RELEASE) | tar -x -C "$@.part" && mv "$@.part" "$@"
 
 released: $(RELEASED)/source ## installs the last release in the cache, for upgrade tests and as a peer of benchmarks
-	@$(MAKE) --no-print-directory -C "$<" install PREFIX="$(RELEASED)" PROFILE=$(PROFILE)
+	@$(MAKE) --no-print-directory -C "$<" install PREFIX="$(RELEASED)/$(PROFILE)" PROFILE=$(PROFILE)
 
 semver: setup $(RELEASED)/source ## cargo-semver-checks on all crates of the last release
 	@bash .ci/semver "$(CACHE)/semver" "$(RELEASED)"

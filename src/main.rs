@@ -22,7 +22,6 @@ mod limits;
 mod listen;
 mod log_filter;
 mod logs;
-mod memory;
 mod node;
 mod node_identity;
 mod nodesim;
@@ -63,7 +62,7 @@ fn main() -> ExitCode {
     // A link with the name of etcd or of one of Kubernetes' programs is that program. Their flags are Go's, which no
     // other parser reads.
     match Path::new(&program).file_name().and_then(|name| name.to_str()) {
-        Some("etcd") => return kelson_store::main(&program, &arguments, memory::use_small_pages),
+        Some("etcd") => return kelson_store::main(&program, &arguments, kelson_allocator::use_small_pages),
         Some("kube-apiserver") => return apiserver::main(ProgramName::KubeApiserver, &arguments),
         Some("kube-controller-manager") => return standalone::controller_manager(&arguments),
         Some("kube-scheduler") => return standalone::scheduler(&arguments),
@@ -71,7 +70,11 @@ fn main() -> ExitCode {
     }
     let flags_of = |command: &str| arguments.split_first().filter(|(first, _)| *first == command).map(|(_, rest)| rest);
     if let Some(flags) = flags_of("store") {
-        return examples::after_help("store", flags, kelson_store::main(&program, flags, memory::use_small_pages));
+        return examples::after_help(
+            "store",
+            flags,
+            kelson_store::main(&program, flags, kelson_allocator::use_small_pages),
+        );
     }
     end_with_the_reader();
     if let Some(flags) = flags_of("apiserver") {

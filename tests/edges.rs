@@ -9,6 +9,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kelson-engine", &[]),
     ("kelson-sched", &[]),
     ("kelson-common", &[]),
+    ("kelson-allocator", &[]),
     ("kelson-skip", &[]),
     ("kelson-objects", &["kelson-objects-macro"]),
     ("kelson-objects-macro", &[]),
@@ -59,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "kelson",
         &[
+            "kelson-allocator",
             "kelson-server",
             "kelson-backup",
             "kelson-doctor",

@@ -12,7 +12,7 @@ use kelson_common::file::replace_private;
 use kelson_kube::pki::{Authority, kubeconfig};
 use kelson_wire::kube::Kubeconfig;
 
-use crate::{memory, shutdown};
+use crate::shutdown;
 
 #[derive(Subcommand)]
 pub enum BenchCommand {
@@ -36,7 +36,7 @@ pub async fn run(command: BenchCommand) -> Result<()> {
         BenchCommand::Cluster(options) => cluster::run(options).await,
         BenchCommand::Load(options) => load::run(options, credentials, stop()?).await,
         BenchCommand::Sched(options) => {
-            memory::keep_what_is_freed();
+            kelson_allocator::keep_what_is_freed();
             tokio::task::block_in_place(|| sched::run(&options))
         }
         BenchCommand::Store(options) => store::run(options, kelson_etcd::lower_thread_priority, stop()?).await,

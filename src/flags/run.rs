@@ -7,7 +7,6 @@ use super::commandline::{self, CommandLineError};
 use super::table::Program;
 use super::values::FlagValues;
 use super::{help, log};
-use crate::memory;
 
 /// Exit status of `kelson apiserver` after a mistake in its flags, as of the other subcommands.
 const USAGE: u8 = 2;
@@ -39,7 +38,7 @@ pub fn refuse_usage(why: &str) -> ExitCode {
 /// Reports errors and flags without effect in the log, as Kubernetes' programs do.
 pub fn run_as_upstream(values: &FlagValues, run: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
     // Test suites start many processes that hold little.
-    memory::use_small_pages();
+    kelson_allocator::use_small_pages();
     if let Err(error) = log::install(values) {
         eprintln!("Error: {error:#}");
         return ExitCode::FAILURE;

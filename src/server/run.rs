@@ -14,7 +14,7 @@ use kelson_node::discovery::PARTS;
 use kelson_server::{DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, wait_for_address};
 
 use crate::node::WorkerOptions;
-use crate::{apiserver, interval, listen, memory, shutdown, standalone};
+use crate::{apiserver, interval, listen, shutdown, standalone};
 
 #[derive(Args)]
 pub struct ServerFlags {
@@ -157,7 +157,7 @@ impl ServerFlags {
 pub async fn run(flags: ServerFlags, dir: DataDir) -> Result<()> {
     let stop = shutdown::token()?;
     umask::set_private();
-    memory::use_small_pages();
+    kelson_allocator::use_small_pages();
     let Some(options) = stop.run_until_cancelled(flags.options(dir.clone())).await else { return Ok(()) };
     let options = options?;
     let url = options.api_url();

@@ -1,4 +1,7 @@
-//! The allocator, and the pages that it takes from the system.
+//! The global allocator, and the pages that it takes from the system. A program that links this crate uses it.
+//!
+//! Every allocation of every crate calls the code that is compiled here. It is a crate of its own so that it is
+//! optimised for speed, which the program's crate is not.
 
 #[cfg(all(target_arch = "x86_64", target_env = "gnu", any(test, not(debug_assertions))))]
 mod compare;

@@ -148,7 +148,7 @@ fn begin() {
 }
 
 /// mimalloc behind the lists.
-pub struct ThreadCache;
+pub(crate) struct ThreadCache;
 
 // SAFETY: each block whose layout has a list was allocated by mimalloc with the size and alignment of that list, so it
 // fits every layout of the list. A block is in at most one list, and only after its release. Any thread may return a

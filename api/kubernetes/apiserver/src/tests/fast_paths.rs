@@ -81,6 +81,19 @@ async fn pods_from_one_body_differ_by_name_uid_and_time() {
 }
 
 #[tokio::test]
+async fn gated_pods_from_one_body_have_their_own_time_in_their_condition() {
+    let cluster = Cluster::new().await.settled().await;
+    let component = Component::new(&cluster);
+    let mut body = generated();
+    body["spec"]["schedulingGates"] = json!([{"name": "example.com/quota"}]);
+    let first = component.create(&body).await;
+    poll::until(async || first["metadata"]["creationTimestamp"] != kelson_wire::kube::timestamp::now()).await;
+
+    let second = component.create(&body).await;
+    assert_eq!(second["status"]["conditions"][0]["lastTransitionTime"], second["metadata"]["creationTimestamp"]);
+}
+
+#[tokio::test]
 async fn pods_from_one_body_follow_what_admission_reads() {
     let cluster = Cluster::new().await.settled().await;
     let component = Component::new(&cluster);

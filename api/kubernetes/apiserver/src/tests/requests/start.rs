@@ -34,6 +34,23 @@ async fn a_dead_webhook_delays_the_system_objects_and_not_the_start() {
 }
 
 #[tokio::test]
+async fn the_priority_classes_of_the_system_cannot_be_deleted() {
+    let cluster = Cluster::new().await.settled().await;
+    let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
+    for name in ["system-cluster-critical", "system-node-critical"] {
+        let path = format!("{classes}/{name}");
+        let refused = cluster.delete(&path, json!({})).await;
+        assert_eq!(refused.code, 403);
+        let why = "is forbidden: this is a system priority class and cannot be deleted";
+        assert_eq!(refused.body["message"], format!("priorityclasses.scheduling.k8s.io \"{name}\" {why}"));
+        cluster.get(&path).await.ok();
+    }
+
+    cluster.post(classes, json!({"metadata": {"name": "usual"}, "value": 7})).await.ok();
+    cluster.delete(&format!("{classes}/usual"), json!({})).await.ok();
+}
+
+#[tokio::test]
 async fn a_full_store_can_be_read_after_a_start() {
     let store = Cluster::new().await.store;
     let full =

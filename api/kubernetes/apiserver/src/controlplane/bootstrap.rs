@@ -17,6 +17,7 @@ use crate::auth::rbac;
 use crate::controlplane::progress::Step;
 use crate::controlplane::{default_objects, master_lease};
 use crate::kinds::service::cluster_ips;
+use crate::kinds::priority_class::SYSTEM_CLASSES;
 use crate::kinds::service::repair::{MAX_PAUSE, Repair};
 use crate::registry::Served;
 use crate::server::{ServerState, local, recovery};
@@ -24,12 +25,6 @@ use crate::{Config, Error};
 
 /// The namespaces that are always there.
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
-
-/// The priorities of pods without which a cluster, or one of its nodes, does not work.
-const PRIORITY_CLASSES: [(&str, i64, &str); 2] = [
-    ("system-cluster-critical", 2_000_000_000, "Pods that the cluster needs, on any of its nodes."),
-    ("system-node-critical", 2_000_001_000, "Pods that a node needs and that cannot run on another one."),
-];
 
 /// Longest time for which a start waits for admission. The server of a webhook may need this API server first.
 const ADMISSION_PATIENCE: Duration = Duration::from_secs(3);
@@ -108,7 +103,7 @@ async fn namespaces(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Re
 /// The same for the PriorityClasses.
 async fn priority_classes(gateway: &ServerState, transport: &Arc<dyn Transport>) -> Result<(), Error> {
     let mut outcome = Ok(());
-    for (name, value, description) in PRIORITY_CLASSES {
+    for (name, value, description) in SYSTEM_CLASSES {
         if is_absent(&gateway.cluster.core.priority_classes, "", name) {
             let class = json!({"metadata": {"name": name}, "value": value, "description": description});
             let path = "/apis/scheduling.k8s.io/v1/priorityclasses";

@@ -74,8 +74,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Option<Respons
 
 /// What others from the same body need of a new pod with a generated name.
 pub(crate) fn model(request: &ApiRequest<'_>, inputs: u64, pod: &Value, text: &Bytes) -> Option<Box<PodModel>> {
-    // Labels come from the node.
-    if pod.pointer("/spec/nodeName").is_some() || !admission::has_repeatable_annotations(request) {
+    // Labels come from the node, and the condition of a gated pod has the time of its creation.
+    let is_unique = ["/spec/nodeName", "/status/conditions"].iter().any(|path| pod.pointer(path).is_some());
+    if is_unique || !admission::has_repeatable_annotations(request) {
         return None;
     }
     // Other clients than controllers rarely repeat a body.

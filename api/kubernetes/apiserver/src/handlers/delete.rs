@@ -47,6 +47,10 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<(DeleteOptions, bool)> {
 pub async fn delete(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let (options, dry_run) = options(request)?;
     let target = &request.target;
+    if let Some(why) = (kinds::hooks(target.resource()).forbids_deletion)(&target.name) {
+        return Err(StatusError::forbidden(target.resource(), &target.name, why));
+    }
+
     let object = (&**target.resource(), target.namespace.as_str(), target.name.as_str());
     let deleted = delete_object(request.cluster, object, &options, dry_run, Some(request)).await?;
     kinds::wait_applied(request, deleted.revision).await;

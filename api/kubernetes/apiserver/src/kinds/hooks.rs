@@ -27,6 +27,8 @@ pub(crate) struct KindHooks {
     /// Completes a changed object after it was checked and its generation was counted.
     pub after_update: fn(&ApiRequest<'_>, &mut Value, &Value),
     pub after_write: Option<AfterWrite>,
+    /// Why the object with this name cannot be deleted. As in Kubernetes, the deletion of a collection does not ask.
+    pub forbids_deletion: fn(&str) -> Option<&'static str>,
     /// Takes the place of the ordinary deletion with its grace period and propagation policy.
     pub delete: Option<Delete>,
     /// Whether a further deletion of an object changes nothing, and passes no admission.
@@ -49,6 +51,7 @@ impl KindHooks {
         before_update: |_, _| {},
         after_update: |_, _, _| {},
         after_write: None,
+        forbids_deletion: |_| None,
         delete: None,
         is_deletion_pending: |_| false,
         orphan_warning: None,

@@ -10,6 +10,7 @@ mod hooks;
 mod job;
 mod namespace;
 mod pod;
+pub(crate) mod priority_class;
 mod rbac;
 pub(crate) mod service;
 mod validating_admission_policy;
@@ -51,6 +52,7 @@ pub(crate) fn hooks(resource: &Resource) -> &'static KindHooks {
         ("batch", "jobs") => &job::HOOKS,
         ("certificates.k8s.io", "certificatesigningrequests") => &certificate_signing_request::HOOKS,
         ("rbac.authorization.k8s.io", _) => &rbac::HOOKS,
+        ("scheduling.k8s.io", "priorityclasses") => &priority_class::HOOKS,
         _ => &KindHooks::NONE,
     }
 }

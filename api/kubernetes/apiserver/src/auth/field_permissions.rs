@@ -157,7 +157,8 @@ fn claim_status(request: &ApiRequest<'_>, old: &Value, new: &Value, errors: &mut
     let verb = if request.parts.method == Method::PATCH { "patch" } else { "update" };
     let claims =
         || ResourceAttributes { group: DEVICES, version: "v1", resource: "resourceclaims", ..Default::default() };
-    let (status, before) = (&new["status"], &old["status"]);
+    let status = &new["status"];
+    let before = &old["status"];
     if ["allocation", "reservedFor"].iter().any(|name| status[name] != before[name])
         && let Err(refusal) = request.require(verb, ResourceAttributes { subresource: "binding", ..claims() })
     {

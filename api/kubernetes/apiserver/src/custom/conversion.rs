@@ -238,7 +238,8 @@ enum Part {
 
 /// Checks that a webhook returned the same object in the wanted version.
 fn check(original: &Value, converted: &Value, api_version: &str) -> Result<(), (Part, String)> {
-    let (kind, got) = (text_at(original, "/kind"), text_at(converted, "/kind"));
+    let kind = text_at(original, "/kind");
+    let got = text_at(converted, "/kind");
     if text_at(converted, "/apiVersion") != api_version {
         let got = text_at(converted, "/apiVersion");
         return Err((Part::Type, format!("invalid groupVersion (expected {api_version}, received {got})")));

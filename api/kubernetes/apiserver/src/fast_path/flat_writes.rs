@@ -182,7 +182,8 @@ fn renewed<'a>(present: &'a str, new: &'a str, ty: &'static Type) -> Option<Flat
     let mut new = FlatObject::read(new, ty)?;
     let before = lease.structure_mut("spec")?.remove("renewTime")?;
     let time = new.structure_mut("spec")?.remove("renewTime")?;
-    let (metadata, written) = (lease.structure("metadata")?, new.structure("metadata")?);
+    let metadata = lease.structure("metadata")?;
+    let written = new.structure("metadata")?;
     let is_renewal = before != time
         && lease.get("spec") == new.get("spec")
         && (lease.text("apiVersion"), lease.text("kind")) == ("coordination.k8s.io/v1", "Lease")

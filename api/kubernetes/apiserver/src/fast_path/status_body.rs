@@ -43,10 +43,12 @@ impl StatusBody {
         let body = std::str::from_utf8(body.strip_suffix(b"\n").unwrap_or(body)).ok()?;
         let mut sent = MemberTexts::read(body)?;
         let mut stored = MemberTexts::read(served)?;
-        let (status, _) = (sent.take("status")?, stored.take("status"));
+        let status = sent.take("status")?;
+        stored.take("status");
         let mut sent_metadata = MemberTexts::read(sent.take("metadata")?)?;
         let mut stored_metadata = MemberTexts::read(stored.take("metadata")?)?;
-        let (annotations, before) = (sent_metadata.take("annotations"), stored_metadata.take("annotations"));
+        let annotations = sent_metadata.take("annotations");
+        let before = stored_metadata.take("annotations");
         let entries = sent_metadata.take("managedFields");
         let stored_entries = stored_metadata.take("managedFields");
         if sent_metadata != stored_metadata || sent != stored || (entries.is_some() && entries != stored_entries) {

@@ -54,7 +54,8 @@ pub(super) fn check_preconditions(
 ) -> ApiResult<()> {
     let resource = request.resource();
     let name = &request.target.name;
-    let (uid, current_uid) = (metadata_text(new, "uid"), metadata_text(&current.value, "uid"));
+    let uid = metadata_text(new, "uid");
+    let current_uid = metadata_text(&current.value, "uid");
     let is_indirect = matches!(subresource, Some(Subresource::Binding | Subresource::Scale));
     if (is_indirect || request.parts.method != Method::PATCH) && !uid.is_empty() && uid != current_uid {
         return Err(uid_mismatch(request, uid, current_uid));

@@ -33,7 +33,8 @@ impl Model {
     /// Places the waiting pods of a group if enough of them find a node.
     pub(super) fn schedule_group(&mut self, id: PodId, now: u64, batch: &mut BatchResult) {
         let Some((key, group)) = self.pod_groups.get(id) else { return };
-        let (key, minimum) = (key.clone(), self.pod_groups.minimum(key));
+        let minimum = self.pod_groups.minimum(key);
+        let key = key.clone();
         let have = group.waiting.len() + group.placed.len();
         let placed = group.placed.len();
         let waiting: Vec<PodId> = group.waiting.iter().copied().collect();

@@ -12,7 +12,8 @@ pub(crate) const STRATEGY: Strategy =
 
 /// The rules of a Binding.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (target, path) = (child(object, "target"), Path::ROOT.field("target"));
+    let target = child(object, "target");
+    let path = Path::ROOT.field("target");
     let kind = text(target, "kind");
     if !["", "Node"].contains(&kind) {
         errors.not_supported(&path.field("kind"), kind, &["Node", "<empty>"]);

@@ -127,7 +127,8 @@ fn stamp_conditions(request: &mut Value, old: &Value) {
 
 /// A new request. Its spec never changes.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     if let Err(why) = proves_key(text(spec, "request")) {
         errors.invalid(&path.field("request"), spec["request"].clone(), why);
     }
@@ -161,7 +162,9 @@ fn proves_key(encoded: &str) -> Result<(), String> {
 
 /// A status that was written through `/approval` (`decides`) or `/status`. Only the first can add a decision.
 fn written_status(object: &Value, old: &Value, decides: bool, errors: &mut Errors) {
-    let (status, before, path) = (child(object, "status"), child(old, "status"), Path::ROOT.field("status"));
+    let status = child(object, "status");
+    let before = child(old, "status");
+    let path = Path::ROOT.field("status");
     ratchet::check(status, before, errors, conditions);
     for kind in FINAL {
         let count = |status: &Value| list(status, "conditions").iter().filter(|one| one["type"] == kind).count();
@@ -172,7 +175,8 @@ fn written_status(object: &Value, old: &Value, decides: bool, errors: &mut Error
         };
         errors.forbidden(&path.field("conditions"), format!("updates may not {verb} a condition of type {kind:?}"));
     }
-    let (certificate, path) = (text(status, "certificate"), path.field("certificate"));
+    let certificate = text(status, "certificate");
+    let path = path.field("certificate");
     match text(before, "certificate") {
         issued if issued == certificate => {}
         "" => {

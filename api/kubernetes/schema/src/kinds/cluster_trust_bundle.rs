@@ -48,7 +48,8 @@ fn validate_create(object: &Value, errors: &mut Errors) {
 }
 
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, before) = (child(object, "spec"), child(old, "spec"));
+    let spec = child(object, "spec");
+    let before = child(old, "spec");
     if text(spec, "trustBundle") != text(before, "trustBundle") {
         trust_anchors(text(spec, "trustBundle"), errors);
     }

@@ -38,7 +38,8 @@ const CRON_JOB_NAME_MAX: usize = 52;
 
 /// The rules of a CronJob.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     match text(spec, "schedule") {
         "" => errors.required(&path.field("schedule"), ""),
         schedule => {

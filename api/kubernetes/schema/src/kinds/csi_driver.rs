@@ -41,7 +41,8 @@ fn prepare_create(driver: &mut Map<String, Value>) {
 
 /// The rules of a CSIDriver.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     // Upstream names the first field differently in its messages.
     for (name, shown) in [("attachRequired", "attachedRequired"), ("podInfoOnMount", ""), ("storageCapacity", "")] {
         if spec.get(name).is_none() {
@@ -80,7 +81,9 @@ fn token_requests(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// What an update may not change.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     if spec.get("attachRequired") != old.get("attachRequired") {
         errors.invalid(&path.field("attachedRequired"), child(spec, "attachRequired").clone(), "field is immutable");
     }
@@ -88,7 +91,8 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 }
 
 fn warn_update(driver: &Value, old: &Value, warnings: &mut Warnings) {
-    let (spec, before) = (child(driver, "spec"), list(child(old, "spec"), "tokenRequests"));
+    let spec = child(driver, "spec");
+    let before = list(child(old, "spec"), "tokenRequests");
     let requests = list(spec, "tokenRequests");
     if !requests.is_empty() && requests != before && spec.get("serviceAccountTokenInSecrets").is_none() {
         warnings.push(

@@ -93,11 +93,13 @@ fn set_template_generation(map: &mut Map<String, Value>, generation: i64) {
 
 /// The rules of a DaemonSet.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let wanted = child(spec, "selector");
     let selector_path = path.field("selector");
     label_selector(wanted, &selector_path, errors);
-    let (template, template_path) = (child(spec, "template"), path.field("template"));
+    let template = child(spec, "template");
+    let template_path = path.field("template");
     if selector::matches(wanted, labels_of(template)) == Some(false) && selector::is_valid(wanted) {
         mismatch(template, &template_path, errors);
     }

@@ -41,9 +41,11 @@ fn warn_update(object: &Value, old: &Value, warnings: &mut Warnings) {
 
 /// The rules of a Deployment.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     replicated(spec, &path, errors);
-    let (strategy, strategy_path) = (child(spec, "strategy"), path.field("strategy"));
+    let strategy = child(spec, "strategy");
+    let strategy_path = path.field("strategy");
     let rolling = strategy.get("rollingUpdate");
     let rolling_path = strategy_path.field("rollingUpdate");
     match text(strategy, "type") {

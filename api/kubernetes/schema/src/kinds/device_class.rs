@@ -20,7 +20,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// The rules of a DeviceClass.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     selectors(spec, &path, errors);
     configurations(spec, &path, None, errors);
     if let Some(name) = spec["extendedResourceName"].as_str().filter(|name| !is_extended(name)) {

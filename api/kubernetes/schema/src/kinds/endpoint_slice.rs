@@ -60,7 +60,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     const PORTS: usize = 20_000;
     let root = Path::ROOT;
     one_of(object, "addressType", &["FQDN", "IPv4", "IPv6"], &root, errors);
-    let (ports, ports_path) = (list(object, "ports"), root.field("ports"));
+    let ports = list(object, "ports");
+    let ports_path = root.field("ports");
     if ports.len() > PORTS {
         errors.too_many(&ports_path, ports.len(), PORTS);
     } else {
@@ -74,12 +75,14 @@ fn validate(object: &Value, errors: &mut Errors) {
             if_set(port, "appProtocol", format::qualified_name, &path, errors);
         }
     }
-    let (endpoints, endpoints_path) = (list(object, "endpoints"), root.field("endpoints"));
+    let endpoints = list(object, "endpoints");
+    let endpoints_path = root.field("endpoints");
     if endpoints.len() > ENDPOINTS {
         return errors.too_many(&endpoints_path, endpoints.len(), ENDPOINTS);
     }
     for (endpoint, path) in endpoints_path.items(endpoints) {
-        let (addresses, addresses_path) = (list(endpoint, "addresses"), path.field("addresses"));
+        let addresses = list(endpoint, "addresses");
+        let addresses_path = path.field("addresses");
         if addresses.is_empty() {
             errors.required(&addresses_path, "must contain at least 1 address");
         } else if addresses.len() > ADDRESSES {

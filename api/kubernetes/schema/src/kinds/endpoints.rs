@@ -41,7 +41,8 @@ fn validate(object: &Value, errors: &mut Errors) {
                 endpoint_ip(value, &path.field("ip"), errors);
             }
         }
-        let (ports, ports_path) = (list(subset, "ports"), path.field("ports"));
+        let ports = list(subset, "ports");
+        let ports_path = path.field("ports");
         for (port, path) in ports_path.items(ports) {
             if ports.len() > 1 {
                 named(port, "name", format::dns_label, &path, errors);

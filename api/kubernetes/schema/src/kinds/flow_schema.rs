@@ -26,7 +26,8 @@ const VERBS: [&str; 9] = ["create", "delete", "deletecollection", "get", "list",
 
 /// The rules of a FlowSchema.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let precedence = int(spec, "matchingPrecedence").unwrap_or_default();
     let at = path.field("matchingPrecedence");
     if precedence <= 0 {
@@ -135,7 +136,8 @@ fn has_wildcard(values: &[Value]) -> bool {
 }
 
 fn verbs(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (verbs, path) = (list(rule, "verbs"), path.field("verbs"));
+    let verbs = list(rule, "verbs");
+    let path = path.field("verbs");
     if verbs.is_empty() {
         errors.required(&path, "verbs must contain at least one value");
     } else if has_wildcard(verbs) {
@@ -162,7 +164,8 @@ fn resource_rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
     verbs(rule, path, errors);
     some_or_all(rule, "apiGroups", "resource rules must supply at least one api group", "api groups", path, errors);
     some_or_all(rule, "resources", "resource rules must supply at least one resource", "resources", path, errors);
-    let (namespaces, path) = (list(rule, "namespaces"), path.field("namespaces"));
+    let namespaces = list(rule, "namespaces");
+    let path = path.field("namespaces");
     if namespaces.is_empty() && !boolean(rule, "clusterScope") {
         errors.required(&path, "resource rules that are not cluster scoped must supply at least one namespace");
     } else if has_wildcard(namespaces) {

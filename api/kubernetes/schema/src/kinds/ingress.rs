@@ -28,7 +28,8 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// The rules of an Ingress.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let rules = list(spec, "rules");
     let default = spec.get("defaultBackend");
     if rules.is_empty() && default.is_none() {

@@ -23,7 +23,8 @@ const MAX_CONTROLLER: usize = 250;
 
 /// The rules of an IngressClass.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     max_bytes(spec, "controller", MAX_CONTROLLER, &path, errors);
     domain_path(text(spec, "controller"), &path.field("controller"), errors);
     let (Some(parameters), path) = (spec.get("parameters"), path.field("parameters")) else { return };

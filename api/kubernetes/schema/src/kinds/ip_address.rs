@@ -26,7 +26,8 @@ const V1: Strategy = Strategy {
 
 /// The rules of an IPAddress.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let path = path.field("parentRef");
     let Some(parent) = spec.get("parentRef") else { return errors.required(&path, "") };
     maybe(parent, "group", format::dns_subdomain, &path, errors);

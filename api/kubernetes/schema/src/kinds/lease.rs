@@ -47,7 +47,8 @@ pub(super) fn election_strategy(strategy: &str, path: &Path<'_>, errors: &mut Er
 
 /// The rules of a Lease.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     at_least(spec, "leaseDurationSeconds", 1, "must be greater than 0", &path, errors);
     at_least(spec, "leaseTransitions", 0, "must be greater than or equal to 0", &path, errors);
     if let Some(strategy) = spec["strategy"].as_str() {

@@ -27,7 +27,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 };
 
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     present(spec, "leaseName", &path, errors);
     // An absent or malformed version counts as 0.0.0.
     let zero = Semver::parse("0.0.0").ok();

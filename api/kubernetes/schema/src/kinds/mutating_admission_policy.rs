@@ -30,10 +30,12 @@ const V1: Strategy = Strategy {
 
 /// The rules of a MutatingAdmissionPolicy.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let variables = policy(spec, &path, errors);
     mutable_operations(child(spec, "matchConstraints"), &path.field("matchConstraints"), errors);
-    let (mutations, list_path) = (list(spec, "mutations"), path.field("mutations"));
+    let mutations = list(spec, "mutations");
+    let list_path = path.field("mutations");
     if mutations.is_empty() {
         errors.required(&list_path, "mutations must contain at least one item");
     }

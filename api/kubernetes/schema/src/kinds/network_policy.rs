@@ -32,7 +32,8 @@ fn default_policy_types(spec: &mut Map<String, Value>) {
 
 /// The rules of a NetworkPolicy.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     label_selector(child(spec, "podSelector"), &path.field("podSelector"), errors);
     for (name, peers) in [("ingress", "from"), ("egress", "to")] {
         for (rule, path) in path.field(name).items(list(spec, name)) {

@@ -112,7 +112,8 @@ fn prepare_status(volume: &mut Value, old: &Value) {
 
 /// The rules of a PersistentVolume.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     access_modes(spec, "", &path, errors);
     capacity(child(spec, "capacity"), &path.field("capacity"), errors);
     supported(spec, RECLAIM, &["Delete", "Recycle", "Retain"], &path, errors);
@@ -208,7 +209,9 @@ pub(super) fn validate_inline(spec: &Value, path: &Path<'_>, errors: &mut Errors
 /// A changed PersistentVolume: the claim that is bound to it keeps the same storage.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     const EXPANSION: &str = "controllerExpandSecretRef";
-    let (spec, old_spec, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old_spec = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     for kind in TYPES {
         let mut source = child(spec, kind).clone();
         let before = child(old_spec, kind);
@@ -251,7 +254,8 @@ fn same_nodes(affinity: &Value, old: &Value) -> bool {
 }
 
 fn warn(volume: &Value, warnings: &mut Warnings) {
-    let (spec, path) = (child(volume, "spec"), Path::ROOT.field("spec"));
+    let spec = child(volume, "spec");
+    let path = Path::ROOT.field("spec");
     warn_class_annotation(volume, warnings);
     if volume["metadata"]["annotations"].get(OPTIONS_ANNOTATION).is_some() {
         let advice = "deprecated since v1.31; use \"mountOptions\" attribute instead";

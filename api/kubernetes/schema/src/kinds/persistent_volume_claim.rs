@@ -149,7 +149,9 @@ fn size(spec: &Value) -> &Value {
 
 /// A changed claim: it may be bound and get its first class; a bound one may change its size and attributes.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old_spec, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old_spec = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     let mut restored = spec.as_object().cloned().unwrap_or_default();
     if text(old_spec, "volumeName").is_empty() {
         copy_field(&mut restored, old_spec, "volumeName");
@@ -228,7 +230,8 @@ fn validate_status(object: &Value, errors: &mut Errors) {
         "NodeResizeInfeasible",
         "NodeResizePending",
     ];
-    let (status, path) = (child(object, "status"), Path::ROOT.field("status"));
+    let status = child(object, "status");
+    let path = Path::ROOT.field("status");
     for (name, value) in map(status, "capacity").into_iter().flatten() {
         not_negative(value, &path.field("capacity").entry(name), errors);
     }

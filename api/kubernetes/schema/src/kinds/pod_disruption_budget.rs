@@ -22,7 +22,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 /// The rules of a PodDisruptionBudget.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let available = spec.get("minAvailable");
     let unavailable = spec.get("maxUnavailable");
     if available.is_some() && unavailable.is_some() {

@@ -46,7 +46,8 @@ fn default_queuing(queuing: &mut Map<String, Value>) {
 
 /// The rules of a PriorityLevelConfiguration.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let name = text(child(object, "metadata"), "name");
     let kind = text(spec, "type");
     if (name == "exempt") != (kind == "Exempt") {

@@ -40,9 +40,11 @@ fn default_labels(controller: &mut Map<String, Value>) {
 
 /// The rules of a ReplicationController.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     non_negative(spec, &["replicas", "minReadySeconds"], &path, errors);
-    let (template, template_path) = (child(spec, "template"), path.field("template"));
+    let template = child(spec, "template");
+    let template_path = path.field("template");
     let wanted = child(spec, "selector").as_object();
     if wanted.is_none_or(|wanted| wanted.is_empty()) {
         errors.required(&path.field("selector"), "");

@@ -85,7 +85,9 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 
 /// A written status. Pods run with the allocated devices, so an allocation is only added or removed.
 fn validate_status_update(claim: &Value, old: &Value, errors: &mut Errors) {
-    let (status, before, path) = (child(claim, "status"), child(old, "status"), Path::ROOT.field("status"));
+    let status = child(claim, "status");
+    let before = child(old, "status");
+    let path = Path::ROOT.field("status");
     ratchet::check(claim, old, errors, |claim, errors| {
         consumers(child(claim, "status"), &path, errors);
         reports(claim, &path.field("devices"), errors);

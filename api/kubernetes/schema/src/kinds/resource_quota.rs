@@ -32,7 +32,8 @@ const FOREIGN_RESOURCE: &str = "unsupported scope applied to resource";
 
 /// The rules of a ResourceQuota.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     amounts(spec, "hard", &path, errors);
     let named = scopes(spec);
     for (is_broken, detail) in [

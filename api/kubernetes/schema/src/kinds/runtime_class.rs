@@ -29,7 +29,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     let placement = child(object, "scheduling");
     let path = Path::ROOT.field("scheduling");
     scheduling::node_selector(placement, &path, errors);
-    let (tolerations, path) = (list(placement, "tolerations"), path.field("tolerations"));
+    let tolerations = list(placement, "tolerations");
+    let path = path.field("tolerations");
     scheduling::tolerations(tolerations, &path, errors);
     let mut seen = HashSet::new();
     for (at, toleration) in tolerations.iter().enumerate() {

@@ -24,7 +24,8 @@ const V1: Strategy = Strategy {
 
 /// A ServiceCIDR: one range, or one of each family.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let ranges = list(spec, "cidrs");
     let path = path.field("cidrs");
     match ranges.len() {

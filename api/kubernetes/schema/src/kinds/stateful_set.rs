@@ -69,7 +69,8 @@ fn drop_max_unavailable(set: &mut Map<String, Value>, old: &Value) {
 
 /// `claim_field` follows the index of a claim in the paths of an update's warnings.
 fn warn_spec(set: &Value, claim_field: Option<&str>, warnings: &mut Warnings) {
-    let (spec, path) = (child(set, "spec"), Path::ROOT.field("spec.volumeClaimTemplates"));
+    let spec = child(set, "spec");
+    let path = Path::ROOT.field("spec.volumeClaimTemplates");
     for (claim, path) in path.items(list(spec, "volumeClaimTemplates")) {
         warnings.claim_spec(child(claim, "spec"), &claim_field.map_or(path, |name| path.field(name)));
     }
@@ -81,7 +82,8 @@ fn warn_spec(set: &Value, claim_field: Option<&str>, warnings: &mut Warnings) {
 
 /// The rules of a StatefulSet.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let policy = text(spec, "podManagementPolicy");
     if !["OrderedReady", "Parallel"].contains(&policy) {
         errors.invalid(&path.field("podManagementPolicy"), policy, "must be 'OrderedReady' or 'Parallel'");
@@ -110,7 +112,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     non_negative(spec, &["replicas", "minReadySeconds"], &path, errors);
     let wanted = child(spec, "selector");
     let selector_path = path.field("selector");
-    let (template, template_path) = (&with_claims(spec), path.field("template"));
+    let template = &with_claims(spec);
+    let template_path = path.field("template");
     if wanted.is_null() {
         errors.required(&selector_path, "");
     } else {

@@ -37,7 +37,9 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 /// The resource version and the outcome are written once.
 fn validate_status_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (status, before, path) = (child(object, "status"), child(old, "status"), Path::ROOT.field("status"));
+    let status = child(object, "status");
+    let before = child(old, "status");
+    let path = Path::ROOT.field("status");
     let version = text(status, "resourceVersion");
     if version.starts_with('0') || !version.bytes().all(|byte| byte.is_ascii_digit()) {
         let detail = format!("resource version is not well formed: {version}");

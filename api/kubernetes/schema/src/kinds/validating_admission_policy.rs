@@ -39,7 +39,8 @@ const MAX_VALUE_EXPRESSION: usize = 5 << 10;
 fn validate(object: &Value, errors: &mut Errors) {
     const REASONS: [&str; 3] = ["Forbidden", "Invalid", "RequestEntityTooLarge"];
 
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let mut variables = policy(spec, &path, errors);
     let validations = list(spec, "validations");
     let annotations = list(spec, "auditAnnotations");
@@ -111,7 +112,8 @@ fn audit_annotations(
 }
 
 fn validate_status(policy: &Value, errors: &mut Errors) {
-    let (status, path) = (child(policy, "status"), Path::ROOT.field("status"));
+    let status = child(policy, "status");
+    let path = Path::ROOT.field("status");
     let warnings_path = path.field("typeChecking.expressionWarnings");
     for (at, warning) in list(child(status, "typeChecking"), "expressionWarnings").iter().enumerate() {
         present(warning, "warning", &warnings_path.index(at), errors);

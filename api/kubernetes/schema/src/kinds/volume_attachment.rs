@@ -26,10 +26,12 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 /// The rules of a VolumeAttachment.
 fn validate(object: &Value, errors: &mut Errors) {
     const EXACTLY_ONE: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     driver_name(text(spec, "attacher"), &path.field("attacher"), errors);
     formatted(spec, "nodeName", format::dns_subdomain, &path, errors);
-    let (source, path) = (child(spec, "source"), path.field("source"));
+    let source = child(spec, "source");
+    let path = path.field("source");
     let name = source["persistentVolumeName"].as_str();
     let name_path = path.field("persistentVolumeName");
     match (name, source.get("inlineVolumeSpec")) {
@@ -52,7 +54,8 @@ fn validate_status(object: &Value, errors: &mut Errors) {
     /// Most bytes of all metadata, and of the message of an error. Upstream's messages name the first for both.
     const MAX_METADATA: usize = 256 << 10;
     const MAX_MESSAGE: usize = 1024;
-    let (status, path) = (child(object, "status"), Path::ROOT.field("status"));
+    let status = child(object, "status");
+    let path = Path::ROOT.field("status");
     let metadata = map(status, "attachmentMetadata").into_iter().flatten();
     if metadata.map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum::<usize>() > MAX_METADATA {
         errors.too_long(&path.field("attachmentMetadata"), MAX_METADATA);

@@ -115,7 +115,8 @@ pub(crate) fn mutable_operations(constraints: &Value, path: &Path<'_>, errors: &
 
 /// A binding of either kind of policy; only those of validating policies have actions.
 pub(crate) fn binding(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     named(spec, "policyName", format::dns_subdomain, &path, errors);
     match_resources(spec, "matchResources", &path, errors);
     let (Some(reference), path) = (spec.get("paramRef"), path.field("paramRef")) else { return };

@@ -74,7 +74,8 @@ pub(crate) fn request_names(devices: &Value) -> Requests<'_> {
 }
 
 pub(crate) fn claim_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (devices, path) = (child(spec, "devices"), path.field("devices"));
+    let devices = child(spec, "devices");
+    let path = path.field("devices");
     let all = list(devices, "requests");
     let known = request_names(devices);
     keyed_list(all, MAX_REQUESTS, "name", &path.field("requests"), errors, request);

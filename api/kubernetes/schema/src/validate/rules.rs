@@ -28,7 +28,8 @@ pub fn create(object: &Value, ty: &'static Type) -> Vec<FieldError> {
     let strategy = strategy_of(ty);
     let mut errors = Errors::default();
     if strategy.checks_metadata {
-        let (metadata, path) = (child(object, "metadata"), Path::ROOT.field("metadata"));
+        let metadata = child(object, "metadata");
+        let path = Path::ROOT.field("metadata");
         meta::create(metadata, is_namespaced(ty), strategy.name_rule, &path, &mut errors);
     }
     if !strategy.allows_any_finalizer {
@@ -129,7 +130,8 @@ pub fn has_valid_annotations(metadata: &Value) -> bool {
 /// Checks the metadata of a custom resource; `old` is the object that it replaces.
 pub fn custom_metadata(object: &Value, old: Option<&Value>, namespaced: bool) -> Errors {
     let mut errors = Errors::default();
-    let (metadata, path) = (child(object, "metadata"), Path::ROOT.field("metadata"));
+    let metadata = child(object, "metadata");
+    let path = Path::ROOT.field("metadata");
     match old {
         None => meta::create(metadata, namespaced, format::dns_subdomain, &path, &mut errors),
         Some(old) => meta::update(metadata, child(old, "metadata"), &path, &mut errors),

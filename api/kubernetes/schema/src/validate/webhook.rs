@@ -32,7 +32,8 @@ pub(crate) fn webhooks(object: &Value, errors: &mut Errors) {
 }
 
 fn webhook(hook: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (name, name_path) = (text(hook, "name"), path.field("name"));
+    let name = text(hook, "name");
+    let name_path = path.field("name");
     let wrong = format::dns_subdomain(name);
     if name.is_empty() {
         errors.required(&name_path, "");

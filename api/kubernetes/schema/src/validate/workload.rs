@@ -31,7 +31,8 @@ pub(crate) fn replicated(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             errors.invalid(&selector_path, wanted.clone(), "empty selector is invalid for deployment");
         }
     }
-    let (template, template_path) = (child(spec, "template"), path.field("template"));
+    let template = child(spec, "template");
+    let template_path = path.field("template");
     if !selector::is_valid(wanted) {
         return errors.invalid_internal(&selector_path, wanted, SELECTOR, "invalid label selector");
     }
@@ -58,7 +59,8 @@ pub(crate) fn long_running(template: &Value, owner: &str, path: &Path<'_>, error
 
 /// The rules that only templates of pods that are meant to stay up have.
 pub(crate) fn stays_up(template: &Value, owner: &str, path: &Path<'_>, errors: &mut Errors) {
-    let (spec, spec_path) = (child(template, "spec"), path.field("spec"));
+    let spec = child(template, "spec");
+    let spec_path = path.field("spec");
     among(spec, "restartPolicy", &["Always"], &spec_path, errors);
     if spec.get("activeDeadlineSeconds").is_some() {
         let detail = format!("activeDeadlineSeconds in {owner} is not Supported");
@@ -117,7 +119,8 @@ const OTHERS: [&str; 10] = [
 
 /// The counters of a written status.
 pub(crate) fn validate_counters(object: &Value, old: &Value, errors: &mut Errors) {
-    let (status, old) = (child(object, "status"), child(old, "status"));
+    let status = child(object, "status");
+    let old = child(old, "status");
     let path = Path::ROOT.field("status");
     non_negative(status, &REPLICAS, &path, errors);
     non_negative(status, &OTHERS, &path, errors);

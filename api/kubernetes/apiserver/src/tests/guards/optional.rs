@@ -119,7 +119,8 @@ async fn a_missing_namespace_is_created_on_demand() {
 #[tokio::test]
 async fn an_existing_namespace_is_needed_for_changes_and_deletions() {
     let cluster = Cluster::with(enabling(&["NamespaceExists"])).await;
-    let (team, left) = ("/api/v1/namespaces/team", "/api/v1/namespaces/team/configmaps/a");
+    let team = "/api/v1/namespaces/team";
+    let left = "/api/v1/namespaces/team/configmaps/a";
     cluster.post("/api/v1/namespaces", json!({"metadata": {"name": "team"}})).await.ok();
     cluster.post(&format!("{team}/configmaps"), config_map("a")).await.ok();
     cluster.delete(team, json!({})).await.ok();

@@ -98,7 +98,8 @@ fn complete(one: &Value, schema: Option<&Value>, at: &Path<'_>, path: &Path<'_>,
     if let Some(items) = one.get("items") {
         complete(items, schema.get("items"), &at.field("items"), &path.field("items"), errors);
     }
-    let (properties, of_one) = (at.field("properties"), path.field("properties"));
+    let properties = at.field("properties");
+    let of_one = path.field("properties");
     for (name, property) in map(one, "properties").into_iter().flatten() {
         let known = map(schema, "properties").and_then(|all| all.get(name));
         complete(property, known, &properties.entry(name), &of_one.entry(name), errors);

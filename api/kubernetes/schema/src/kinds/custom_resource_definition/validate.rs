@@ -97,7 +97,8 @@ fn bounded_contents(definition: &Value, old: Option<&Value>, errors: &mut Errors
 /// The rules that hold whether the definition is new or not. What `old` has too is not checked again.
 fn contents(definition: &Value, old: Option<&Value>, errors: &mut Errors) {
     let path = Path::ROOT.field("spec");
-    let (spec, old_spec) = (child(definition, "spec"), old.map(|old| child(old, "spec")));
+    let spec = child(definition, "spec");
+    let old_spec = old.map(|old| child(old, "spec"));
     group(text(spec, "group"), &path.field("group"), errors);
     one_of(spec, "scope", &["Cluster", "Namespaced"], &path, errors);
     let is_open = boolean(spec, "preserveUnknownFields");

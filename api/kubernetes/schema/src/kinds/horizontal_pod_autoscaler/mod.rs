@@ -64,7 +64,8 @@ fn default_behavior(behavior: &mut Map<String, Value>) {
 
 /// The rules of a HorizontalPodAutoscaler.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let minimum = int(spec, "minReplicas").unwrap_or(1);
     let maximum = int(spec, "maxReplicas").unwrap_or_default();
     at_least(spec, "minReplicas", 1, "must be greater than or equal to 1", &path, errors);
@@ -78,7 +79,8 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
     let target = child(spec, "scaleTargetRef");
     reference(target, target["kind"] != "ReplicationController", &path.field("scaleTargetRef"), errors);
-    let (metrics, metrics_path) = (list(spec, "metrics"), path.field("metrics"));
+    let metrics = list(spec, "metrics");
+    let metrics_path = path.field("metrics");
     for (at, one) in metrics.iter().enumerate() {
         metric(one, &metrics_path.index(at), errors);
     }
@@ -194,7 +196,8 @@ fn scaling_rules(rules: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.invalid(&path.field(name), int(parent, name).unwrap_or_default(), detail);
     };
     within(rules, "stabilizationWindowSeconds", (0, MAX_WINDOW), path);
-    let (policies, policies_path) = (list(rules, "policies"), path.field("policies"));
+    let policies = list(rules, "policies");
+    let policies_path = path.field("policies");
     for (at, policy) in policies.iter().enumerate() {
         within(policy, "value", (1, i64::MAX), &policies_path.index(at));
         within(policy, "periodSeconds", (1, MAX_PERIOD), &policies_path.index(at));

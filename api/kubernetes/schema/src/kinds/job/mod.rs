@@ -127,7 +127,8 @@ fn generate_selector(map: &mut Map<String, Value>) {
 
 /// The rules of a Job.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     generated_selector(object, errors);
     job_spec(spec, &path, errors);
     let wanted = child(spec, "selector");
@@ -310,7 +311,8 @@ fn success_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     /// Longest list of indexes, in bytes.
     const MAX_BYTES: usize = 64 << 10;
     let (Some(policy), Some(completions)) = (spec.get("successPolicy"), int(spec, "completions")) else { return };
-    let (rules, rules_path) = (list(policy, "rules"), path.field("rules"));
+    let rules = list(policy, "rules");
+    let rules_path = path.field("rules");
     if rules.is_empty() {
         errors.required(&rules_path, "at least one rules must be specified when the successPolicy is specified");
     }
@@ -365,7 +367,9 @@ fn generated_selector(object: &Value, errors: &mut Errors) {
 
 /// The immutable fields of a Job.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old_spec, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old_spec = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     let completions = int(spec, "completions");
     if !is_indexed(spec) {
         immutable(spec, old_spec, "completions", &path, errors);

@@ -40,7 +40,9 @@ pub(super) fn node(object: &Value, errors: &mut Errors) {
 
 /// What a Node keeps once it has it.
 pub(super) fn update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old_spec, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old_spec = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     ratchet::check(object, old, errors, |node, errors| {
         addresses(list(child(node, "status"), "addresses"), errors);
         config_source(&node["spec"]["configSource"], false, &path.field("configSource"), errors);

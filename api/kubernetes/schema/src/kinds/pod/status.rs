@@ -21,7 +21,9 @@ pub(super) const SPEC_INPUTS: &[&str] =
 pub(super) fn validate(pod: &Value, old: &Value, errors: &mut Errors) {
     const SYSTEM: [&str; 3] = ["Initialized", "PodScheduled", "Ready"];
 
-    let (status, before, path) = (child(pod, "status"), child(old, "status"), Path::ROOT.field("status"));
+    let status = child(pod, "status");
+    let before = child(old, "status");
+    let path = Path::ROOT.field("status");
     for (condition, path) in path.field("conditions").items(list(status, "conditions")) {
         let kind = text(condition, "type");
         observed_generation(condition, &path, errors);

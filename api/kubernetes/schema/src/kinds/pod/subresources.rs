@@ -61,7 +61,8 @@ fn ephemeral_containers(object: &Value, old: &Value) -> Vec<FieldError> {
         return errors.0;
     }
     whole(object, old, &mut errors);
-    let (spec, spec_path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let spec_path = Path::ROOT.field("spec");
     let path = spec_path.field("ephemeralContainers");
     let by_name: HashMap<&str, &Value> =
         list(spec, "ephemeralContainers").iter().map(|container| (text(container, "name"), container)).collect();
@@ -83,7 +84,8 @@ fn ephemeral_containers(object: &Value, old: &Value) -> Vec<FieldError> {
 /// Checks a pod whose containers have other resources. The caller has restored everything else.
 fn resize(object: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
-    let (spec, old_spec) = (child(object, "spec"), child(old, "spec"));
+    let spec = child(object, "spec");
+    let old_spec = child(old, "spec");
     let reason = if is_static(old) {
         Some("static pods cannot be resized")
     } else if text(child(old_spec, "os"), "name") == "windows" {
@@ -112,7 +114,8 @@ fn resize(object: &Value, old: &Value) -> Vec<FieldError> {
 }
 
 fn pod_level(spec: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (resources, before) = (child(spec, "resources"), child(old, "resources"));
+    let resources = child(spec, "resources");
+    let before = child(old, "resources");
     if resources.is_null() && !before.is_null() {
         return errors.forbidden(&path.field("resources"), "pod-level resources cannot be removed");
     }
@@ -127,7 +130,8 @@ fn containers(spec: &Value, old: &Value, spec_path: &Path<'_>, errors: &mut Erro
         let list_path = spec_path.field(name);
         for (at, (container, before)) in list(spec, name).iter().zip(list(old, name)).enumerate() {
             let path = list_path.index(at);
-            let (resources, old_resources) = (child(container, "resources"), child(before, "resources"));
+            let resources = child(container, "resources");
+            let old_resources = child(before, "resources");
             let runs_once = name == "initContainers" && container["restartPolicy"] != "Always";
             if runs_once && container != before && !enabled(Feature::InPlacePodVerticalScalingInitContainers) {
                 errors.forbidden(spec_path, "resources for non-sidecar init containers are immutable");

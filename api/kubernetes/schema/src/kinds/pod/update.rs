@@ -35,7 +35,8 @@ pub(super) fn annotations(object: &Value, old: &Value, errors: &mut Errors) {
 
 /// The spec: images, the deadline (downwards), more tolerations, fewer gates, and fewer nodes while it has gates.
 pub(super) fn spec(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old_spec) = (child(object, "spec"), child(old, "spec"));
+    let spec = child(object, "spec");
+    let old_spec = child(old, "spec");
     if spec == old_spec {
         return;
     }

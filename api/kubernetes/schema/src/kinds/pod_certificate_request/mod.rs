@@ -39,7 +39,8 @@ const KEY: &str = "pkixPublicKey";
 const PROOF: &str = "proofOfPossession";
 
 fn validate_create(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let signer = text(spec, "signerName");
     signers::signer_name(signer, &path.field("signerName"), errors);
     signers::user_annotations(spec, "unverifiedUserAnnotations", &path, errors);

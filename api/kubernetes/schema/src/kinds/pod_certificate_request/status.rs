@@ -25,7 +25,9 @@ pub(super) fn outcome(status: &Value) -> Option<&str> {
 }
 
 pub(super) fn validate(object: &Value, old: &Value, errors: &mut Errors) {
-    let (status, before, path) = (child(object, "status"), child(old, "status"), Path::ROOT.field("status"));
+    let status = child(object, "status");
+    let before = child(old, "status");
+    let path = Path::ROOT.field("status");
     let known = errors.0.len();
     single_outcome(status, errors);
     conditions::validate(status, &path, errors);

@@ -22,7 +22,8 @@ const MAX_COUNTERS: usize = 32;
 pub(super) fn validate(device: &Value, selects_nodes: bool, path: &Path<'_>, errors: &mut Errors) {
     formatted(device, "name", format::dns_label, path, errors);
     properties(device, path, errors);
-    let (taints, taints_path) = (list(device, "taints"), path.field("taints"));
+    let taints = list(device, "taints");
+    let taints_path = path.field("taints");
     if fits(taints, MAX_TAINTS, &taints_path, errors) {
         for (taint, path) in taints_path.items(taints) {
             label_name(text(taint, "key"), &path.field("key"), errors);

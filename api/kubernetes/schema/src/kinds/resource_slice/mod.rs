@@ -71,7 +71,8 @@ fn drop_disabled(slice: &mut Map<String, Value>, old: &Value) {
 
 /// The rules of a ResourceSlice.
 fn validate(object: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     driver_name(text(spec, "driver"), &path.field("driver"), errors);
     pool(child(spec, "pool"), &path.field("pool"), errors);
     nodes(spec, &path, errors);
@@ -119,7 +120,9 @@ fn nodes(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// What an update may not change.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     immutable(child(spec, "pool"), child(old, "pool"), "name", &path.field("pool"), errors);
     immutable(spec, old, "driver", &path, errors);
     if spec["nodeName"] != old["nodeName"] {

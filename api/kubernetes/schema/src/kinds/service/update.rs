@@ -47,7 +47,9 @@ pub(super) fn prepare(service: &mut Map<String, Value>, old: &Value) {
 }
 
 pub(super) fn validate(object: &Value, old: &Value, errors: &mut Errors) {
-    let (spec, old, path) = (child(object, "spec"), child(old, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let old = child(old, "spec");
+    let path = Path::ROOT.field("spec");
     if has_cluster_ip(spec) && has_cluster_ip(old) {
         if !(is_headless(spec) && is_headless(old)) {
             kept_list(spec, old, "clusterIPs", errors);

@@ -19,7 +19,8 @@ const ONLY_LOAD_BALANCER: &str = "may only be used when `type` is 'LoadBalancer'
 /// Checks a Service. Addresses that `old` has may stay, however they are spelled; it is null for a new one.
 pub(super) fn service(object: &Value, old: &Value, errors: &mut Errors) {
     topology_annotations(object, errors);
-    let (spec, path) = (child(object, "spec"), Path::ROOT.field("spec"));
+    let spec = child(object, "spec");
+    let path = Path::ROOT.field("spec");
     let kind = text(spec, "type");
     if list(spec, "ports").is_empty() && !is_headless(spec) && kind != "ExternalName" {
         errors.required(&path.field("ports"), "");

@@ -9,7 +9,8 @@ use crate::validate::read::{child, list, text};
 use crate::validate::warnings::Warnings;
 
 pub(super) fn warn(service: &Value, warnings: &mut Warnings) {
-    let (spec, path) = (child(service, "spec"), Path::ROOT.field("spec"));
+    let spec = child(service, "spec");
+    let path = Path::ROOT.field("spec");
     let kind = text(spec, "type");
     if service["metadata"]["annotations"].get("service.kubernetes.io/topology-aware-hints").is_some() {
         warnings.push(

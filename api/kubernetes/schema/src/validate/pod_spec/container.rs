@@ -229,7 +229,8 @@ fn host_ports(containers: &[Value], path: &Path<'_>, errors: &mut Errors) {
 
 /// What only containers that stay up have: hooks and probes.
 fn running(container: &Value, around: &Surroundings<'_>, path: &Path<'_>, errors: &mut Errors) {
-    let (lifecycle, lifecycle_path) = (child(container, "lifecycle"), path.field("lifecycle"));
+    let lifecycle = child(container, "lifecycle");
+    let lifecycle_path = path.field("lifecycle");
     for name in ["postStart", "preStop"] {
         if let Some(hook) = lifecycle.get(name) {
             handler(hook, around, &lifecycle_path.field(name), errors);

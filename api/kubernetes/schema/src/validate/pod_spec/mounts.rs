@@ -81,7 +81,8 @@ pub(super) fn devices(container: &Value, volumes: &HashMap<&str, &Value>, path: 
     let mut names = HashSet::new();
     let mut places = HashSet::new();
     for (device, path) in path.field("volumeDevices").items(devices) {
-        let (name, name_path) = (text(device, "name"), path.field("name"));
+        let name = text(device, "name");
+        let name_path = path.field("name");
         let place = text(device, "devicePath");
         let place_path = path.field("devicePath");
         present(device, "name", &path, errors);

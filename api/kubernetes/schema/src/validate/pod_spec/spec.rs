@@ -23,7 +23,8 @@ const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 /// The rules of the spec of a pod, new or changed.
 pub(crate) fn spec_of_pod(pod: &Value, errors: &mut Errors) {
-    let (spec, path) = (child(pod, "spec"), Path::ROOT.field("spec"));
+    let spec = child(pod, "spec");
+    let path = Path::ROOT.field("spec");
     pod_spec(spec, Some(child(pod, "metadata")), &path, errors);
     volume::tokens_have_account(spec, &path, errors);
 }
@@ -65,7 +66,8 @@ pub(crate) fn template(template: &Value, path: &Path<'_>, errors: &mut Errors) {
     meta::labels(metadata.get("labels"), &path.field("labels"), errors);
     meta::annotations(metadata, &path.field("annotations"), errors);
     annotations(template, &path.field("annotations"), errors);
-    let (spec, spec_path) = (child(template, "spec"), path.field("spec"));
+    let spec = child(template, "spec");
+    let spec_path = path.field("spec");
     pod_spec(spec, None, &spec_path, errors);
     profiles::agree(metadata, spec, &spec_path, errors);
     if !list(spec, "ephemeralContainers").is_empty() {

@@ -53,7 +53,8 @@ struct SeenPort<'a> {
 impl Warnings {
     /// Warnings that a pod shares with a template at `path`.
     pub(crate) fn pod(&mut self, pod: &Value, path: &Path<'_>) {
-        let (spec, spec_path) = (child(pod, "spec"), path.field("spec"));
+        let spec = child(pod, "spec");
+        let spec_path = path.field("spec");
         self.node_labels(spec, &spec_path);
         let annotations_path = path.field("metadata");
         let annotations_path = annotations_path.field("annotations");
@@ -99,7 +100,8 @@ impl Warnings {
                 self.add(&path.field("nodeSelector").entry(key), detail);
             }
         }
-        let (affinity, affinity_path) = (child(child(spec, "affinity"), "nodeAffinity"), path.field("affinity"));
+        let affinity = child(child(spec, "affinity"), "nodeAffinity");
+        let affinity_path = path.field("affinity");
         let affinity_path = affinity_path.field("nodeAffinity");
         let required = affinity_path.field("requiredDuringSchedulingIgnoredDuringExecution");
         let terms = child(affinity, "requiredDuringSchedulingIgnoredDuringExecution");
@@ -185,7 +187,8 @@ impl Warnings {
     }
 
     fn container(&mut self, container: &Value, path: &Path<'_>) {
-        let (resources, resources_path) = (child(container, "resources"), path.field("resources"));
+        let resources = child(container, "resources");
+        let resources_path = path.field("resources");
         for field in ["limits", "requests"] {
             self.fractions(child(resources, field), &BYTES, &resources_path.field(field));
         }

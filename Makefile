@@ -107,7 +107,7 @@ envtest-controllers: build ## a suite of controller-runtime's envtest, with and 
 
 .PHONY: test-long test-slow test-programs quick-tier long-tier cargo-test
 test: setup ## the quick tier of the tests, or any by name: make test ARGS="--test all killed_at_random -- --nocapture"
-	@$(MAKE) --no-print-directory -j2 $(if $(ARGS),peers,etcd-peers test-programs)
+	@$(MAKE) --no-print-directory -j2 $(if $(ARGS),$(if $(filter --lib,$(ARGS)),etcd-peers,peers),etcd-peers test-programs)
 	@$(MAKE) --no-print-directory $(if $(ARGS),cargo-test,quick-tier suites-test)
 
 test-long: ## the tests that `make test` leaves out, with Kubernetes' own programs and the last release

@@ -75,7 +75,7 @@ fn print(explained: &Explanation, limit: usize, colours: bool) {
         rest(feasible.len(), limit);
     }
     if !rejected.is_empty() {
-        println!("\n{} of {} nodes do not.", rejected.len(), explained.nodes.len());
+        println!("\n{} of {} nodes do not take it.", rejected.len(), explained.nodes.len());
         println!("{}", refused(&rejected, limit));
         rest(rejected.len(), limit);
     }

@@ -61,7 +61,8 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 
 .PHONY: compile install files uninstall package
 # What is installed finds the library in lib/kelson beside bin, and never in the cache.
-compile: export RUSTFLAGS =
+# With full RELRO, rustc calls other crates through the GOT. So it compiles for partial RELRO, and the linker makes it full.
+compile: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now
 compile: setup
 	@echo "compiling kelson with the profile $(PROFILE) (a first build takes a quarter of an hour or more on two cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"

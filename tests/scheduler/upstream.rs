@@ -70,6 +70,8 @@ impl Upstream {
         let flags = [
             ("etcd-servers", store.url()),
             ("bind-address", "127.0.0.1".into()),
+            // The network namespace of a test has no default route, from which it would be taken.
+            ("advertise-address", "192.0.2.1".into()),
             ("secure-port", port.to_string()),
             ("cert-dir", at("")),
             ("client-ca-file", at("ca.crt")),

@@ -120,7 +120,7 @@ test-long: ## the tests that `make test` leaves out, with Kubernetes' own progra
 test-slow: setup ## the same without building Kubernetes' programs; tests that need a missing one are skipped
 	@for program in chromium npm; do command -v $$program >/dev/null || bash .ci/packages $$program; done
 	@$(MAKE) --no-print-directory -j2 peers test-programs
-	@$(MAKE) --no-print-directory -k long-tier doc-tests sim-test loom fuzz-lint differential-sample conformance-sample
+	@$(MAKE) --no-print-directory -k long-tier segments-test doc-tests sim-test loom fuzz-lint differential-sample conformance-sample
 
 # The real programs are built at the same time, because the last crates leave one core idle.
 test-programs:
@@ -134,6 +134,11 @@ quick-tier:
 
 long-tier:
 	@bash .ci/test "$(CACHE)/nextest" long
+
+# The stores of most tests are too small to have segments by themselves.
+.PHONY: segments-test
+segments-test:
+	@KELSON_STORE_SEGMENTS_FROM=0 bash .ci/test "$(CACHE)/nextest" quick backup:: cluster:: faults:: released:: store::
 
 cargo-test:
 	@cargo test $(ARGS)

@@ -5,4 +5,5 @@ mod failures;
 mod image;
 mod member;
 mod refusals;
+mod segments;
 mod trace;

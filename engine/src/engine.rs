@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::alarm::Alarms;
 use crate::auth::Auth;
+use crate::backend::logged::LoggedEntry;
 use crate::backend::{Batch, Space};
 use crate::command::{Command, Outcome};
 use crate::compaction::Compaction;
@@ -77,6 +78,8 @@ pub struct Engine {
     pub(crate) sub: u32,
     /// Records of the current entries in ascending order. The backend does not have them yet.
     pub(crate) pending: Vec<(Revision, Bytes)>,
+    /// The place of the current entry in the log, if it is known.
+    pub(crate) logged: Option<LoggedEntry>,
     pub(crate) events: Vec<Arc<Event>>,
     pub(crate) batch: Batch,
     pub(crate) alarms: Alarms,
@@ -104,6 +107,12 @@ impl Engine {
     /// [`Error::Storage`] when the backend fails.
     pub fn meta(&self, name: &str) -> Result<Option<Bytes>, Error> {
         self.shared.backend.get(Space::Meta, &meta_key(name))
+    }
+
+    /// Names the place in the log of the commands that are applied next. Their values are not written again if they are
+    /// slices of the entry, as after [`Command::decode`].
+    pub fn set_next_entry(&mut self, entry: Option<LoggedEntry>) {
+        self.logged = entry;
     }
 
     /// Applies the commands of one or more entries. One atomic write stores the changes, the position `applied` of the
@@ -201,7 +210,10 @@ impl Engine {
         let state = State { applied: self.applied, revision: self.revision, compacted: self.compacted };
         batch.put(Space::Meta, STATE, state.encode());
         let measure = self.shared.size.count_write(&batch, self.revision);
-        self.shared.backend.write(batch)?;
+        match self.logged.take() {
+            Some(entry) => self.shared.backend.write_logged(batch, &entry)?,
+            None => self.shared.backend.write(batch)?,
+        }
         if measure {
             self.shared.size.measure(&*self.shared.backend);
         }

@@ -26,7 +26,7 @@ use crate::watch::watcher_registry::WatcherRegistry;
 use crate::{Error, Revision, auth, lease};
 
 impl Engine {
-    /// Opens the state in `backend` with the default limits. Reads the whole backend once to build the index.
+    /// Opens the state in `backend` with the default limits. Reads the key of each record to build the index.
     ///
     /// # Errors
     /// [`Error::Storage`] when the backend fails, has another format or contains invalid data.
@@ -118,6 +118,7 @@ fn load(backend: Arc<dyn Backend>, options: EngineOptions) -> Result<Engine, Err
         index: state.applied.map_or(0, |applied| applied.index),
         sub: 0,
         pending: Vec::new(),
+        logged: None,
         events: Vec::new(),
         batch: Batch::default(),
         alarms,
@@ -161,11 +162,11 @@ fn write_format(backend: &dyn Backend) -> Result<(), Error> {
 fn load_index(backend: &dyn Backend, state: State) -> Result<Tree, Error> {
     let mut tree = Tree::default();
     let mut last = 1;
-    backend.scan(Space::Revisions, &[], None, &mut |key, value| {
+    backend.scan_records(&[], None, &mut |key, stored| {
         let at = Revision::from_bytes(key).ok_or_else(|| damaged("unreadable revision"))?;
-        let record = Record::decode(value)?;
+        let record = Record::decode(stored.head())?;
         let Record { create, version, lease, .. } = record;
-        let length = record.value.len() as u32;
+        let length = (record.value.len() + stored.unread_bytes()) as u32;
         tree.write(record.key, Change::Load { at, create, version, lease, length });
         last = at.main;
         Ok(true)

@@ -208,6 +208,9 @@ impl Engine {
     fn add_record(&mut self, at: Revision, record: Record) -> Result<(), Error> {
         let bytes = record.encode();
         self.events.push(Arc::new(Event::of(at, &bytes)?));
+        if let Some(entry) = &mut self.logged {
+            entry.note_value(self.pending.len(), record.value);
+        }
         self.pending.push((at, bytes));
         self.sub += 1;
         Ok(())

@@ -18,7 +18,7 @@ pub fn record(data: &[u8]) {
         0 => {
             let Some(entry) = again(&record, codec::decode_entry, codec::encode_entry) else { return };
             if let EntryPayload::Normal(batch) = entry.payload {
-                let _ = batch.take_commands();
+                let _ = batch.commands();
             }
         }
         1 => _ = again(&record, codec::decode_vote, codec::encode_vote),

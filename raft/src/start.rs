@@ -151,7 +151,10 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     let (change_requests, requested_changes) = mpsc::channel(reconfiguration::MAX_WAITING);
     let executor = Executor::current();
     let mut tasks = spawn_tasks(&executor, &config, &handles, &maintenance);
-    tasks.extend(parts.dir.is_some().then(|| executor.spawn(parts.monitor())));
+    if parts.dir.is_some() {
+        tasks.push(executor.spawn(parts.monitor()));
+        tasks.push(executor.spawn(compaction::collect_values(maintenance.compaction.clone(), handles.defrag.clone())));
+    }
     tasks.push(executor.spawn(changes().run(requested_changes)));
     let limits = Limits { commands: config.max_batch_commands, bytes: config.max_batch_bytes };
     let batch_delay = BatchDelay::new().map_err(Error::storage)?.with_busy_delay(config.max_batch_interval);
@@ -225,7 +228,7 @@ async fn start_raft(
     let Maintenance { flush, compaction, retention, states_sent } = maintenance;
     let thresholds = FlushThresholds { entries: config.snapshot_entries, bytes: config.snapshot_bytes };
     let machine = StateMachine::new(engine, leases.clone(), compaction.clone(), thresholds, flush.clone())?;
-    let machine = machine.with_forwarder(forwarder.clone());
+    let machine = machine.with_forwarder(forwarder.clone()).with_log(log.disk());
     let applies = machine.applies();
     let applier = machine.applier();
     let network = Network {

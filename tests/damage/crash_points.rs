@@ -6,6 +6,7 @@
 //! or `all`.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -119,6 +120,29 @@ fn a_crash_during_recovery_compaction_and_defragmentation_loses_nothing() {
     check_points(&member, &traced.stop(), &kinds, |acknowledged| has_writes(&member, &[], acknowledged));
 }
 
+#[test]
+fn a_crash_while_segments_are_linked_collected_and_rewritten_loses_nothing() {
+    let member = Member::alone().with_segments();
+    let writes = Writes::default();
+    let running = member.start(&[]).expect("a start");
+    writes.put(&member, 2);
+    running.kill();
+    let traced = writes.trace(&member, &["--snapshot-count=30"]);
+    // The first file of the log becomes sparse, and the second one keeps no live value.
+    writes.put(&member, 3);
+    let revision = (0..12).map(|_| member.put_sized(0, 40 << 10)).max().expect("a revision");
+    member.compact(revision).expect("a compaction");
+    let name = |file: PathBuf| file.strip_prefix(member.data()).expect("a file of the member").display().to_string();
+    let packed = name(member.files("state", "val").pop().expect("relocated values"));
+    writes.put(&member, 2);
+    member.defragment().expect("a defragmentation");
+    writes.put(&member, 2);
+
+    let [created, synced, unlinked] = ["create", "sync", "unlink"].map(|operation| format!("{operation} {packed}"));
+    let kinds = ["rename log/0", "unlink state/000002.vlog", "unlink state/000003.vlog", &created, &synced, &unlinked];
+    check_points(&member, &traced.stop(), &kinds, |acknowledged| has_writes(&member, &[], acknowledged));
+}
+
 /// With two members each has every acknowledged write, and retains its log.
 #[test]
 fn a_crash_during_the_defragmentation_of_a_retained_log_loses_nothing() {
@@ -141,7 +165,15 @@ fn a_crash_during_the_defragmentation_of_a_retained_log_loses_nothing() {
 
 #[test]
 fn a_crash_during_a_state_transfer_loses_nothing() {
-    let [member, one, other] = Member::cluster();
+    crash_during_a_state_transfer(Member::cluster(), "unlink state/CURRENT");
+}
+
+#[test]
+fn a_crash_during_a_state_transfer_with_segments_loses_nothing() {
+    crash_during_a_state_transfer(Member::cluster().map(Member::with_segments), "sync incoming/000001.val");
+}
+
+fn crash_during_a_state_transfer([member, one, other]: [Member; 3], kind: &str) {
     let writes = Writes::default();
     let [running, peers @ ..] = [&member, &one, &other].map(|member| member.begin(&["--snapshot-count=1"]));
     writes.put(&one, 5);
@@ -167,13 +199,21 @@ fn a_crash_during_a_state_transfer_loses_nothing() {
     stored.0.store(25, Ordering::SeqCst);
     let points = traced.stop();
     drop(peers);
-    let kinds = ["create received", "rename incoming/", "unlink state/CURRENT", "unlink received"];
+    let kinds = ["create received", "rename incoming/", kind, "unlink received"];
     check_points(&member, &points, &kinds, |acknowledged| has_writes_without_peers(&member, acknowledged));
 }
 
 #[test]
 fn a_crash_during_a_restore_leaves_all_of_the_snapshot_or_a_directory_for_the_next_restore() {
-    let member = Member::alone();
+    crash_during_a_restore(Member::alone(), "write log/");
+}
+
+#[test]
+fn a_crash_during_a_restore_with_segments_loses_nothing() {
+    crash_during_a_restore(Member::alone().with_segments(), "sync state/000001.val");
+}
+
+fn crash_during_a_restore(member: Member, kind: &str) {
     let writes = Writes::default();
     let running = member.start(&[]).expect("a start");
     writes.put(&member, 10);
@@ -185,7 +225,7 @@ fn a_crash_during_a_restore_leaves_all_of_the_snapshot_or_a_directory_for_the_ne
     Image::default().write_to(&member.data());
     let restore = || member.command(&["snapshot", "restore", &file]);
     let points = Traced::start(restore(), &member.data(), writes.0).ended();
-    check_points(&member, &points, &["create unfinished", "write log/", "unlink unfinished"], |acknowledged| {
+    check_points(&member, &points, &["create unfinished", kind, "unlink unfinished"], |acknowledged| {
         // A directory with the lock alone is as empty as before the restore.
         let has_begun = Image::of(&member.data()).0.keys().any(|path| !path.ends_with("lock"));
         if has_begun {

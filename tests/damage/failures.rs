@@ -27,15 +27,24 @@ fn reports(member: &Member, program: &Program, parts: &[&str]) {
 
 #[test]
 fn a_damaged_block_is_reported_when_a_read_or_a_defragmentation_finds_it() {
+    damage_is_reported(Member::alone, "sst");
+}
+
+#[test]
+fn a_damaged_value_in_a_segment_is_reported_when_a_read_or_a_defragmentation_finds_it() {
+    damage_is_reported(|| Member::alone().with_segments(), "vlog");
+}
+
+fn damage_is_reported(new_member: fn() -> Member, extension: &str) {
     let finders: [fn(&Member) -> Option<String>; 2] =
         [|member| member.count().err(), |member| member.defragment().err().map(|status| status.message().to_owned())];
     for find in finders {
-        let member = Member::alone();
+        let member = new_member();
         let running = member.start(&[]).expect("a start");
         (0..10).for_each(|number| _ = member.put(number));
         stop(running);
         let running = member.start(&[]).expect("a start");
-        let tables = member.files("state", "sst").into_iter();
+        let tables = member.files("state", extension).into_iter();
         let table = tables.max_by_key(|path| path.metadata().expect("a file").len()).expect("a table");
         overwrite(&table, 30_000, b"damage");
         let parts = [table.to_str().expect("a text"), "kelson snapshot restore"];
@@ -47,8 +56,16 @@ fn a_damaged_block_is_reported_when_a_read_or_a_defragmentation_finds_it() {
 
 #[test]
 fn a_defragmentation_without_space_fails_until_there_is_space() {
+    defragment_without_space(Member::alone());
+}
+
+#[test]
+fn a_defragmentation_of_segments_without_space_fails_until_there_is_space() {
+    defragment_without_space(Member::alone().with_segments());
+}
+
+fn defragment_without_space(member: Member) {
     const KEYS: usize = 8;
-    let member = Member::alone();
     std::fs::create_dir(member.data()).expect("a folder");
     let Some(disk) = SmallDisk::mount(&member.data(), 64) else { return };
     let mut running = Program::start("kelson store", &mut disk.inside(&member.store(&[])));

@@ -27,6 +27,7 @@ pub struct Member {
     ports: [u16; 2],
     /// Value of `--initial-cluster`.
     cluster: String,
+    has_segments: bool,
 }
 
 fn key(number: usize) -> String {
@@ -48,13 +49,22 @@ impl Member {
         let cluster = peers.collect::<Vec<_>>().join(",");
         std::array::from_fn(|at| {
             let folder = tempfile::tempdir().expect("a temporary folder");
-            Member { folder, name: format!("m{at}"), ports: ports[at], cluster: cluster.clone() }
+            Member { folder, name: format!("m{at}"), ports: ports[at], cluster: cluster.clone(), has_segments: false }
         })
     }
 
     pub fn alone() -> Member {
         let [member] = Member::cluster();
         member
+    }
+
+    /// Lets the member keep its values in segments, as a large store does.
+    pub fn with_segments(self) -> Member {
+        Member { has_segments: true, ..self }
+    }
+
+    pub fn segments(&self) -> Vec<PathBuf> {
+        [self.files("state", "val"), self.files("state", "vlog")].concat()
     }
 
     /// A path next to the data directory.
@@ -80,6 +90,7 @@ impl Member {
         command.args(arguments).args(["--name", &self.name, "--initial-cluster", &self.cluster]);
         command.args(["--initial-advertise-peer-urls", &format!("http://{}", self.peer_address())]);
         command.arg("--data-dir").arg(self.data());
+        command.env("KELSON_STORE_SEGMENTS_FROM", if self.has_segments { "0" } else { "" });
         command
     }
 
@@ -138,7 +149,11 @@ impl Member {
     }
 
     pub fn compact(&self, revision: i64) -> Result<(), Status> {
-        let request = CompactionRequest { revision, physical: true };
+        self.compact_with(revision, true)
+    }
+
+    pub fn compact_with(&self, revision: i64, physical: bool) -> Result<(), Status> {
+        let request = CompactionRequest { revision, physical };
         self.call(async |channel| KvClient::new(channel).compact(request).await).map(drop)
     }
 

@@ -14,7 +14,10 @@ const SECTOR: usize = 512;
 /// A killed member with table files, a purged log, later writes in several files of the log, and remains of a crash
 /// that a start removes.
 fn killed_member() -> Member {
-    let member = Member::alone();
+    killed(Member::alone())
+}
+
+fn killed(member: Member) -> Member {
     let running = member.start(&[]).expect("a start");
     (0..10).for_each(|number| _ = member.put(number));
     member.defragment().expect("a defragmentation");
@@ -127,6 +130,16 @@ fn a_refused_start_names_a_remedy_and_changes_no_file() {
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     let _running = member.start(&[]).expect("a start");
     assert_eq!(member.count(), Ok(WRITES));
+}
+
+#[test]
+fn a_segment_that_is_cut_or_missing_is_refused() {
+    let member = killed(Member::alone().with_segments());
+    let segment = member.segments().remove(0);
+    cut(&segment, length(&segment) - 1);
+    refuses(&member, &[], &format!("{} was cut", segment.display())).expect("a refusal");
+    remove(&segment);
+    refuses(&member, &[], ".val is missing").expect("a refusal");
 }
 
 #[test]

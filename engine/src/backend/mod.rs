@@ -2,6 +2,7 @@
 
 #[cfg(feature = "rocksdb")]
 mod health;
+pub mod logged;
 pub(crate) mod memory;
 #[cfg(feature = "rocksdb")]
 mod memtable_size;
@@ -14,6 +15,8 @@ mod rocksdb;
 mod rocksdb_tail;
 pub(crate) mod size;
 #[cfg(feature = "rocksdb")]
+mod values;
+#[cfg(feature = "rocksdb")]
 mod write_pace;
 
 use std::path::Path;
@@ -21,12 +24,18 @@ use std::path::Path;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use self::logged::LoggedEntry;
 #[cfg(feature = "rocksdb")]
-pub use self::rocksdb::RocksBackend;
+pub use self::values::RocksBackend;
 use crate::Error;
 pub use memory::MemoryBackend;
 #[cfg(feature = "rocksdb")]
 pub use rocksdb_tail::check_tails;
+
+/// Whether a file of a checkpoint is a table or a segment. Copies can share it: nothing that they read of it changes.
+pub fn is_shareable(file: &Path) -> bool {
+    file.extension().is_some_and(|found| ["sst", "val", "vlog"].iter().any(|extension| found == *extension))
+}
 
 /// An ordered keyspace of a [`Backend`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -92,6 +101,38 @@ impl Batch {
 /// Receives a key and its value. The scan ends when it returns `false`.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
 
+/// A record whose value may take a further read.
+pub trait LazyRecord {
+    /// The whole record, or all of it before its value.
+    fn head(&self) -> &[u8];
+
+    /// Number of bytes after [`LazyRecord::head`].
+    fn unread_bytes(&self) -> usize;
+
+    /// Returns the whole record.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] when the value cannot be read or is damaged.
+    fn read(&mut self) -> Result<&[u8], Error>;
+}
+
+impl LazyRecord for &[u8] {
+    fn head(&self) -> &[u8] {
+        self
+    }
+
+    fn unread_bytes(&self) -> usize {
+        0
+    }
+
+    fn read(&mut self) -> Result<&[u8], Error> {
+        Ok(self)
+    }
+}
+
+/// Like [`Visit`], for [`Backend::scan_records`].
+pub type VisitLazy<'a> = &'a mut dyn FnMut(&[u8], &mut dyn LazyRecord) -> Result<bool, Error>;
+
 /// Ordered storage with atomic batches. One thread writes; any thread reads.
 ///
 /// The storage has no log of its own. A crash can lose the batches since the last [`Backend::flush`], but only whole
@@ -104,6 +145,14 @@ pub trait Backend: Send + Sync + 'static {
     /// [`Error::Storage`] when the storage failed. The caller must stop writing.
     fn write(&self, batch: Batch) -> Result<(), Error>;
 
+    /// [`Backend::write`] of the batch that `entry` has produced. The backend may leave its values in the log's file.
+    ///
+    /// # Errors
+    /// As [`Backend::write`].
+    fn write_logged(&self, batch: Batch, _entry: &LoggedEntry) -> Result<(), Error> {
+        self.write(batch)
+    }
+
     /// Returns the value of `key`.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
@@ -112,6 +161,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Visits the keys from `start` to `end` (exclusive; `None`: no end) in ascending order.
     fn scan(&self, space: Space, start: &[u8], end: Option<&[u8]>, visit: Visit) -> Result<(), Error>;
+
+    /// [`Backend::scan`] of [`Space::Revisions`] for callers that need few of the values.
+    fn scan_records(&self, start: &[u8], end: Option<&[u8]>, visit: VisitLazy) -> Result<(), Error> {
+        Backend::scan(self, Space::Revisions, start, end, &mut |key, mut record| visit(key, &mut record))
+    }
 
     /// Makes all earlier writes durable.
     fn flush(&self) -> Result<(), Error>;
@@ -146,7 +200,20 @@ pub trait Backend: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Cancels the running [`Backend::compact`] and all later ones. Called before the backend is closed.
+    /// Whether [`Backend::collect`] may free space, and is worth its cost now. Takes microseconds.
+    fn is_collection_due(&self) -> bool {
+        false
+    }
+
+    /// Frees the space of deleted values that are stored apart from their records. [`Backend::compact`] includes this.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] when the storage failed.
+    fn collect(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Cancels the running compaction or collection, and all later ones. Called before the backend is closed.
     fn interrupt(&self) {}
 
     /// The failure that makes the backend unhealthy, with its remedy. It includes failures of background work, which no

@@ -1,4 +1,4 @@
-//! The backend on disk: RocksDB with one column family per keyspace.
+//! The database of the backend on disk: RocksDB with one column family per keyspace.
 //!
 //! RocksDB's write-ahead log is disabled, because the raft log has the same data. Flushes are atomic across the column
 //! families, so the disk always contains the state after some batch. RocksDB verifies the checksum of every block that
@@ -48,24 +48,18 @@ const MANIFEST_RESERVE: usize = 256 << 10;
 const FILE_BUFFER_BYTES: u64 = 128 << 10;
 /// The disk begins with the data of a flush or compaction after this many bytes.
 const BYTES_PER_SYNC: u64 = 256 << 10;
-/// Flush rate in bytes per second for a state that is received while another one serves requests, and the refill period
-/// in microseconds. Without the limit, each memtable would occupy disk and CPU and delay client requests.
-const STAGING_RATE: i64 = 48 << 20;
-const STAGING_REFILL_MICROS: i64 = 10_000;
-/// One in this many rate grants goes to a compaction before a flush. This is RocksDB's default.
-const STAGING_FAIRNESS: i32 = 10;
 /// Read-ahead in bytes for scans of the whole store.
 const READ_AHEAD: usize = 2 << 20;
 /// Pause between two looks at a flush that RocksDB does not wait for, and the longest time of such a flush.
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A [`Backend`] in a RocksDB directory.
-pub struct RocksBackend {
+/// A RocksDB directory. It stores values as it gets them, and knows nothing of pointers.
+pub(super) struct Database {
     db: DB,
     path: PathBuf,
     without_log: WriteOptions,
-    /// `None` if the rate is fixed.
+    /// `None` if the database is only read.
     pace: Option<WritePace>,
     /// Small batches that are not written to the database yet.
     buffered: Mutex<BufferedWrites>,
@@ -87,35 +81,24 @@ struct BufferedWrites {
     sizing: MemtableSizing,
 }
 
-impl RocksBackend {
+impl Database {
     /// Opens or creates the database in the directory `path`. Missing parent directories are created.
     ///
     /// # Errors
     /// [`Error::Storage`] with the directory: no permission, in use by another process, or corrupted.
-    pub fn open(path: impl AsRef<Path>) -> Result<RocksBackend, Error> {
+    pub fn open(path: impl AsRef<Path>) -> Result<Database, Error> {
         let mut options = database_options();
         let pace = WritePace::new();
         pace.apply_to(&mut options);
-        RocksBackend::open_with(path.as_ref(), options, Some(pace))
-    }
-
-    /// Opens a database that is filled while another one on the same disk serves requests. Its flushes are limited to
-    /// 48 MiB/s.
-    ///
-    /// # Errors
-    /// As [`RocksBackend::open`].
-    pub fn open_aside(path: impl AsRef<Path>) -> Result<RocksBackend, Error> {
-        let mut options = database_options();
-        options.set_ratelimiter(STAGING_RATE, STAGING_REFILL_MICROS, STAGING_FAIRNESS);
-        RocksBackend::open_with(path.as_ref(), options, None)
+        Database::open_with(path.as_ref(), options, pace)
     }
 
     /// Opens an existing database for reads only, without changing any file. `None` if there is no database, or a crash
     /// has interrupted its creation.
     ///
     /// # Errors
-    /// As [`RocksBackend::open`].
-    pub fn inspect(path: impl AsRef<Path>) -> Result<Option<RocksBackend>, Error> {
+    /// As [`Database::open`].
+    pub fn inspect(path: impl AsRef<Path>) -> Result<Option<Database>, Error> {
         let path = path.as_ref();
         check_tails(path).map_err(|reason| open_error(path, &reason))?;
         if !path.join("CURRENT").exists() {
@@ -133,10 +116,10 @@ impl RocksBackend {
             return Ok(None);
         }
         let db = DB::open_cf_descriptors_read_only(&options, path, descriptors(), false).map_err(failed)?;
-        Ok(Some(RocksBackend::of(db, path, None)))
+        Ok(Some(Database::of(db, path, None)))
     }
 
-    fn open_with(path: &Path, options: Options, pace: Option<WritePace>) -> Result<RocksBackend, Error> {
+    fn open_with(path: &Path, options: Options, pace: WritePace) -> Result<Database, Error> {
         std::fs::create_dir_all(path).map_err(|error| open_error(path, &error.to_string()))?;
         check_tails(path).map_err(|reason| open_error(path, &reason))?;
         let db = DB::open_cf_descriptors(&options, path, descriptors()).map_err(|error| {
@@ -146,16 +129,16 @@ impl RocksBackend {
                 false => open_error(path, &text),
             }
         })?;
-        let backend = RocksBackend::of(db, path, pace);
+        let backend = Database::of(db, path, Some(pace));
         // The first advice marks the files of earlier starts, which stay cached.
         backend.advise_working_set(u64::MAX);
         Ok(backend)
     }
 
-    fn of(db: DB, path: &Path, pace: Option<WritePace>) -> RocksBackend {
+    fn of(db: DB, path: &Path, pace: Option<WritePace>) -> Database {
         let mut without_log = WriteOptions::default();
         without_log.disable_wal(true);
-        RocksBackend {
+        Database {
             db,
             path: path.to_path_buf(),
             without_log,
@@ -248,7 +231,7 @@ impl RocksBackend {
     }
 
     /// Records a failure, and returns its error.
-    fn storage_error(&self, reason: impl std::fmt::Display) -> Error {
+    pub fn storage_error(&self, reason: impl std::fmt::Display) -> Error {
         let text = format!("{}: {reason}", self.path.display());
         if self.interrupted.load(Ordering::Acquire) {
             return Error::Storage(text);
@@ -256,6 +239,37 @@ impl RocksBackend {
         let text = remedy::append(text);
         self.record_failure(&text);
         Error::Storage(text)
+    }
+
+    /// Fails after [`Backend::interrupt`].
+    pub fn check_interrupted(&self) -> Result<(), Error> {
+        match self.interrupted.load(Ordering::Acquire) {
+            true => Err(self.storage_error("the store was closed before its files were rewritten")),
+            false => Ok(()),
+        }
+    }
+
+    /// An iterator that sees all earlier writes from `start` to `end`, and no later ones. It has read nothing yet.
+    pub fn iterate(&self, space: Space, start: &[u8], end: Option<&[u8]>) -> Result<DBRawIterator<'_>, Error> {
+        let mut options = ReadOptions::default();
+        // A scan reads each block once. It must not evict blocks of repeated reads.
+        options.fill_cache(false);
+        if let Some(end) = end {
+            options.set_iterate_upper_bound(end);
+        }
+        let db = self.db_with_writes(space, |written| written >= start && end.is_none_or(|end| written < end))?;
+        Ok(db.raw_iterator_cf_opt(self.family(space)?, options))
+    }
+
+    pub fn visit_from(&self, mut iterator: DBRawIterator, start: &[u8], visit: Visit) -> Result<(), Error> {
+        iterator.seek(start);
+        while let Some((key, value)) = iterator.item() {
+            if !visit(key, value)? {
+                return Ok(());
+            }
+            iterator.next();
+        }
+        iterator.status().map_err(|error| self.storage_error(error))
     }
 
     /// Number of failed flushes and compactions. RocksDB counts those of all column families in the default one.
@@ -318,7 +332,7 @@ fn descriptors() -> [ColumnFamilyDescriptor; Space::ALL.len()] {
     Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), family_options(space)))
 }
 
-impl Drop for RocksBackend {
+impl Drop for Database {
     /// Writes the buffered changes, so that the next open finds them. They are not synced.
     fn drop(&mut self) {
         let _ = self.db_with_all_writes();
@@ -367,7 +381,7 @@ fn family_options(space: Space) -> Options {
     options
 }
 
-impl Backend for RocksBackend {
+impl Backend for Database {
     fn write(&self, batch: Batch) -> Result<(), Error> {
         let mut buffered = self.buffered.lock();
         buffered.bytes += batch.bytes();
@@ -397,22 +411,7 @@ impl Backend for RocksBackend {
     }
 
     fn scan(&self, space: Space, start: &[u8], end: Option<&[u8]>, visit: Visit) -> Result<(), Error> {
-        let mut options = ReadOptions::default();
-        // A scan reads each block once. It must not evict blocks of repeated reads.
-        options.fill_cache(false);
-        if let Some(end) = end {
-            options.set_iterate_upper_bound(end);
-        }
-        let db = self.db_with_writes(space, |written| written >= start && end.is_none_or(|end| written < end))?;
-        let mut iterator = db.raw_iterator_cf_opt(self.family(space)?, options);
-        iterator.seek(start);
-        while let Some((key, value)) = iterator.item() {
-            if !visit(key, value)? {
-                return Ok(());
-            }
-            iterator.next();
-        }
-        iterator.status().map_err(|error| self.storage_error(error))
+        self.visit_from(self.iterate(space, start, end)?, start, visit)
     }
 
     fn flush(&self) -> Result<(), Error> {
@@ -473,9 +472,7 @@ impl Backend for RocksBackend {
             Some(pace) if whole => pace.unlimited(compact),
             _ => compact(),
         }
-        if self.interrupted.load(Ordering::Acquire) {
-            return Err(self.storage_error("the store was closed before its files were rewritten"));
-        }
+        self.check_interrupted()?;
         self.check_background(before)?;
         // A stopped database skips the compaction without counting an error.
         self.check_writable()?;
@@ -515,13 +512,13 @@ impl Backend for RocksBackend {
 
 /// A consistent view: one iterator per keyspace. The iterators hold their files and memtables, so the RocksDB snapshot
 /// is released at once. RocksDB would otherwise compact every file again that was compacted during the snapshot.
-struct PinnedView<'a> {
-    backend: &'a RocksBackend,
+pub(super) struct PinnedView<'a> {
+    backend: &'a Database,
     iterators: [RefCell<DBRawIterator<'a>>; Space::ALL.len()],
 }
 
-impl RocksBackend {
-    fn pinned_view(&self) -> Result<PinnedView<'_>, Error> {
+impl Database {
+    pub fn pinned_view(&self) -> Result<PinnedView<'_>, Error> {
         let families = self.families()?;
         let snapshot = self.db_with_all_writes()?.snapshot();
         let iterators = families.map(|family| {
@@ -567,231 +564,4 @@ impl backend::View for PinnedView<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn batch(pairs: &[(Space, &str, Option<&str>)]) -> Batch {
-        let mut batch = Batch::default();
-        for &(space, key, value) in pairs {
-            match value {
-                Some(value) => batch.put(space, key.as_bytes(), Bytes::copy_from_slice(value.as_bytes())),
-                None => batch.delete(space, key.as_bytes()),
-            }
-        }
-        batch
-    }
-
-    #[test]
-    fn writes_are_readable_and_survive_after_a_flush() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("deep/state");
-        {
-            let backend = RocksBackend::open(&path).unwrap();
-            let first = [(Space::Meta, "m", Some("1")), (Space::Revisions, "a", Some("2"))];
-            backend.write(batch(&first)).unwrap();
-            backend.flush().unwrap();
-            backend.write(batch(&[(Space::Revisions, "b", Some("3")), (Space::Meta, "m", None)])).unwrap();
-            assert_eq!(backend.get(Space::Meta, b"m").unwrap(), None);
-            let keys = ["b", "x", "a"].map(|key| SpaceKey::from_slice(key.as_bytes()));
-            let found = backend.multi_get(Space::Revisions, &keys).unwrap();
-            assert_eq!(found, [Some("3".into()), None, Some("2".into())]);
-            backend.flush().unwrap();
-            assert!(backend.size_bytes() > 0);
-        }
-        let backend = RocksBackend::open(&path).unwrap();
-        let scan = |start: &[u8], end| {
-            let mut seen = Vec::new();
-            let visit = &mut |key: &[u8], _: &[u8]| {
-                seen.push(key.to_vec());
-                Ok(true)
-            };
-            backend.scan(Space::Revisions, start, end, visit).unwrap();
-            seen
-        };
-        assert_eq!(scan(b"", None), [b"a", b"b"]);
-        assert_eq!(scan(b"a", Some(b"b")), [b"a"]);
-        assert_eq!(scan(b"aa", None), [b"b"]);
-    }
-
-    #[test]
-    fn small_and_large_batches_keep_their_order() {
-        let dir = tempfile::tempdir().unwrap();
-        let large = "x".repeat(MAX_BUFFERED_BYTES);
-        let written = [("a", "1"), ("b", "1"), ("a", "2"), ("c", &large), ("b", "2"), ("c", "3"), ("a", "3")];
-        let mut expected = std::collections::BTreeMap::new();
-        for reads in [true, false] {
-            let backend = RocksBackend::open(dir.path()).unwrap();
-            for (key, value) in written {
-                backend.write(batch(&[(Space::Revisions, key, Some(value))])).unwrap();
-                expected.insert(key, value);
-                if reads {
-                    let found = backend.get(Space::Revisions, key.as_bytes()).unwrap();
-                    assert_eq!(found.as_deref(), Some(value.as_bytes()));
-                }
-            }
-            drop(backend);
-            let backend = RocksBackend::open(dir.path()).unwrap();
-            for (key, value) in &expected {
-                let found = backend.get(Space::Revisions, key.as_bytes()).unwrap();
-                assert_eq!(found.as_deref(), Some(value.as_bytes()));
-            }
-        }
-    }
-
-    #[test]
-    fn memtables_can_be_enlarged_while_the_database_is_open() {
-        let dir = tempfile::tempdir().unwrap();
-        let backend = RocksBackend::open(dir.path()).unwrap();
-        let family = backend.family(Space::Revisions).unwrap();
-        let value = "x".repeat(MemtableSize::SMALL.bytes / 4);
-        let entries_after_six_writes = || {
-            for key in ["a", "b", "c", "d", "e", "f"] {
-                backend.write(batch(&[(Space::Revisions, key, Some(&value))])).unwrap();
-            }
-            backend.db.property_int_value_cf(family, "rocksdb.num-entries-active-mem-table").unwrap().unwrap()
-        };
-        assert!(entries_after_six_writes() < 6);
-        backend.resize_memtables(MemtableSize::LARGE).unwrap();
-        backend.flush().unwrap();
-        assert_eq!(entries_after_six_writes(), 6);
-    }
-
-    #[test]
-    fn only_reads_of_buffered_keys_write_the_buffer() {
-        let dir = tempfile::tempdir().unwrap();
-        let backend = RocksBackend::open(dir.path()).unwrap();
-        let count = |start: &[u8], end: &[u8]| {
-            let mut seen = 0;
-            let visit = &mut |_: &[u8], _: &[u8]| {
-                seen += 1;
-                Ok(true)
-            };
-            backend.scan(Space::Revisions, start, Some(end), visit).unwrap();
-            seen
-        };
-        let key = |key: &str| SpaceKey::from_slice(key.as_bytes());
-        let reads: [&dyn Fn(bool) -> bool; 3] = [
-            &|overlaps| backend.get(Space::Revisions, if overlaps { b"m" } else { b"a" }).unwrap().is_some(),
-            &|overlaps| {
-                backend.multi_get(Space::Revisions, &[key("a"), key(if overlaps { "m" } else { "z" })]).unwrap()[1]
-                    .is_some()
-            },
-            &|overlaps| count(b"a", if overlaps { b"n" } else { b"m" }) == 1,
-        ];
-        for read in reads {
-            backend.write(batch(&[(Space::Revisions, "m", Some("1"))])).unwrap();
-            assert!(!read(false) && backend.has_buffered.load(Ordering::Relaxed));
-            assert!(read(true) && !backend.has_buffered.load(Ordering::Relaxed));
-        }
-    }
-
-    #[test]
-    fn a_pinned_view_is_consistent_and_delays_no_compaction() {
-        let dir = tempfile::tempdir().unwrap();
-        let backend = RocksBackend::open(dir.path()).unwrap();
-        let all = |view: &dyn backend::View, space| {
-            let mut seen = Vec::new();
-            let visit = &mut |key: &[u8], value: &[u8]| {
-                seen.push((String::from_utf8_lossy(key).into_owned(), String::from_utf8_lossy(value).into_owned()));
-                Ok(true)
-            };
-            view.scan(space, b"", None, visit).unwrap();
-            seen
-        };
-        let old =
-            [(Space::Revisions, "a", Some("1")), (Space::Revisions, "b", Some("1")), (Space::Leases, "l", Some("1"))];
-        let new = [(Space::Revisions, "a", None), (Space::Revisions, "c", Some("2")), (Space::Leases, "l", Some("2"))];
-        for flushed in [false, true] {
-            backend.write(batch(&old)).unwrap();
-            backend.write(batch(&[(Space::Revisions, "c", None)])).unwrap();
-            if flushed {
-                backend.flush().unwrap();
-            }
-            let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-            let mut read = |view: &dyn backend::View| {
-                backend.write(batch(&new)).unwrap();
-                Space::ALL.into_iter().try_for_each(|space| backend.compact(space, None, true)).unwrap();
-                assert_eq!(backend.db.property_int_value("rocksdb.num-snapshots"), Ok(Some(0)));
-                for _ in 0..2 {
-                    assert_eq!(all(view, Space::Revisions), [pair("a", "1"), pair("b", "1")]);
-                    assert_eq!(all(view, Space::Leases), [pair("l", "1")]);
-                }
-                assert_eq!(view.get(Space::Revisions, b"b").unwrap(), Some("1".into()));
-                assert_eq!(view.get(Space::Revisions, b"aa").unwrap(), None);
-                let mut seen = 0;
-                let visit = &mut |_: &[u8], _: &[u8]| {
-                    seen += 1;
-                    assert!(matches!(view.get(Space::Revisions, b"a"), Err(Error::Storage(_))));
-                    Ok(true)
-                };
-                view.scan(Space::Revisions, b"", Some(b"b"), visit)?;
-                assert_eq!(seen, 1);
-                Ok(())
-            };
-            backend.pinned(&mut read).unwrap();
-            assert_eq!(all(&backend, Space::Revisions), [pair("b", "1"), pair("c", "2")]);
-        }
-    }
-
-    #[test]
-    fn errors_name_the_directory() {
-        let dir = tempfile::tempdir().unwrap();
-        let _open = RocksBackend::open(dir.path()).unwrap();
-        let Err(Error::Storage(text)) = RocksBackend::open(dir.path()) else { panic!("opened twice") };
-        assert!(text.contains(&dir.path().display().to_string()) && text.contains("another process"), "{text}");
-        let file = dir.path().join("file");
-        std::fs::write(&file, "x").unwrap();
-        let Err(Error::Storage(text)) = RocksBackend::open(&file) else { panic!("opened a file") };
-        assert!(text.contains(&file.display().to_string()), "{text}");
-    }
-
-    #[test]
-    fn a_damaged_block_in_any_keyspace_fails_its_compaction_and_the_health() {
-        for space in Space::ALL {
-            let dir = tempfile::tempdir().unwrap();
-            let backend = RocksBackend::open(dir.path()).unwrap();
-            backend.write(batch(&[(space, "key", Some("a value in the first block of its file"))])).unwrap();
-            backend.flush().unwrap();
-            assert_eq!(backend.failure(), None);
-            let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().path());
-            let table = files.into_iter().find(|path| path.extension().is_some_and(|end| end == "sst")).unwrap();
-            let file = std::fs::OpenOptions::new().write(true).open(&table).unwrap();
-            std::os::unix::fs::FileExt::write_all_at(&file, b"damage", 20).unwrap();
-            let error = backend.compact(space, None, true).unwrap_err().to_string();
-            for text in [error, backend.failure().unwrap()] {
-                assert!(text.contains(table.to_str().unwrap()) && text.contains(remedy::REPLACE), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn an_engine_is_the_same_after_reopening() {
-        use crate::{Applied, Command, Engine, command::Put};
-        use std::sync::Arc;
-        let dir = tempfile::tempdir().unwrap();
-        let open = || Engine::open(Arc::new(RocksBackend::open(dir.path()).unwrap())).unwrap();
-        let mut engine = open();
-        let mut position = Applied { term: 1, node: 1, index: 0 };
-        let mut apply = |engine: &mut Engine, command| {
-            position.index += 1;
-            engine.apply(position, &[command], &[]).unwrap().remove(0).unwrap();
-        };
-        apply(&mut engine, Command::LeaseGrant { id: 5, ttl: 60 });
-        for number in 0..2000 {
-            let key = format!("key/{:03}", number % 500).into();
-            let lease = if number % 2 == 0 { 5 } else { 0 };
-            apply(&mut engine, Command::Put(Put { key, value: vec![7; 300].into(), lease, ..Put::default() }));
-        }
-        assert_eq!(engine.flush().unwrap(), engine.applied());
-        apply(&mut engine, Command::Compact { revision: 1500 });
-        apply(&mut engine, Command::Put(Put { key: "last".into(), ..Put::default() }));
-        let hash = engine.state_hash().unwrap();
-        let applied = engine.applied();
-        drop(engine);
-        let mut engine = open();
-        assert_eq!((engine.state_hash().unwrap(), engine.applied()), (hash, applied));
-        while engine.compaction_step().unwrap() {}
-        assert_eq!((engine.state_hash().unwrap(), engine.reader().key_count()), (hash, 501));
-        assert_eq!(engine.reader().lease(5).unwrap().keys.len(), 250);
-    }
-}
+mod tests;

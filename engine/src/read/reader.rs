@@ -225,7 +225,22 @@ impl Reader {
         self.shared.size.is_release_due(self.compacted_revision())
     }
 
-    /// Cancels a running [`Reader::defragment`] or [`Reader::free_compacted`], and all later ones.
+    /// Whether [`Reader::collect`] may free space, and is worth its cost now.
+    pub fn is_collection_due(&self) -> bool {
+        self.shared.backend.is_collection_due()
+    }
+
+    /// Frees the space of deleted values that are stored apart from their records. It needs a thread of its own.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] when the backend fails.
+    pub fn collect(&self) -> Result<(), Error> {
+        self.shared.backend.collect()?;
+        self.measure_size();
+        Ok(())
+    }
+
+    /// Cancels a running [`Reader::defragment`], [`Reader::free_compacted`] or [`Reader::collect`], and all later ones.
     pub fn interrupt(&self) {
         self.shared.backend.interrupt();
     }

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::backend::{Backend, Space};
+use crate::backend::Backend;
 use crate::{Error, Revision};
 
 /// Fewest records of a sweep. Smaller pages are many, and find the blocks of earlier ones in a cache.
@@ -30,14 +30,15 @@ pub(crate) fn read(backend: &dyn Backend, at: &[Revision]) -> Result<Vec<Option<
     let Some(first) = at.first() else { return Ok(found) };
     let mut buffer = BytesMut::new();
     let mut allowance = SKIP_ALLOWANCE;
-    backend.scan(Space::Revisions, &first.to_bytes(), None, &mut |key, record| {
+    backend.scan_records(&first.to_bytes(), None, &mut |key, stored| {
         let here = Revision::from_bytes(key).ok_or_else(|| Error::Storage("damaged revision key".into()))?;
-        let cost = record.len() + RECORD_OVERHEAD;
+        let cost = stored.head().len() + RECORD_OVERHEAD;
         while let Some(wanted) = at.get(found.len()).filter(|wanted| **wanted <= here) {
             if *wanted < here {
                 found.push(None);
                 continue;
             }
+            let record = stored.read()?;
             if buffer.capacity() < record.len() {
                 buffer = BytesMut::with_capacity(BUFFER_BYTES.max(record.len()));
             }
@@ -56,8 +57,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::backend::Batch;
     use crate::backend::memory::MemoryBackend;
+    use crate::backend::{Batch, Space};
     use crate::command::Put;
     use crate::snapshot::RecordSource;
     use crate::{Applied, Command, Engine};

@@ -15,7 +15,6 @@ use super::event_batch::Events;
 use super::event_ring::RingPosition;
 use super::spec::WatchSpec;
 use super::watcher_registry::{Membership, WakeState};
-use crate::backend::Space;
 use crate::planted_bugs::{Bug, planted};
 use crate::record::Record;
 use crate::snapshot::{RecordSource, SharedState};
@@ -214,7 +213,7 @@ impl Watcher {
         let mut last = 0;
         let mut stopped = None;
         let backend = Arc::clone(&self.shared.backend);
-        backend.scan(Space::Revisions, &start, Some(&end), &mut |key, value| {
+        backend.scan_records(&start, Some(&end), &mut |key, stored| {
             let at = Revision::from_bytes(key).ok_or_else(|| Error::Storage("damaged revision key".into()))?;
             let full = records >= HISTORY_RECORDS || bytes >= HISTORY_BYTES || events.len() >= max_events;
             if full && at.main != last {
@@ -223,10 +222,10 @@ impl Watcher {
             }
             last = at.main;
             records += 1;
-            let record = Record::decode(value)?;
+            let record = Record::decode(stored.head())?;
             let kind = if record.is_tombstone() { EventKind::Delete } else { EventKind::Put };
             if self.selects(kind, record.key) {
-                let event = Event::of(at, &Bytes::copy_from_slice(value))?;
+                let event = Event::of(at, &Bytes::copy_from_slice(stored.read()?))?;
                 bytes += event.cost();
                 events.push(Arc::new(event));
             }

@@ -3,6 +3,7 @@
 use std::{io, ops::Range};
 
 use bytes::Bytes;
+use kelson_engine::backend::logged::LoggedEntry;
 
 /// Keys of small records next to the entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +89,11 @@ pub(crate) trait Disk: Send + Sync + 'static {
 
     /// Reads records in order. Stops before the total would exceed `max_bytes`, but returns at least one record.
     fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<(u64, Bytes)>>;
+
+    /// The place of the `commands` with which entry `index` ends. `None` unless they are synced, and in a file.
+    fn locate(&self, _index: u64, _commands: &Bytes) -> Option<LoggedEntry> {
+        None
+    }
 
     /// Frees the space of purged entries. Reads and writes continue meanwhile.
     fn compact(&self) -> io::Result<()> {

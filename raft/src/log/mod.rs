@@ -108,6 +108,10 @@ impl LogStore {
         &self.0.shared
     }
 
+    pub(crate) fn disk(&self) -> Arc<dyn Disk> {
+        self.0.disk.clone()
+    }
+
     /// Used space in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.0.disk.size()

@@ -46,11 +46,15 @@ mod dir {
     use kelson_engine::{Backend, RocksBackend};
 
     use super::Staging;
-    use crate::{Error, storage::dir};
+    use crate::{
+        Error,
+        storage::{dir, segments::SegmentThreshold},
+    };
 
     /// Keeps the snapshot in a directory next to the state.
     pub(crate) struct DirStaging {
         pub(crate) path: PathBuf,
+        pub(crate) threshold: SegmentThreshold,
     }
 
     impl DirStaging {
@@ -62,7 +66,7 @@ mod dir {
     impl Staging for DirStaging {
         fn begin(&self) -> Result<Arc<dyn Backend>, Error> {
             dir::clear_incoming(&self.path).map_err(|error| self.failed("cannot clear what came before", &error))?;
-            Ok(Arc::new(RocksBackend::open_aside(self.path.join(dir::INCOMING))?))
+            Ok(Arc::new(self.threshold.apply(RocksBackend::open_aside(self.path.join(dir::INCOMING))?)))
         }
 
         fn keep(&self, backend: Arc<dyn Backend>) -> Result<(), Error> {

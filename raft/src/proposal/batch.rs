@@ -28,8 +28,6 @@ struct Inner {
     encoded: Bytes,
     /// `None` if the leader itself created the batch.
     origin: Option<Origin>,
-    /// Decoded commands on the member that created the batch. The first application takes them, which frees the memory.
-    commands: Mutex<Option<Vec<Command>>>,
     /// Permit of the proposer's pipeline. Released when the batch is applied.
     slot: Mutex<Option<OwnedSemaphorePermit>>,
 }
@@ -48,12 +46,7 @@ impl Batch {
 
     /// Encodes commands as `count (4) | (length (4) | command) ...`.
     pub(crate) fn new(commands: Vec<Command>, bytes: usize, slot: OwnedSemaphorePermit) -> Self {
-        Batch(Arc::new(Inner {
-            encoded: Self::encode(&commands, bytes),
-            origin: None,
-            commands: Mutex::new(Some(commands)),
-            slot: Mutex::new(Some(slot)),
-        }))
+        Batch(Arc::new(Inner { encoded: Self::encode(&commands, bytes), origin: None, slot: Mutex::new(Some(slot)) }))
     }
 
     /// Encodes commands for another member to propose.
@@ -72,12 +65,12 @@ impl Batch {
 
     /// A batch that was read from the log. Decoded when it is applied.
     pub(crate) fn from_log(encoded: Bytes) -> Self {
-        Batch(Arc::new(Inner { encoded, origin: None, commands: Mutex::new(None), slot: Mutex::new(None) }))
+        Batch(Arc::new(Inner { encoded, origin: None, slot: Mutex::new(None) }))
     }
 
     /// A batch that another member has encoded.
     pub(crate) fn forwarded(encoded: Bytes, origin: Origin) -> Self {
-        Batch(Arc::new(Inner { encoded, origin: Some(origin), commands: Mutex::new(None), slot: Mutex::new(None) }))
+        Batch(Arc::new(Inner { encoded, origin: Some(origin), slot: Mutex::new(None) }))
     }
 
     pub(crate) fn origin(&self) -> Option<&Origin> {
@@ -88,11 +81,8 @@ impl Batch {
         &self.0.encoded
     }
 
-    /// Returns the commands. Decodes them only if this member did not create the batch.
-    pub(crate) fn take_commands(&self) -> Result<Vec<Command>, String> {
-        if let Some(commands) = self.0.commands.lock().take() {
-            return Ok(commands);
-        }
+    /// Decodes the commands. Their values are slices of the entry, by which the state finds them in the log's file.
+    pub(crate) fn commands(&self) -> Result<Vec<Command>, String> {
         Batch::decode(self.0.encoded.clone())
     }
 

@@ -4,10 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{Notify, watch};
 
-use crate::{state::Raft, storage::defrag::Defrag};
+use crate::{runtime::task::next_round, state::Raft, storage::defrag::Defrag};
 
 /// Pause between two steps, which take 1 to 2 ms each. A step is made only if no entry was applied during the pause.
 const PAUSE: Duration = Duration::from_millis(10);
+/// Interval of the looks for segments to collect. They share a wake-up with the other periodic checks.
+const COLLECTION_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest wait of a collection for the end of a compaction. Before that it would copy values that are deleted next.
+const COLLECTION_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Shared by the state machine, which reports remaining work, and the tasks that wait for the end of a compaction.
 #[derive(Default)]
@@ -28,6 +32,18 @@ impl Compaction {
     /// Returns a receiver that is `true` while a compaction has history to free.
     pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
         self.pending.subscribe()
+    }
+}
+
+/// Collects the segments of the state until the node stops.
+pub(crate) async fn collect_values(compaction: Arc<Compaction>, defrag: Defrag) {
+    let mut pending = compaction.subscribe();
+    loop {
+        next_round(COLLECTION_INTERVAL).await;
+        drop(tokio::time::timeout(COLLECTION_PATIENCE, pending.wait_for(|pending| !pending)).await);
+        if let Err(error) = defrag.collect_if_due().await {
+            tracing::warn!("the space of deleted values was not freed: {error}");
+        }
     }
 }
 

@@ -28,6 +28,7 @@ use tokio::{sync::Notify, time::Instant};
 use crate::{
     codec,
     leases::Leases,
+    log::disk::Disk,
     proposal::{batch::Origin, forwarder::Forwarder},
     runtime::task::{abort_on_panic, blocking},
     state::{
@@ -70,6 +71,8 @@ pub(crate) struct Applier {
     wanted: Arc<Notify>,
     /// Completes forwarded batches.
     forwarder: Option<Arc<Forwarder>>,
+    /// The log in whose files the state may keep its values.
+    log: Option<Arc<dyn Disk>>,
     applies: Arc<ApplyStats>,
 }
 
@@ -109,6 +112,7 @@ impl StateMachine {
             bytes: 0,
             wanted,
             forwarder: None,
+            log: None,
             applies: Arc::default(),
         };
         let applier = Arc::new(Mutex::new(applier));
@@ -124,6 +128,12 @@ impl StateMachine {
     /// Sets the receiver of applied forwarded batches.
     pub(crate) fn with_forwarder(self, forwarder: Arc<Forwarder>) -> Self {
         self.applier.lock().forwarder = Some(forwarder);
+        self
+    }
+
+    /// Lets the state keep its values in the files of this log.
+    pub(crate) fn with_log(self, log: Arc<dyn Disk>) -> Self {
+        self.applier.lock().log = Some(log);
         self
     }
 
@@ -178,7 +188,8 @@ impl Applier {
             EntryPayload::Membership(membership) => self.apply_membership(&log_id, membership)?,
             EntryPayload::Normal(batch) => {
                 self.bytes += batch.encoded().len() as u64;
-                let commands = batch.take_commands().map_err(|e| corrupt(&log_id, &e))?;
+                let commands = batch.commands().map_err(|e| corrupt(&log_id, &e))?;
+                self.engine.set_next_entry(self.log.as_ref().and_then(|log| log.locate(log_id.index, batch.encoded())));
                 let mut replies = self.write(&log_id, &commands, &[], self.responses(batch.origin(), is_awaited))?;
                 self.leases.observe(&commands, &replies);
                 batch.release_slot();

@@ -6,11 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kelson_engine::backend::is_shareable;
+
 use crate::{Error, Node, runtime::task::blocking, storage::dir};
 
 impl Node {
     /// Writes a state with all acknowledged writes to the new directory `path`. On the file system of the data
-    /// directory its tables are hard links, so the time does not depend on the size of the store.
+    /// directory its tables and segments are hard links, so no data is copied.
     /// [`DataImport::from_checkpoint`](crate::DataImport::from_checkpoint) starts a cluster from it.
     ///
     /// # Errors
@@ -24,12 +26,12 @@ impl Node {
 
 #[cfg(feature = "rocksdb")]
 impl crate::DataImport {
-    /// Reads all of a checkpoint as a start does, and changes no file.
+    /// Reads all of a checkpoint, including its values, and changes no file.
     ///
     /// # Errors
     /// [`Error::Storage`] if no member could start from it.
     pub fn check_checkpoint(checkpoint: &Path) -> Result<(), Error> {
-        use kelson_engine::{Engine, RocksBackend, backend::remedy};
+        use kelson_engine::{Backend, Engine, RocksBackend, backend::remedy};
 
         // The remedies are those for the data of a member.
         let unusable = |error: kelson_engine::Error| {
@@ -37,19 +39,19 @@ impl crate::DataImport {
         };
         let backend = RocksBackend::inspect(checkpoint).map_err(unusable)?;
         let backend = backend.ok_or_else(|| Error::Storage(format!("{} has no state", checkpoint.display())))?;
+        backend.scan_records(&[], None, &mut |_, record| record.read().map(|_| true)).map_err(unusable)?;
         Engine::inspect(std::sync::Arc::new(backend)).map(drop).map_err(unusable)
     }
 }
 
-/// Fills the new directory `state` from a checkpoint. Tables never change, so they are shared where links are possible.
+/// Fills the new directory `state` from a checkpoint. Tables and segments are shared where links are possible.
 pub(super) fn copy(checkpoint: &Path, state: &Path) -> io::Result<()> {
     dir::create(state)?;
     for file in fs::read_dir(checkpoint)? {
         let file = file?;
         let from = file.path();
         let to = state.join(file.file_name());
-        let is_table = from.extension().is_some_and(|end| end == "sst");
-        if !is_table || fs::hard_link(&from, &to).is_err() {
+        if !is_shareable(&from) || fs::hard_link(&from, &to).is_err() {
             fs::copy(&from, &to)?;
             File::open(&to)?.sync_all()?;
         }

@@ -45,6 +45,11 @@ impl Defrag {
         if self.state.is_free_due() { self.compacted().await } else { Ok(()) }
     }
 
+    /// Frees the space of deleted values, if there may be any and the last collection is long enough ago.
+    pub(crate) async fn collect_if_due(&self) -> Result<(), Error> {
+        if self.state.is_collection_due() { self.run(|state, _| Ok(state.collect()?)).await } else { Ok(()) }
+    }
+
     async fn run(
         &self,
         work: impl FnOnce(&Reader, &LogStore) -> Result<(), Error> + Send + 'static,

@@ -14,11 +14,11 @@ use crate::{
         segment::{InspectedLog, LogEnd, Loss, SegmentDisk},
     },
     peer::DirStaging,
-    storage::{dir::DataDir, start_checks::StoredData},
+    storage::{dir::DataDir, segments::SegmentThreshold, start_checks::StoredData},
 };
 
 impl NodeStorage {
-    /// Creates log and state in an empty directory.
+    /// Creates log and state for an import, in a directory that is marked as unfinished.
     pub(crate) fn on_disk(dir: DataDir, config: &Config) -> Result<Self, Error> {
         open_for_writing(dir, config, None, None)
     }
@@ -100,6 +100,7 @@ fn open_for_writing(
     log: Option<InspectedLog>,
     checked: Option<Engine>,
 ) -> Result<NodeStorage, Error> {
+    let threshold = SegmentThreshold::from_environment()?;
     let disk = match log {
         Some(log) => log.repair(Some(dir.log_end())),
         None => SegmentDisk::create(&log_path(&dir, config), Some(dir.log_end())),
@@ -107,7 +108,9 @@ fn open_for_writing(
     let disk = Arc::new(disk.map_err(Error::storage)?.with_fsync(config.fsync));
     let received = dir.adopt_received()?;
     dir.create_state()?;
-    let backend = Arc::new(RocksBackend::open(dir.state())?);
-    let staging = Arc::new(DirStaging { path: dir.path().to_owned() });
+    let is_import = checked.is_none();
+    let backend = if is_import { RocksBackend::open_aside(dir.state()) } else { RocksBackend::open(dir.state()) };
+    let backend = Arc::new(threshold.apply(backend?));
+    let staging = Arc::new(DirStaging { path: dir.path().to_owned(), threshold });
     Ok(NodeStorage { disk, backend, staging, received, checked: Mutex::new(checked), dir: Some(dir) })
 }

@@ -6,6 +6,8 @@ pub(crate) mod defrag;
 pub(crate) mod dir;
 #[cfg(feature = "rocksdb")]
 mod files;
+#[cfg(feature = "rocksdb")]
+pub(crate) mod segments;
 pub(crate) mod start_checks;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -40,7 +42,7 @@ pub(crate) struct NodeStorage {
 }
 
 impl NodeStorage {
-    /// Opens the storage of a member. Reads the whole log and the whole state.
+    /// Opens the storage of a member. Reads the whole log, and the state without the values in its segments.
     pub(crate) fn open(config: &Config) -> Result<Self, Error> {
         match &config.data {
             Data::Memory => Ok(NodeStorage::of(Arc::new(MemoryDisk::default()), Arc::new(MemoryBackend::new()))),

@@ -6,11 +6,13 @@
 //! endian, padded with zeros to the end of its last sector, with the tag in the last four bytes of each sector. Frame
 //! numbers increase by one.
 
+use kelson_engine::backend::logged::{SECTOR_BYTES, SECTOR_DATA_BYTES};
+
 use super::direct::{self, ALIGNMENT, Buffer};
 
-pub(super) const SECTOR: usize = 512;
+pub(super) const SECTOR: usize = SECTOR_BYTES;
 /// Bytes of a sector before its tag.
-pub(super) const DATA: usize = SECTOR - 4;
+pub(super) const DATA: usize = SECTOR_DATA_BYTES;
 const MAGIC: [u8; 4] = *b"klg1";
 pub(super) const HEAD: usize = 24;
 /// Number of distinct tags. The tag 0 is not used: it marks sectors that were never written.

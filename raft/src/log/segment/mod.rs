@@ -4,6 +4,8 @@
 //! ([`direct`]), to blocks that are already allocated ([`spare`]). A file starts with a copy of all small records, so
 //! that earlier files can be removed when their entries are purged. One of these becomes the next file. Only one frame
 //! is in flight at a time. Changes without `sync` wait for the next one.
+//!
+//! The state keeps values in these files by hard links. A file with such a link is never reused.
 
 mod direct;
 mod end_mark;
@@ -19,13 +21,13 @@ use std::{
     fs::{self, File},
     io,
     ops::Range,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use bytes::Bytes;
-use kelson_engine::backend::remedy;
+use kelson_engine::backend::{logged::LoggedEntry, remedy};
 use parking_lot::{Mutex, RwLock};
 
 use super::disk::{Disk, LogChange};
@@ -48,9 +50,11 @@ pub use recovery::{has_log, remove_log};
 const FIRST: u64 = if cfg!(test) { 16 << 10 } else { 128 << 10 };
 /// Largest size of a file in bytes, unless a single frame is larger. Small in tests, so that files are recycled soon.
 const LARGEST: u64 = if cfg!(test) { 256 << 10 } else { 16 << 20 };
-/// With frames of this size in bytes the next file is not filled with zeros. That would write each block twice, and
-/// saves only a small metadata update per frame.
+/// With frames of this mean size in bytes the next file is not filled with zeros. That would write each block twice,
+/// and saves only a small metadata update per frame.
 const WITHOUT_ZEROS: u64 = 64 << 10;
+/// The same while the state links the files. None is reused then, so each would be filled, and not only the first few.
+const LINKED_WITHOUT_ZEROS: u64 = 8 << 10;
 /// Most bytes of entries that are copied to free the space of their file. More entries stay where they are.
 const REWRITTEN: usize = 4 << 20;
 
@@ -75,6 +79,19 @@ struct Shared {
 struct LogFile {
     number: u64,
     file: Arc<File>,
+    /// The owner of a clone may still link the file.
+    path: Arc<Path>,
+}
+
+impl LogFile {
+    fn new(dir: &Path, number: u64, file: Arc<File>) -> LogFile {
+        LogFile { number, file, path: dir.join(spare::file_name(number)).into() }
+    }
+}
+
+/// Whether a state or a checkpoint may have values in a file.
+fn is_linked(file: &File) -> bool {
+    !file.metadata().is_ok_and(|meta| meta.nlink() == 1)
 }
 
 struct Writer {
@@ -91,6 +108,8 @@ struct Writer {
     /// Number of the next frame.
     next: u64,
     frame: Frame,
+    /// Moving average of the sizes of frames, in bytes.
+    mean_frame: u64,
     /// Changes that wait for the next frame. Each replaces an earlier one of its kind.
     pending: Vec<LogChange>,
     preparation: Option<Preallocation>,
@@ -130,6 +149,7 @@ impl SegmentDisk {
             length,
             next: frames + 1,
             frame: Frame::default(),
+            mean_frame: 0,
             pending: Vec::new(),
             preparation: None,
             failed: false,
@@ -202,6 +222,7 @@ impl SegmentDisk {
         };
         written.map_err(|e| self.failed(writer.number, &e))?;
         writer.end += size;
+        writer.mean_frame = (7 * writer.mean_frame + size) / 8;
         let has_new_length = files.is_some() || writer.end > writer.length;
         writer.length = writer.length.max(writer.end);
         let end = LogEnd { frames: writer.next, file: writer.number, length: writer.length };
@@ -223,7 +244,7 @@ impl SegmentDisk {
         }
         self.recycle(writer, gone);
         if writer.preparation.is_none() && writer.end > writer.room / 2 {
-            let zeros = size < WITHOUT_ZEROS;
+            let zeros = writer.mean_frame < if is_linked(&writer.file) { LINKED_WITHOUT_ZEROS } else { WITHOUT_ZEROS };
             writer.preparation =
                 Preallocation::begin(self.dir.clone(), writer.number + 1, next_size(writer.room), zeros);
         }
@@ -248,17 +269,18 @@ impl SegmentDisk {
         };
         writer.file = Arc::new(file);
         (writer.number, writer.end, writer.room, writer.length) = (number, 0, room, length);
-        Ok(LogFile { number, file: writer.file.clone() })
+        Ok(LogFile::new(&self.dir, number, writer.file.clone()))
     }
 
-    /// Keeps one of the removed files for reuse, if it has a suitable size and no reader uses it.
+    /// Keeps one of the removed files for reuse, if it has a suitable size and nothing else reads it.
     fn recycle(&self, writer: &Writer, gone: Vec<LogFile>) {
-        for LogFile { number, file } in gone {
-            let path = self.dir.join(spare::file_name(number));
+        for LogFile { file, mut path, .. } in gone {
+            // In this order, because a link is made before the clone of the path is dropped.
+            let is_free = Arc::get_mut(&mut path).is_some() && !is_linked(&file);
             let size = file.metadata().map_or(0, |meta| meta.len());
             let fits = (next_size(writer.room)..=2 * LARGEST).contains(&size);
             let done = match Arc::try_unwrap(file) {
-                Ok(_) if fits => fs::rename(&path, self.dir.join(SPARE)),
+                Ok(_) if fits && is_free => fs::rename(&path, self.dir.join(SPARE)),
                 _ => fs::remove_file(&path),
             };
             if let Err(error) = done {
@@ -400,6 +422,19 @@ impl Disk for SegmentDisk {
             Ok((index, Bytes::from(record)))
         };
         places.into_iter().map(read).collect()
+    }
+
+    fn locate(&self, index: u64, commands: &Bytes) -> Option<LoggedEntry> {
+        // Without syncs the state could keep a pointer to data that a power failure loses.
+        if !self.fsync {
+            return None;
+        }
+        // An entry is in the index from the end of its sync on.
+        let shared = self.shared.read();
+        let place = shared.index.place(index)?;
+        let head = u64::from(place.length).checked_sub(commands.len() as u64)?;
+        let file = shared.files.iter().rfind(|file| file.number == place.file)?;
+        Some(LoggedEntry::new(file.path.clone(), place.at + head, commands.clone()))
     }
 
     fn compact(&self) -> io::Result<()> {

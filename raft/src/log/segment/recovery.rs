@@ -87,7 +87,7 @@ pub(super) fn create(dir: &Path, mark: Option<PathBuf>) -> io::Result<SegmentDis
     spare::clean(dir);
     let file = Arc::new(spare::create(&dir.join(spare::file_name(1)))?);
     crate::storage::dir::sync(dir)?;
-    let shared = Shared { index: Index::default(), files: [LogFile { number: 1, file: file.clone() }].into(), end };
+    let shared = Shared { index: Index::default(), files: [LogFile::new(dir, 1, file.clone())].into(), end };
     Ok(SegmentDisk::of(dir, shared, file, 0).with_mark(mark))
 }
 
@@ -128,9 +128,9 @@ pub(super) fn inspect(dir: &Path) -> io::Result<Option<InspectedLog>> {
             return Err(corrupt(&dir.join(spare::file_name(before.number + 1)), "it is empty and later ones are not"));
         }
         (used, torn, length) = (ends.0 as u64, ends.1 as u64, (raw.len() / SECTOR * SECTOR) as u64);
-        files.push_back(LogFile { number, file: Arc::new(spare::open(&path)?) });
+        files.push_back(LogFile::new(dir, number, Arc::new(spare::open(&path)?)));
     }
-    let Some(LogFile { number, file }) = files.back() else { return Ok(None) };
+    let Some(LogFile { number, file, .. }) = files.back() else { return Ok(None) };
     let end = LogEnd { frames: found.next.saturating_sub(1), file: *number, length };
     let file = file.clone();
     let disk = SegmentDisk::of(dir, Shared { index: found.index, files, end }, file, used);

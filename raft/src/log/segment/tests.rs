@@ -358,3 +358,33 @@ fn a_write_that_fails_is_the_last() {
         assert_eq!(content(&disk), content(&SegmentDisk::open(dir.path()).unwrap()));
     }
 }
+
+#[test]
+fn a_file_that_is_linked_or_about_to_be_is_not_used_again() {
+    const LENGTH: usize = 20_000;
+    for is_linked in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = SegmentDisk::open(dir.path()).unwrap();
+        let append = |index| disk.write(&puts(index..=index, LENGTH), true).unwrap();
+        (1..=60).for_each(append);
+        let commands = Bytes::from(record(0, 0, LENGTH));
+        assert!(disk.locate(61, &commands).is_none());
+        let located = disk.locate(40, &commands).unwrap();
+        let path = dir.path().join(spare::file_name(disk.shared.read().index.place(40).unwrap().file));
+        let file = File::open(&path).unwrap();
+        let before = fs::read(&path).unwrap();
+        assert_eq!(before.len() as u64, LARGEST, "it has the size for a reuse");
+        if is_linked {
+            fs::hard_link(&path, dir.path().join("link")).unwrap();
+            drop(located);
+        }
+
+        for index in 61..120 {
+            disk.write(&[LogChange::Purge { upto: index - 30 }], false).unwrap();
+            append(index);
+        }
+        let mut after = vec![0; before.len()];
+        file.read_exact_at(&mut after, 0).unwrap();
+        assert!(!path.exists() && after == before);
+    }
+}

@@ -131,15 +131,16 @@ fn a_crash_while_segments_are_linked_collected_and_rewritten_loses_nothing() {
     // The first file of the log becomes sparse, and the second one keeps no live value.
     writes.put(&member, 3);
     let revision = (0..12).map(|_| member.put_sized(0, 40 << 10)).max().expect("a revision");
-    member.compact(revision).expect("a compaction");
     let name = |file: PathBuf| file.strip_prefix(member.data()).expect("a file of the member").display().to_string();
+    let mut kinds: Vec<String> = member.segments().into_iter().map(|file| format!("unlink {}", name(file))).collect();
+    member.compact(revision).expect("a compaction");
     let packed = name(member.files("state", "val").pop().expect("relocated values"));
     writes.put(&member, 2);
     member.defragment().expect("a defragmentation");
     writes.put(&member, 2);
 
-    let [created, synced, unlinked] = ["create", "sync", "unlink"].map(|operation| format!("{operation} {packed}"));
-    let kinds = ["rename log/0", "unlink state/000002.vlog", "unlink state/000003.vlog", &created, &synced, &unlinked];
+    kinds.extend(["create", "sync", "unlink"].map(|operation| format!("{operation} {packed}")));
+    let kinds: Vec<&str> = kinds.iter().map(String::as_str).chain(["rename log/0"]).collect();
     check_points(&member, &traced.stop(), &kinds, |acknowledged| has_writes(&member, &[], acknowledged));
 }
 

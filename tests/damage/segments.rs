@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use super::image::Image;
 use super::member::{Member, stop};
 use crate::cluster::START;
+use crate::faults::disk::SmallDisk;
 use crate::poll;
 use crate::program::Program;
 
@@ -34,6 +35,20 @@ fn a_store_that_has_grown_writes_values_once_and_frees_them_after_a_compaction()
         left if left <= 2 * KEYS * MIB => Ok(()),
         left => Err(left),
     });
+    assert_eq!(member.count(), Ok(KEYS));
+}
+
+#[test]
+fn a_compaction_frees_segments_on_a_disk_with_little_room() {
+    const KEYS: usize = 10;
+    let member = Member::alone().with_segments();
+    std::fs::create_dir(member.data()).expect("a folder");
+    let Some(disk) = SmallDisk::mount(&member.data(), 24) else { return };
+    let _running = Program::start("kelson store", &mut disk.inside(&member.store(&[])));
+    let round = |number| member.put(number).max(member.put_sized(0, MIB / 4));
+    let revision = (1..KEYS).map(round).max().expect("a revision");
+    member.compact(revision).expect("a compaction");
+    member.defragment().expect("a defragmentation");
     assert_eq!(member.count(), Ok(KEYS));
 }
 

@@ -50,15 +50,17 @@ impl Machine {
             let staged = staged.clone();
             let archive = self.archive(source);
             let point = point.clone();
-            blocking(move || staged.take_backup(&archive, &point))
+            // A start does not read the values in segments, so it would not find their damage.
+            blocking(move || {
+                staged.take_backup(&archive, &point)?;
+                Ok(DataImport::check_checkpoint(&staged.checkpoint())?)
+            })
         };
         match seed {
             Seed::Restore(point) => {
                 // The start deletes the present data, so it must not be the first to find a full disk or a damage.
                 self.check_room()?;
-                take_backup(uid, point).await?;
-                let checkpoint = staged.checkpoint();
-                blocking(move || Ok(DataImport::check_checkpoint(&checkpoint)?)).await
+                take_backup(uid, point).await
             }
             Seed::Fork { uid: source, point: Some(point), .. } => take_backup(source, point).await,
             Seed::Fork { uid: source, point: None, .. } => {

@@ -25,7 +25,7 @@ const SMALL_SEGMENT_BYTES: u64 = SEGMENT_BYTES / 4;
 pub(super) const MAX_SMALL_SEGMENTS: usize = 8;
 /// Live bytes after whose relocation their old segments are removed. This bounds the space that a collection needs.
 const STEP_BYTES: u64 = 8 * SEGMENT_BYTES;
-/// Free bytes that a collection leaves on the disk: the next two files of the log.
+/// Free bytes that a collection leaves on the disk: the next two files of the log, or half of what is free.
 const RESERVED_BYTES: u64 = 2 * SEGMENT_BYTES;
 /// Most pointers that wait in memory for the sync of their relocated values. They take about 1 MiB.
 const MAX_WAITING: usize = if cfg!(test) { 16 } else { 16 << 10 };
@@ -98,18 +98,28 @@ fn collect(store: &ValueStore, whole: bool, schedule: &mut Schedule) -> Result<(
     usages.retain(|usage| whole || is_sparse(usage.live_bytes, usage.file_bytes) || merges && is_small(usage));
     // Values of neighbouring revisions stay together, because ranges and watches read them in that order.
     usages.sort_unstable_by(|one, other| one.first.cmp(&other.first));
+    let mut unreadable = None;
     while !usages.is_empty() {
-        let mut live_bytes = 0;
-        let fits = |usage: &&Usage| {
-            live_bytes += usage.live_bytes;
-            live_bytes <= STEP_BYTES
-        };
-        let count = usages.iter().take_while(fits).count().max(1);
-        let step: Vec<Usage> = usages.drain(..count).collect();
-        relocate(store, &step)?;
+        let mut step = next_step(&mut usages, free_bytes(store)?);
+        if step.is_empty() {
+            return Err(store.unwritable(&rustix::io::Errno::NOSPC.into()));
+        }
+        unreadable = unreadable.or(relocate(store, &mut step)?);
         remove(store, step)?;
     }
-    Ok(())
+    unreadable.map_or(Ok(()), Err)
+}
+
+/// Takes the segments to relocate next. Their values must not fill the disk: that would end the log and the member.
+fn next_step(usages: &mut Vec<Usage>, free_bytes: u64) -> Vec<Usage> {
+    let room = free_bytes - RESERVED_BYTES.min(free_bytes / 2);
+    let mut taken = 0;
+    let fits = |usage: &mut Usage| {
+        let fits = taken < STEP_BYTES && taken + usage.live_bytes <= room;
+        taken += if fits { usage.live_bytes } else { 0 };
+        fits
+    };
+    usages.extract_if(.., fits).collect()
 }
 
 /// Finds the live values of all segments, and corrects the size of the store.
@@ -166,10 +176,11 @@ fn remove(store: &ValueStore, unused: Vec<Usage>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Copies the live values of segments to new ones, and lets their records point there.
-fn relocate(store: &ValueStore, sources: &[Usage]) -> Result<(), Error> {
+/// Copies the live values of segments to new ones, and lets their records point there. A segment with a value that
+/// cannot be read is taken out of `sources`, and the first such error is returned.
+fn relocate(store: &ValueStore, sources: &mut Vec<Usage>) -> Result<Option<Error>, Error> {
     let database = &store.database;
-    check_space(store, sources.iter().map(|usage| usage.live_bytes).sum())?;
+    let mut unreadable = None;
     let mut numbers: Vec<u64> = sources.iter().map(|usage| usage.segment.number).collect();
     numbers.sort_unstable();
     let first = sources.iter().map(|usage| &usage.first[..]).min().unwrap_or_default();
@@ -181,21 +192,28 @@ fn relocate(store: &ValueStore, sources: &[Usage]) -> Result<(), Error> {
     database.scan(Space::Revisions, first, Some(&end), &mut |key, stored| {
         database.check_interrupted()?;
         if let (_, Some(from)) = reader::split(database, stored)?
-            && numbers.binary_search(&from.segment).is_ok()
+            && let Ok(position) = numbers.binary_search(&from.segment)
         {
-            relocation.copy(key, from, reader.join(&[], from)?)?;
+            match reader.join(&[], from) {
+                Ok(value) => relocation.copy(key, from, value)?,
+                Err(error) => {
+                    numbers.remove(position);
+                    unreadable.get_or_insert(error);
+                }
+            }
         }
         Ok(true)
     })?;
-    relocation.commit()
+    relocation.commit()?;
+
+    sources.retain(|usage| numbers.binary_search(&usage.segment.number).is_ok());
+    Ok(unreadable)
 }
 
-/// Fails if `bytes` more would fill the disk. That would end the log, and with it the member.
-fn check_space(store: &ValueStore, bytes: u64) -> Result<(), Error> {
+fn free_bytes(store: &ValueStore) -> Result<u64, Error> {
     let disk = rustix::fs::statvfs(store.segments.directory()).map_err(|error| store.unwritable(&error.into()))?;
     // Some file systems report no size at all.
-    let is_full = disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < bytes + RESERVED_BYTES;
-    if is_full { Err(store.unwritable(&rustix::io::Errno::NOSPC.into())) } else { Ok(()) }
+    Ok(if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) })
 }
 
 struct Relocation<'a> {

@@ -180,10 +180,10 @@ impl Backend for RocksBackend {
     }
 
     fn compact(&self, space: Space, end: Option<&[u8]>, whole: bool) -> Result<(), Error> {
-        if space == Space::Revisions {
-            self.collector.run(&self.store, whole)?;
-        }
-        self.store.database.compact(space, end, whole)
+        let collected = if space == Space::Revisions { self.collector.run(&self.store, whole) } else { Ok(()) };
+        // The tables may hold the space that the collection lacks.
+        self.store.database.compact(space, end, whole)?;
+        collected.or_else(|_| self.collector.run(&self.store, whole))
     }
 
     fn is_collection_due(&self) -> bool {

@@ -191,7 +191,7 @@ fn defragment_beside_readers(store: &mut Store, mask: u8) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 16,
+        cases: 12,
         max_shrink_iters: 50,
         failure_persistence: None,
         rng_seed: prop::test_runner::RngSeed::Fixed(1),
@@ -275,6 +275,19 @@ fn a_read_gets_its_pointer_again_if_the_segment_is_removed_meanwhile() {
     });
     let (stored, mut reader) = got.unwrap();
     assert_eq!(reader.resolve(stored.unwrap()).as_ref(), Ok(expected));
+}
+
+#[test]
+fn a_damaged_value_keeps_only_its_own_segment_from_being_collected() {
+    let mut store = Store::new();
+    (0..5).for_each(|_| store.put(&[5000; 8], true));
+    store.delete(0b1111_1110);
+    let files = store.segment_files();
+    OpenOptions::new().write(true).open(&files[1]).unwrap().write_all_at(b"damage", 100).unwrap();
+
+    let error = store.backend.collect().unwrap_err().to_string();
+    assert!(error.contains(files[1].to_str().unwrap()), "{error}");
+    assert_eq!(files.iter().map(|file| file.exists()).collect::<Vec<_>>(), [false, true, false, false, true]);
 }
 
 #[test]

@@ -171,7 +171,12 @@ impl InspectedLog {
         if self.torn > 0 {
             let path = dir.join(spare::file_name(end.file));
             tracing::warn!("log {}: dropping {} bytes of an incomplete last write", path.display(), self.torn);
-            wipe(&file, self.used, self.torn, end.length)?;
+            if self.used > 0 && super::is_linked(&file) {
+                // A damaged frame can look torn, and hold values of the state. The next frame begins a new file.
+                self.disk.writer.lock().room = self.used;
+            } else {
+                wipe(&file, self.used, self.torn, end.length)?;
+            }
         }
         spare::clean(dir);
         self.obsolete.iter().try_for_each(|number| fs::remove_file(dir.join(spare::file_name(*number))))?;

@@ -388,3 +388,23 @@ fn a_file_that_is_linked_or_about_to_be_is_not_used_again() {
         assert!(!path.exists() && after == before);
     }
 }
+
+#[test]
+fn a_torn_frame_in_a_linked_file_is_dropped_without_a_change_of_that_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = SegmentDisk::open(dir.path()).unwrap();
+    (1..=2).for_each(|index| disk.write(&puts(index..=index, 2000), true).unwrap());
+    let end = disk.writer.lock().end;
+    drop(disk);
+    let link = dir.path().join("link");
+    fs::hard_link(dir.path().join(spare::file_name(1)), &link).unwrap();
+    spare::open(&link).unwrap().write_all_at(&[0; SECTOR], end - 2 * SECTOR as u64).unwrap();
+    let before = fs::read(&link).unwrap();
+
+    for last in 1..=3 {
+        let disk = SegmentDisk::open(dir.path()).unwrap();
+        assert_eq!(disk.bounds().unwrap(), Some((1, last)));
+        disk.write(&puts(last + 1..=last + 1, 100), true).unwrap();
+    }
+    assert!(fs::read(&link).unwrap() == before);
+}

@@ -99,6 +99,7 @@ impl SmallDisk {
         let mut inside = Command::new("nsenter");
         inside.args(["--mount", "--target", &self.pid.to_string()]);
         inside.arg(command.get_program()).args(command.get_args());
+        inside.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
         inside
     }
 

@@ -104,36 +104,45 @@ impl Context {
             }
             TokenKind::Jwt(jwt) => {
                 let verified = jwt.verify(token, SystemTime::now());
-                verified.map(|(name, revision)| AuthInfo::User { name: name.into(), revision })
+                verified.map(|(name, revision)| AuthInfo::User { name, revision })
             }
             TokenKind::None => None,
         };
         found.ok_or_else(|| Status::unauthenticated(rpc_errors::INVALID_TOKEN))
     }
 
-    /// [`Context::identify_now`], which first waits for the log entry that created the token, if this member has not
-    /// applied it yet.
+    /// [`Context::identify_now`] after [`Context::await_token`].
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<AuthInfo, Status> {
-        match self.identify_now(caller) {
-            Err(_) if self.is_ahead(caller) => {
-                self.node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
-                self.identify_now(caller)
-            }
-            known => known,
-        }
+        self.await_token(caller).await?;
+        self.identify_now(caller)
     }
 
-    /// Whether the index in a simple token is greater than this member's applied index.
-    fn is_ahead(&self, caller: &Caller) -> bool {
-        let place = caller.token.as_ref().and_then(|token| token.rsplit_once('.'));
-        let index = place.and_then(|(_, index)| index.parse::<u64>().ok());
-        let applied = self.node.reader().applied().map_or(0, |applied| applied.index);
-        matches!(self.authenticator.token, TokenKind::Simple) && index.is_some_and(|index| index > applied)
+    /// Waits for the log entry that created the token, if this member has not applied it yet.
+    async fn await_token(&self, caller: &Caller) -> Result<(), Status> {
+        if self.is_token_ahead(caller) {
+            self.node.read_barrier().await.map_err(|error| rpc_errors::from_raft(&error))?;
+        }
+        Ok(())
+    }
+
+    /// Whether auth is enabled and the index in a simple token is greater than this member's applied index. All other
+    /// callers are identified without waiting. Call it before the token is looked up: the entry can arrive in between.
+    pub(crate) fn is_token_ahead(&self, caller: &Caller) -> bool {
+        let (TokenKind::Simple, Some(token)) = (&self.authenticator.token, &caller.token) else { return false };
+        let reader = self.node.reader();
+        let index = token.rsplit_once('.').and_then(|(_, index)| index.parse::<u64>().ok());
+        let applied = reader.applied().map_or(0, |applied| applied.index);
+        index.is_some_and(|index| index > applied) && reader.auth_enabled()
     }
 
     /// Identifies the caller and requires a user name while auth is enabled.
     pub(crate) async fn authenticated(&self, caller: &Caller) -> Result<AuthInfo, Status> {
-        match self.identify(caller).await? {
+        self.await_token(caller).await?;
+        self.authenticated_now(caller)
+    }
+
+    fn authenticated_now(&self, caller: &Caller) -> Result<AuthInfo, Status> {
+        match self.identify_now(caller)? {
             AuthInfo::Anonymous if self.node.reader().auth_enabled() => Err(rpc_errors::from_auth(Refusal::UserEmpty)),
             auth_info => Ok(auth_info),
         }
@@ -152,10 +161,20 @@ impl Context {
         caller: &Caller,
         check: impl FnOnce(&Auth, &AuthInfo) -> Result<(), Refusal>,
     ) -> Result<ReadPermission, Status> {
+        self.await_token(caller).await?;
+        self.permit_now(caller, check)
+    }
+
+    /// [`Context::permit`] for a caller whose token is not [ahead](Context::is_token_ahead).
+    pub(crate) fn permit_now(
+        &self,
+        caller: &Caller,
+        check: impl FnOnce(&Auth, &AuthInfo) -> Result<(), Refusal>,
+    ) -> Result<ReadPermission, Status> {
         if !self.node.reader().auth_enabled() {
             return Ok(ReadPermission { revision: None });
         }
-        let auth_info = self.identify(caller).await?;
+        let auth_info = self.identify_now(caller)?;
         let auth = self.node.reader().auth();
         check(&auth, &auth_info).map_err(rpc_errors::from_auth)?;
         let revision = if let AuthInfo::User { revision, .. } = auth_info { Some(revision) } else { None };
@@ -194,13 +213,18 @@ impl Context {
     /// Proposes a command on behalf of the caller. The permission is checked when the command is applied; a request
     /// without a user name is refused immediately while auth is enabled.
     pub(crate) async fn propose_as(&self, caller: &Caller, command: Command) -> Result<Outcome, Status> {
-        let command = if self.node.reader().auth_enabled() {
-            let auth_info = self.authenticated(caller).await?;
-            command.by(&self.node.reader().auth(), &auth_info)
-        } else {
-            command
-        };
-        self.propose(command).await
+        self.await_token(caller).await?;
+        self.propose(self.on_behalf_of(caller, command)?).await
+    }
+
+    /// The command that [`Context::propose_as`] proposes, for a caller whose token is not
+    /// [ahead](Context::is_token_ahead).
+    pub(crate) fn on_behalf_of(&self, caller: &Caller, command: Command) -> Result<Command, Status> {
+        if !self.node.reader().auth_enabled() {
+            return Ok(command);
+        }
+        let auth_info = self.authenticated_now(caller)?;
+        Ok(command.by(&self.node.reader().auth(), &auth_info))
     }
 
     /// Removes expired tokens, at most once per [`SWEEP`].

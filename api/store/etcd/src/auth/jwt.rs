@@ -4,6 +4,7 @@
 //! authenticates again.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kelson_common::tls::jws::{self, Base64Rules, CompactToken, JwsPrivateKey, JwsPublicKey, SignatureAlgorithm};
@@ -12,6 +13,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use serde_json::{Value, json};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
+
+use super::claims::{Claims, ClaimsCache};
 
 const METHODS: &str = "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384, HS512";
 
@@ -27,6 +30,7 @@ pub struct Jwt {
     method: &'static str,
     key: Key,
     ttl: Duration,
+    verified: ClaimsCache,
 }
 
 impl std::fmt::Debug for Jwt {
@@ -55,7 +59,7 @@ impl Jwt {
 
         if let Some(algorithm) = jws::hmac_algorithm(method) {
             let secret = hmac::Key::new(algorithm, private.ok_or("missing key data")?);
-            return Ok(Self { method, key: Key::Hmac(secret), ttl });
+            return Ok(Self { method, key: Key::Hmac(secret), ttl, verified: ClaimsCache::default() });
         }
 
         let algorithm = SignatureAlgorithm::named(method).ok_or_else(unknown)?;
@@ -71,7 +75,7 @@ impl Jwt {
             (Some(private), _) => Key::Private(private),
             (None, Some(public)) => Key::Public(public),
         };
-        Ok(Self { method, key, ttl })
+        Ok(Self { method, key, ttl, verified: ClaimsCache::default() })
     }
 
     /// Creates a token for a user at a revision of the auth state.
@@ -87,7 +91,13 @@ impl Jwt {
     }
 
     /// Returns user and auth revision of a token that is valid at `now`.
-    pub(super) fn verify(&self, token: &str, now: SystemTime) -> Option<(String, u64)> {
+    pub(super) fn verify(&self, token: &str, now: SystemTime) -> Option<(Arc<str>, u64)> {
+        let claims = self.verified.get_or_verify(token, || self.signed_claims(token))?;
+        claims.are_valid_at(seconds(now)).then_some((claims.user, claims.revision))
+    }
+
+    /// Returns the claims of a token that has this key's signature.
+    fn signed_claims(&self, token: &str) -> Option<Claims> {
         let token = CompactToken::parse(token, Base64Rules::Canonical)?;
         // The token must not choose the method that verifies it.
         if token.header::<Value>()?.get("alg")? != self.method {
@@ -103,18 +113,7 @@ impl Jwt {
             return None;
         }
 
-        let claims: Value = token.claims()?;
-        let now = seconds(now) as f64;
-        // A missing time and 0 set no limit, as in etcd's JWT library.
-        let time = |name: &str| match claims.get(name) {
-            None => Some(None),
-            Some(time) => Some(Some(time.as_f64()?).filter(|time| *time != 0.0)),
-        };
-        if time("exp")?.is_some_and(|expiry| now >= expiry) || time("nbf")?.is_some_and(|start| now < start) {
-            return None;
-        }
-        let revision = claims.get("revision")?.as_f64()?;
-        Some((claims.get("username")?.as_str()?.to_owned(), revision as u64))
+        Claims::parse(&token.claims::<Value>()?)
     }
 }
 
@@ -198,6 +197,7 @@ mod tests {
         let (private, public) = pair("ES256");
         let jwt = Jwt::new("ES256", None, Some(&private), TTL).unwrap();
         let token = jwt.sign("alice", 7, at(1_000)).unwrap();
+        assert!(jwt.verify(&token, at(1_000)).is_some(), "the genuine token is cached from here on");
         let parts: Vec<&str> = token.split('.').collect();
         let claims = URL_SAFE_NO_PAD.encode(json!({"username": "root", "revision": 7}).to_string());
         let none = URL_SAFE_NO_PAD.encode(json!({"alg": "none"}).to_string());

@@ -5,6 +5,9 @@
 
 mod authenticator;
 mod caller;
+mod claims;
+#[cfg(test)]
+mod fast_path_tests;
 mod jwt;
 mod options;
 mod password;

@@ -206,9 +206,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         };
         let begun = match method {
             KvMethod::Range => return self.execute_range(id, caller, message, metrics, deadline),
-            KvMethod::Put => kv.submit_put(message, &self.inbox, id),
-            KvMethod::DeleteRange => kv.submit_delete(message, &self.inbox, id),
-            KvMethod::Txn => kv.submit_txn(message, &self.inbox, id),
+            KvMethod::Put => kv.submit_put(&caller, message, &self.inbox, id),
+            KvMethod::DeleteRange => kv.submit_delete(&caller, message, &self.inbox, id),
+            KvMethod::Txn => kv.submit_txn(&caller, message, &self.inbox, id),
             KvMethod::Compact => ControlFlow::Continue(message),
         };
         match begun {
@@ -240,7 +240,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             Ok(request) => request,
             Err(status) => return self.respond(id, Err(status), metrics, None),
         };
-        match kv.range_now(request) {
+        match kv.range_now(&caller, request) {
             ControlFlow::Break(Ok(answer)) if answer.kvs.iter().all(|kv| kv.value.len() < ZERO_COPY_MIN) => {
                 self.respond_message(id, &answer, metrics);
             }

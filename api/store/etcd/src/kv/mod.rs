@@ -87,10 +87,14 @@ impl KvService {
     }
 
     /// Reads a range without waiting, which is possible for most requests: a single key or a count, on a single-member
-    /// leader, without auth. Returns the request if it has to wait.
-    pub(crate) fn range_now(&self, request: RangeRequest) -> ControlFlow<Result<RangeResponse, Status>, RangeRequest> {
+    /// leader. Returns the request if it has to wait.
+    pub(crate) fn range_now(
+        &self,
+        caller: &Caller,
+        request: RangeRequest,
+    ) -> ControlFlow<Result<RangeResponse, Status>, RangeRequest> {
         let node = &self.context.node;
-        if !(request.serializable || node.read_is_free()) || node.reader().auth_enabled() {
+        if !(request.serializable || node.read_is_free()) || self.context.is_token_ahead(caller) {
             return ControlFlow::Continue(request);
         }
         if let Err(status) = validate::range(&request) {
@@ -101,8 +105,10 @@ impl KvService {
             return ControlFlow::Continue(request);
         }
         let answer = convert::range(request).and_then(|read| {
+            let permission = self.context.permit_now(caller, |auth, user| auth.check_read(user, &read.range))?;
             let (revision, answer) =
                 self.context.reads.read_small(&read).map_err(|error| rpc_errors::from_raft(&error))?;
+            self.context.check_unchanged(permission)?;
             self.context.metrics.counters().ranges.fetch_add(1, Relaxed);
             Ok(convert::range_response(self.context.header(revision), answer))
         });
@@ -189,28 +195,44 @@ impl KvService {
 
     /// Submits a put without waiting. Its result arrives in `inbox` under the number of the `stream`.
     ///
-    /// Returns the message where the put has to wait: auth is enabled, or the quota is reached.
-    pub(crate) fn submit_put(&self, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
-        self.submit(message, quota::put, |request, length| self.prepare_put(request, length).map(Some), inbox, stream)
+    /// Returns the message where the put has to wait: this member does not know the token yet, or the quota is
+    /// reached.
+    pub(crate) fn submit_put(&self, caller: &Caller, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
+        self.submit(
+            caller,
+            message,
+            quota::put,
+            |request, length| self.prepare_put(request, length).map(Some),
+            inbox,
+            stream,
+        )
     }
 
     /// [`KvService::submit_put`] for a deletion.
-    pub(crate) fn submit_delete(&self, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
-        self.submit(message, |_| 0, |request, length| self.prepare_delete(request, length).map(Some), inbox, stream)
+    pub(crate) fn submit_delete(&self, caller: &Caller, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
+        self.submit(
+            caller,
+            message,
+            |_| 0,
+            |request, length| self.prepare_delete(request, length).map(Some),
+            inbox,
+            stream,
+        )
     }
 
     /// [`KvService::submit_put`] for a transaction. One that only reads or returns many keys comes back, too.
-    pub(crate) fn submit_txn(&self, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
+    pub(crate) fn submit_txn(&self, caller: &Caller, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
         let prepare =
             |request: TxnRequest, length| match self.is_read_only(&request)? || read_txn::returns_many(&request) {
                 true => Ok(None),
                 false => self.prepare_txn(request, length).map(Some),
             };
-        self.submit(message, quota::txn, prepare, inbox, stream)
+        self.submit(caller, message, quota::txn, prepare, inbox, stream)
     }
 
     fn submit<R: Message + Default>(
         &self,
+        caller: &Caller,
         message: Bytes,
         cost: impl FnOnce(&R) -> usize,
         prepare: impl FnOnce(R, usize) -> Result<Option<PreparedWrite>, Status>,
@@ -218,7 +240,7 @@ impl KvService {
         stream: u32,
     ) -> Submission {
         let node = &self.context.node;
-        if node.reader().auth_enabled() {
+        if self.context.is_token_ahead(caller) {
             return ControlFlow::Continue(message);
         }
         let Ok(request) = R::decode(message.clone()) else { return ControlFlow::Break(Err(rpc_errors::malformed())) };
@@ -229,8 +251,10 @@ impl KvService {
             Ok(None) => ControlFlow::Continue(message),
             Err(status) => ControlFlow::Break(Err(status)),
             Ok(Some((command, write))) => {
-                let submitted = node.submit(command, inbox, u64::from(stream));
-                ControlFlow::Break(submitted.map(|()| write).map_err(|error| self.proposal_error(&error)))
+                let submitted = self.context.on_behalf_of(caller, command).and_then(|command| {
+                    node.submit(command, inbox, u64::from(stream)).map_err(|error| self.proposal_error(&error))
+                });
+                ControlFlow::Break(submitted.map(|()| write))
             }
         }
     }

@@ -38,7 +38,7 @@ impl<T: Message> Reserved<T> {
     }
 
     /// The router keeps the permit until the response is sent.
-    pub(super) fn into_response(self) -> Response<T> {
+    pub(crate) fn into_response(self) -> Response<T> {
         let mut response = Response::new(self.message);
         if let Some(permit) = self.permit {
             response.extensions_mut().insert(permit);

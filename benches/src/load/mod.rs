@@ -1,7 +1,7 @@
 //! `kelson bench load`: a load in the shape of Kubernetes' scalability test, from a client outside the control plane.
 //!
-//! Many small workloads are created over HTTPS, then scaled or updated, then deleted. The sides of a comparison run one
-//! after the other, with the same requests and the same simulated nodes.
+//! Many small workloads are created over HTTPS, then scaled and updated, then deleted. The sides of a comparison run
+//! one after the other, with the same requests and the same simulated nodes.
 
 mod api;
 mod cluster;
@@ -32,7 +32,7 @@ pub use self::nodes::until_node_takes_pods;
 use self::objects::Manifests;
 use self::phases::LoadTest;
 use self::report::{LoadReport, SideResult};
-use self::shape::LoadShape;
+use self::shape::{LoadShape, Updates};
 use crate::api::{Format, IssueCredentials};
 
 /// Requests per second that Kubernetes' controllers and scheduler may make for each pod per second, so that their
@@ -67,7 +67,10 @@ pub struct LoadBench {
     /// Pods for each node, beside that of the DaemonSet.
     #[arg(long, default_value_t = 30, value_name = "N", value_parser = value_parser!(u32).range(0..=70))]
     pods_per_node: u32,
-    /// Pods that start or end per second.
+    /// The workloads whose pods a rolling update replaces during the scaling.
+    #[arg(long, value_enum, default_value_t = Updates::All)]
+    updates: Updates,
+    /// Pods that start, end or are replaced per second.
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = value_parser!(u32).range(1..=100_000))]
     rate: u32,
     /// Image of all pods. Its program must run until it is stopped.
@@ -92,7 +95,7 @@ pub struct LoadBench {
 
 impl LoadBench {
     fn shape(&self, nodes: u32) -> LoadShape {
-        LoadShape::new(nodes, self.pods_per_node, self.seed)
+        LoadShape::new(nodes, self.pods_per_node, self.seed, self.updates)
     }
 
     fn test(&self, kubeconfig: &Kubeconfig, nodes: u32) -> Result<LoadTest> {

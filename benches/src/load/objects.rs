@@ -1,4 +1,4 @@
-//! The objects of a workload, and the patch that scales or updates it.
+//! The objects of a workload, and the patch that scales and updates it.
 
 use kelson_objects::Object;
 use kelson_objects::apps::{Deployment, DeploymentSpec};
@@ -40,11 +40,16 @@ pub fn resources(workload: &Workload) -> Vec<Gvr> {
 
 /// The strategic merge patch of the second phase.
 pub fn patch(workload: &Workload) -> Value {
-    match workload.kind {
-        WorkloadKind::Deployment | WorkloadKind::StatefulSet => json!({"spec": {"replicas": workload.scaled}}),
-        WorkloadKind::Job => json!({"spec": {"parallelism": workload.scaled}}),
-        WorkloadKind::DaemonSet => json!({"spec": {"template": {"metadata": {"labels": {UPDATED_LABEL: "true"}}}}}),
+    let mut spec = match workload.kind {
+        WorkloadKind::Deployment | WorkloadKind::StatefulSet => json!({"replicas": workload.scaled}),
+        WorkloadKind::Job => json!({"parallelism": workload.scaled}),
+        WorkloadKind::DaemonSet => json!({}),
+    };
+    if workload.is_updated {
+        let template = json!({"metadata": {"labels": {UPDATED_LABEL: "true"}}});
+        *DeploymentSpec::of_mut(&mut spec).template_mut() = template.into();
     }
+    json!({"spec": spec})
 }
 
 impl Manifests {

@@ -1,4 +1,4 @@
-//! The phases of a load test: all workloads are created, then scaled or updated, then deleted.
+//! The phases of a load test: all workloads are created, then scaled and updated, then deleted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,7 +15,7 @@ use super::api::{ApiClient, Verb};
 use super::nodes::NodeObserver;
 use super::objects::{self, Manifests, RUN_LABEL};
 use super::pods::{PodCounts, PodObserver};
-use super::shape::{LoadShape, Workload, WorkloadKind};
+use super::shape::{LoadShape, Workload};
 
 /// Most workloads whose requests are under way.
 const CONCURRENCY: usize = 64;
@@ -34,11 +34,11 @@ pub enum Phase {
 impl Phase {
     pub const ALL: [Phase; 3] = [Phase::Create, Phase::Scale, Phase::Delete];
 
-    /// Number of pods that this phase starts or ends for a workload. It sets the pace.
+    /// Number of pods that this phase starts, ends or replaces for a workload. It sets the pace.
     fn changed_pods(self, workload: &Workload) -> u32 {
         match self {
             Phase::Create => workload.created,
-            Phase::Scale if workload.kind == WorkloadKind::DaemonSet => workload.created,
+            Phase::Scale if workload.is_updated => workload.created.max(workload.scaled),
             Phase::Scale => workload.created.abs_diff(workload.scaled),
             Phase::Delete => workload.scaled,
         }
@@ -51,7 +51,7 @@ impl Phase {
             Phase::Scale => workload.scaled,
             Phase::Delete => 0,
         });
-        let is_updated = self == Phase::Scale && workload.kind == WorkloadKind::DaemonSet;
+        let is_updated = self == Phase::Scale && workload.is_updated;
         PodCounts { existing: pods, running: pods, updated: if is_updated { pods } else { 0 } }
     }
 }
@@ -173,10 +173,11 @@ impl LoadTest {
                 if pods.changes != changes {
                     (changes, changed) = (pods.changes, Instant::now());
                 } else if changed.elapsed() > STALL_TIMEOUT {
-                    let PodCounts { existing, running, .. } = pods.counts(&open.name);
+                    let PodCounts { existing, running, updated } = pods.counts(&open.name);
                     let goal = phase.goal(open).running;
                     bail!(
-                        "no pod has changed for {} s: the {:?} {} has {existing} pods of {goal}, and {running} run; \
+                        "no pod has changed for {} s: the {:?} {} has {existing} pods of {goal}, {running} run \
+                         and {updated} are updated; \
                          check that the nodes have room for --pods-per-node and can pull --image",
                         STALL_TIMEOUT.as_secs(),
                         open.kind,

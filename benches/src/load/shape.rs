@@ -17,6 +17,15 @@ pub enum WorkloadKind {
     DaemonSet,
 }
 
+/// The workloads that get a new pod template while they are scaled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Updates {
+    /// Deployments, StatefulSets and the DaemonSet. The template of a Job cannot change.
+    All,
+    /// Only the DaemonSet, as in clusterloader2's load test.
+    DaemonSet,
+}
+
 /// One controller's pods, with the objects that belong to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Workload {
@@ -30,6 +39,8 @@ pub struct Workload {
     /// Number of pods after the scaling.
     pub scaled: u32,
     pub has_service: bool,
+    /// Whether the scaling also replaces all its pods.
+    pub is_updated: bool,
 }
 
 /// All workloads of a run, in the order in which each phase changes them.
@@ -53,13 +64,20 @@ impl SplitMix {
 impl LoadShape {
     /// The DaemonSet's pods come on top of `pods_per_node`. The share of a size that does not fill one more workload
     /// goes to the smallest size.
-    pub fn new(nodes: u32, pods_per_node: u32, seed: u64) -> LoadShape {
+    pub fn new(nodes: u32, pods_per_node: u32, seed: u64, updates: Updates) -> LoadShape {
         let mut random = SplitMix(seed);
         let namespaces = (nodes / NODES_PER_NAMESPACE).max(1);
         let pods = nodes * pods_per_node / namespaces;
         let kind = WorkloadKind::DaemonSet;
-        let agent =
-            Workload { kind, namespace: 0, name: "agent".into(), created: nodes, scaled: nodes, has_service: false };
+        let agent = Workload {
+            kind,
+            namespace: 0,
+            name: "agent".into(),
+            created: nodes,
+            scaled: nodes,
+            has_service: false,
+            is_updated: true,
+        };
         let mut workloads = vec![agent];
         for namespace in 0..namespaces {
             let mut left = pods;
@@ -79,6 +97,7 @@ impl LoadShape {
                         created: size,
                         scaled: size.div_ceil(2) + random.below(u64::from(size / 2 * 2 + 1)) as u32,
                         has_service: index % 2 == 0 || kind == WorkloadKind::StatefulSet,
+                        is_updated: updates == Updates::All && kind != WorkloadKind::Job,
                     });
                 }
             }
@@ -101,7 +120,7 @@ mod tests {
 
     #[test]
     fn half_of_the_pods_are_in_small_workloads_and_a_quarter_in_each_larger_size() {
-        let shape = LoadShape::new(500, 30, 1);
+        let shape = LoadShape::new(500, 30, 1, Updates::All);
         assert_eq!((shape.namespaces, shape.pods()), (5, 15_500));
         let pods = |size| shape.workloads.iter().filter(|workload| workload.created == size).count() as u32 * size;
         assert_eq!([pods(5), pods(30), pods(250)], [7_500, 3_750, 3_750]);
@@ -111,16 +130,23 @@ mod tests {
 
     #[test]
     fn workloads_are_scaled_by_a_half_to_one_and_a_half() {
-        let shape = LoadShape::new(1_000, 30, 2);
+        let shape = LoadShape::new(1_000, 30, 2, Updates::All);
         let small = shape.workloads.iter().filter(|workload| workload.created == 5).map(|workload| workload.scaled);
         assert_eq!((small.clone().min(), small.max()), (Some(3), Some(7)));
         assert!(shape.workloads.iter().all(|one| (one.created..=3 * one.created).contains(&(2 * one.scaled))));
     }
 
     #[test]
+    fn all_kinds_but_jobs_are_updated_or_only_the_daemon_set() {
+        let workloads = |updates| LoadShape::new(100, 30, 1, updates).workloads.into_iter();
+        assert!(workloads(Updates::All).all(|one| one.is_updated == (one.kind != WorkloadKind::Job)));
+        assert!(workloads(Updates::DaemonSet).all(|one| one.is_updated == (one.kind == WorkloadKind::DaemonSet)));
+    }
+
+    #[test]
     fn a_small_cluster_has_all_its_pods_and_the_seed_decides_the_order() {
-        assert_eq!(LoadShape::new(4, 30, 1).pods(), 124);
-        assert_eq!(LoadShape::new(4, 30, 1), LoadShape::new(4, 30, 1));
-        assert_ne!(LoadShape::new(4, 30, 1), LoadShape::new(4, 30, 2));
+        assert_eq!(LoadShape::new(4, 30, 1, Updates::All).pods(), 124);
+        assert_eq!(LoadShape::new(4, 30, 1, Updates::All), LoadShape::new(4, 30, 1, Updates::All));
+        assert_ne!(LoadShape::new(4, 30, 1, Updates::All), LoadShape::new(4, 30, 2, Updates::All));
     }
 }

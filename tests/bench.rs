@@ -1,4 +1,4 @@
-//! `kelson bench store` and `kelson bench load` as commands: their reports match what happened.
+//! `kelson bench store`, `soak` and `load` as commands: their reports match what happened.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -97,6 +97,52 @@ fn the_comparison_counts_what_was_acknowledged() {
 }
 
 #[test]
+fn workloads_run_with_auth_enabled() {
+    let report = json(&["--scale", "0.01", "--workload", "txn-k8s,mixed", "--auth"]);
+    holds(&report["comparisons"][0]["kelson"]);
+    assert!(figure(&report["comparisons"][1]["kelson"], "throughput") > 0.0);
+    // Without a kind of token the clients cannot log in, which shows that auth is enforced.
+    let (success, _, said) = bench(&["--scale", "0.01", "--workload", "put", "--auth="]);
+    assert!(!success && said.contains("invalid auth token"), "{said}");
+}
+
+#[test]
+fn written_bytes_a_delay_a_new_member_and_a_start_are_measured() {
+    let workloads = "--workload=put-bytes,put-delay,new-member,start";
+    let report =
+        json(&[workloads, "--members=3", "--scale=0.01", "--delay=30", "--gigabytes=0.004", "--value-bytes=4000"]);
+    let of = |row: usize, name| figure(&report["comparisons"][row]["kelson"], name);
+    // A file system in memory counts no bytes.
+    let written = of(0, "written_bytes_per_put");
+    assert!(written == 0.0 || written > 3.0 * 1_024.0, "each member writes the value: {written}");
+    assert!(of(1, "p50_ms") >= 60.0, "a put takes a round trip");
+    assert!(of(2, "caught_up_seconds") > 0.0 && of(2, "p99_ms") > 0.0);
+    assert!(of(2, "disk_mib") > 4.0 * of(2, "values_mib"), "four members have the values");
+    assert_eq!(of(3, "keys"), 1_000.0);
+    assert!(of(3, "restart_seconds") > 0.0);
+    assert!((1.0..of(3, "restarted_rss_mib")).contains(&of(3, "restarted_anonymous_mib")));
+}
+
+#[test]
+fn a_short_soak_kills_members_and_checks_all_data() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let dir = folder.path().display().to_string();
+    let plot = format!("{dir}/soak.svg");
+    let sizes = ["soak", "--seconds=18", "--interval=6", "--rate=30", "--cold-keys=600"];
+    let (success, output, said) = benchmark(&[&sizes[..], &["-o=json", "--dir", &dir, "--plot", &plot]].concat());
+    assert!(success && said.contains("3/3: killed"), "{said}");
+
+    let report: Value = serde_json::from_str(&output).expect("JSON");
+    let total = |name: &str| report["totals"][name].as_u64().expect(name);
+    assert_eq!([0, 1, 2].map(|round| &report["rounds"][round]["killed"]), [2, 1, 2]);
+    assert_eq!(total("comparisons"), 5);
+    assert!(total("acknowledged_writes") > 600 && total("events") >= 3 * total("acknowledged_writes"), "{report}");
+    assert!(total("revoked_leases") + total("expired_leases") > 0, "{report}");
+    assert_eq!(std::fs::read_to_string(&plot).expect("a picture").matches("<polyline").count(), 8);
+    assert_eq!(std::fs::read_dir(folder.path()).expect("the folder").count(), 1, "only the picture stays");
+}
+
+#[test]
 fn a_running_server_is_driven_and_left_as_it_was() {
     let server = Server::start(&Kind::Kelson);
     let url = server.url();
@@ -125,6 +171,10 @@ fn a_picture_is_drawn_and_bad_input_names_its_flag() {
     assert!(success && svg.starts_with("<svg") && svg.contains("put-1-client"), "{said}\n{svg}");
     for (arguments, flag) in [
         (&["--workload", "nothing"][..], "--workload"),
+        (&["--workload", "put-delay"], "--members"),
+        (&["--workload", "put", "--delay", "5"], "--delay"),
+        (&["--workload", "put", "--gigabytes", "1"], "--gigabytes"),
+        (&["--workload", "start", "--auth"], "--auth"),
         (&["--scale", "0"], "--scale"),
         (&["--peer", "/bin/true"], "--peer"),
         (&["--dir", "/nonexistent", "--workload", "put"], "--dir"),
@@ -148,6 +198,8 @@ fn the_load_test_starts_every_pod_on_four_processes_and_nodes_with_own_connectio
     let side = &report["sides"][0];
     assert_eq!(report["pods"], 22);
     assert!(side["phases"][0]["pod_start"]["count"].as_u64() >= Some(22), "{side}");
+    // The update replaces the DaemonSet's two pods, and those of three workloads with at least three each.
+    assert!(side["phases"][1]["pod_start"]["count"].as_u64() >= Some(11), "{side}");
     // A namespace, and four workloads with three Services, two ConfigMaps and two Secrets, and the DaemonSet.
     assert_eq!(["POST", "PATCH", "DELETE", "LIST"].map(|verb| &side["requests"][verb]["count"]), [13, 5, 12, 3]);
     let processes = side["processes"].as_array().expect("processes");

@@ -99,9 +99,22 @@ impl Connection {
     pub fn with_timeout(&self, limit: Duration) -> Connection {
         // gRPC allows eight digits.
         let value = Bytes::from(format!("{}m", limit.as_millis().clamp(1, 99_999_999)));
-        let timeout = (Bytes::from_static(b"grpc-timeout"), value);
-        let heads = self.heads.clone().map(|head| head.iter().cloned().chain([timeout.clone()]).collect());
+        self.with_header("grpc-timeout", value)
+    }
+
+    /// Returns the same connection for calls that carry one more header.
+    pub(crate) fn with_header(&self, name: &'static str, value: Bytes) -> Connection {
+        let header = (Bytes::from(name), value);
+        let heads = self.heads.clone().map(|head| head.iter().cloned().chain([header.clone()]).collect());
         Connection { transport: self.transport.clone(), heads }
+    }
+
+    /// [`Connection::unary`] for any method, by its path. The headers are assembled for each call.
+    pub(crate) async fn request(&self, path: &'static str, mut framed: Bytes) -> Result<Bytes, Error> {
+        let mut fields = self.heads[0].to_vec();
+        fields.iter_mut().filter(|(name, _)| name == ":path").for_each(|(_, value)| *value = path.into());
+        let stream = poll_fn(|task| self.transport.poll_open(task, &fields, &mut framed, true)).await?;
+        response(&stream, path, Keep::Whole).await
     }
 
     async fn begin(&self, method: Method, mut framed: Bytes, finished: bool) -> Result<Handle, Error> {
@@ -116,11 +129,7 @@ impl Connection {
     /// the connection breaks.
     pub async fn unary(&mut self, method: Method, framed: Bytes, keep: Keep) -> Result<Bytes, Error> {
         let stream = self.begin(method, framed, true).await?;
-        let mut message = Assembly::new(keep);
-        while let Some(part) = next_part(&stream, method).await? {
-            message.push(part);
-        }
-        Ok(message.finish())
+        response(&stream, method.path(), keep).await
     }
 
     /// Starts a call with many requests and many responses.
@@ -134,13 +143,22 @@ impl Connection {
     }
 }
 
+/// Reads the only message of a response.
+async fn response(stream: &Handle, method: &'static str, keep: Keep) -> Result<Bytes, Error> {
+    let mut message = Assembly::new(keep);
+    while let Some(part) = next_part(stream, method).await? {
+        message.push(part);
+    }
+    Ok(message.finish())
+}
+
 /// The next part of a response. `None` after the status OK.
-async fn next_part(stream: &Handle, method: Method) -> Result<Option<Bytes>, Error> {
+async fn next_part(stream: &Handle, method: &'static str) -> Result<Option<Bytes>, Error> {
     match poll_fn(|task| stream.poll_piece(task)).await? {
         Ok(part) => Ok(Some(part)),
         Err(End::Status(0, _)) => Ok(None),
-        Err(End::Status(code, message)) => Err(Error::Status { method: method.path(), code, message }),
-        Err(End::Reset(reason)) => Err(Error::Reset { method: method.path(), reason }),
+        Err(End::Status(code, message)) => Err(Error::Status { method, code, message }),
+        Err(End::Reset(reason)) => Err(Error::Reset { method, reason }),
     }
 }
 
@@ -191,7 +209,7 @@ impl Receiving {
             if let Some(message) = self.cutter.next() {
                 return Ok(Some(message));
             }
-            let Some(part) = next_part(&self.stream, self.method).await? else { return Ok(None) };
+            let Some(part) = next_part(&self.stream, self.method.path()).await? else { return Ok(None) };
             self.cutter.push(part);
         }
     }
@@ -213,6 +231,6 @@ impl Parts {
         if let Some(first) = self.first.pop_front() {
             return Ok(Some(first));
         }
-        next_part(&self.stream, self.method).await
+        next_part(&self.stream, self.method.path()).await
     }
 }

@@ -35,14 +35,14 @@ pub enum RunControl {
 const TICK: Duration = Duration::from_millis(100);
 
 /// A thread with a single-threaded runtime.
-struct LoadThread {
-    handle: Handle,
+pub(crate) struct LoadThread {
+    pub(crate) handle: Handle,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LoadThread {
-    fn start() -> Result<LoadThread, Error> {
+    pub(crate) fn start() -> Result<LoadThread, Error> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::Threads)?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
@@ -132,6 +132,19 @@ impl ConnectionPool {
     pub fn call(&self, method: Method, framed: Bytes, limit: Duration) -> Result<Bytes, Error> {
         let (thread, mut connection) = self.connections[0].clone();
         self.wait(thread, method.path(), limit, async move { connection.unary(method, framed, Keep::Whole).await })
+    }
+
+    /// [`ConnectionPool::call`] for any method, by its path.
+    pub(crate) fn request(&self, path: &'static str, framed: Bytes, limit: Duration) -> Result<Bytes, Error> {
+        let (thread, connection) = self.connections[0].clone();
+        self.wait(thread, path, limit, async move { connection.request(path, framed).await })
+    }
+
+    /// Sends an auth token with all later calls.
+    pub(crate) fn set_token(&mut self, token: &Bytes) {
+        for (_, connection) in &mut self.connections {
+            *connection = connection.with_header("token", token.clone());
+        }
     }
 
     /// Runs one client per source, spread evenly over the connections, and returns the sources. Blocks.

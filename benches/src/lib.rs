@@ -1,4 +1,5 @@
-//! The benchmarks [`api`], [`load`], [`sched`] and [`store`] of `kelson bench`, and a load generator for etcd.
+//! The benchmarks [`api`], [`load`], [`sched`], [`soak`] and [`store`] of `kelson bench`, and a load generator for
+//! etcd.
 //!
 //! The load generator has its own HTTP/2 driver to leave most of the CPU to the measured server: requests are
 //! encoded once, flow-control windows are large, and a few threads own all connections. Closed loops measure the peak
@@ -14,6 +15,7 @@ mod connection;
 mod connection_pool;
 pub mod data;
 mod deprecated;
+mod disk;
 mod drive;
 mod error;
 mod frame;
@@ -25,6 +27,7 @@ pub mod process;
 pub mod report;
 pub mod sched;
 mod schedule;
+pub mod soak;
 pub mod source;
 pub mod store;
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! Request generators for the benchmarks.
 
+mod bulk;
 mod get;
 mod list;
 mod mixed;
 mod put;
 mod txn;
 
+pub(crate) use bulk::BulkFill;
 pub use get::Get;
 pub use list::{List, Pages};
 pub use mixed::Mixed;

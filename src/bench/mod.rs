@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use kelson_benches::{api, load, sched, store};
+use kelson_benches::{api, load, sched, soak, store};
 use kelson_common::file::replace_private;
 use kelson_kube::pki::{Authority, kubeconfig};
 use kelson_wire::kube::Kubeconfig;
@@ -24,6 +24,8 @@ pub enum BenchCommand {
     Load(load::LoadBench),
     /// The scheduler core alone, on kube-scheduler's own workloads: pods per second, latency of one pod, memory.
     Sched(sched::SchedBench),
+    /// Three members for an hour, with a kill each minute: nothing is lost, and memory, disk use and p99 stay flat.
+    Soak(soak::SoakBench),
     /// The store beside an etcd, on the same work in one run: throughput, latency, CPU, memory, and the ratios.
     Store(store::StoreBench),
 }
@@ -39,6 +41,7 @@ pub async fn run(command: BenchCommand) -> Result<()> {
             kelson_allocator::keep_what_is_freed();
             tokio::task::block_in_place(|| sched::run(&options))
         }
+        BenchCommand::Soak(options) => soak::run(options, stop()?).await,
         BenchCommand::Store(options) => store::run(options, kelson_etcd::lower_thread_priority, stop()?).await,
     }
 }

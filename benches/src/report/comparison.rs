@@ -34,6 +34,19 @@ const COLUMNS: &[(&str, &str, usize, &str)] = &[
     ("client CPU µs", "client_cpu_us", 1, ""),
 ];
 
+/// Figures that few workloads have: title, name and decimal places. Less is better for all.
+pub const DETAILS: &[(&str, &str, usize)] = &[
+    ("bytes per put, by the processes", "written_bytes_per_put", 0),
+    ("bytes per put, on the device", "device_bytes_per_put", 0),
+    ("filling, s", "fill_seconds", 1),
+    ("disk use, MiB", "disk_mib", 0),
+    ("catching up, s", "caught_up_seconds", 2),
+    ("p99 before, ms", "idle_p99_ms", 2),
+    ("start, s", "restart_seconds", 2),
+    ("RSS after the start, MiB", "restarted_rss_mib", 0),
+    ("without mapped files, MiB", "restarted_anonymous_mib", 0),
+];
+
 impl Comparison {
     fn medians(&self) -> Vec<Figures> {
         self.sides.iter().map(|runs| Figures::median(runs)).collect()
@@ -98,6 +111,33 @@ impl Report {
         }
         table.column_iter_mut().skip(2).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         table
+    }
+
+    /// A row for each of [`DETAILS`] that all sides have; `None` if there is no such figure.
+    pub fn details(&self) -> Option<Table> {
+        let mut table = Table::new();
+        table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
+        let sides = self.sides.iter().map(|(name, _)| name.as_str());
+        table.set_header(
+            ["workload", "figure"].into_iter().chain(sides).chain((self.sides.len() > 1).then_some("better")),
+        );
+        for comparison in &self.comparisons {
+            let medians = comparison.medians();
+            for (title, name, digits) in DETAILS {
+                let figures: Option<Vec<f64>> = medians.iter().map(|median| median.get(name)).collect();
+                let Some(figures) = figures else { continue };
+                let mut row = vec![comparison.name.to_owned(), (*title).to_owned()];
+                row.extend(figures.iter().map(|figure| format!("{figure:.digits$}")));
+                if let [ours, peer] = figures[..]
+                    && ours > 0.0
+                {
+                    row.push(format!("{:.2}x", peer / ours));
+                }
+                table.add_row(row);
+            }
+        }
+        table.column_iter_mut().skip(2).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+        (!table.is_empty()).then_some(table)
     }
 }
 

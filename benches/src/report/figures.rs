@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
+/// Converts bytes to MiB.
+pub fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
+}
+
 /// Figures of a run by name; the names are fields of the JSON report, and end with their unit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(transparent)]
@@ -43,7 +48,7 @@ impl Figures {
 }
 
 /// The middle one, or the mean of the two in the middle.
-fn median(mut figures: Vec<f64>) -> Option<f64> {
+pub fn median(mut figures: Vec<f64>) -> Option<f64> {
     figures.sort_by(f64::total_cmp);
     let upper = *figures.get(figures.len() / 2)?;
     let lower = *figures.get(figures.len().saturating_sub(1) / 2)?;
@@ -69,11 +74,13 @@ const RATIOS: &[(&str, &str, Better)] = &[
     ("peak_p99_ratio", "peak_p99_ms", Better::Lower),
     ("peak_p99_9_ratio", "peak_p99_9_ms", Better::Lower),
     ("written_ratio", "written_per_stored", Better::Lower),
+    ("device_bytes_ratio", "device_bytes_per_put", Better::Lower),
     ("event_p99_ratio", "event_p99_ms", Better::Lower),
     ("p99_growth_ratio", "p99_growth", Better::Lower),
     ("caught_up_ratio", "caught_up_seconds", Better::Lower),
     ("restart_ratio", "restart_seconds", Better::Lower),
     ("restarted_rss_ratio", "restarted_rss_mib", Better::Lower),
+    ("restarted_anonymous_ratio", "restarted_anonymous_mib", Better::Lower),
     ("throughput_kept_ratio", "throughput_kept", Better::Higher),
     ("flood_ratio", "flood_throughput", Better::Higher),
     ("goodput_share_ratio", "goodput_share", Better::Higher),

@@ -4,3 +4,4 @@ pub(crate) mod comparison;
 pub(crate) mod figures;
 pub(crate) mod plot;
 pub mod svg;
+pub(crate) mod timeline;

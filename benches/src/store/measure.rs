@@ -2,12 +2,14 @@
 
 mod catch_up;
 mod growth;
+mod large;
 mod lease;
 mod list;
 mod overload;
 mod requests;
 mod restart;
 mod watch;
+mod written;
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,10 +21,10 @@ use anyhow::{Context, Result, ensure};
 use kelson_wire::pb::etcdserverpb::{DeleteRangeRequest, RangeRequest, RangeResponse};
 use tokio_util::sync::CancellationToken;
 
-use super::server::{Server, Side};
+use super::server::{Server, Setup, Side};
 use super::workload::{Kind, Workload};
 use crate::process::{Usage, usage};
-use crate::report::figures::Figures;
+use crate::report::figures::{Figures, mib};
 
 /// Where the keys of a run lie.
 const FOLDER: &str = "load";
@@ -34,6 +36,8 @@ const WARM_UP: u64 = 10;
 const REMOVED: i64 = 10_000;
 /// Time between two checks of a member or watch that is behind.
 const PAUSE: Duration = Duration::from_millis(2);
+/// Quota for each byte of a large store: the pages of an etcd can be less than half full.
+const QUOTA_PER_BYTE: u64 = 4;
 /// Names of the percentiles that are compared.
 const LATENCY: [&str; 3] = ["p50_ms", "p99_ms", "p99_9_ms"];
 
@@ -43,6 +47,10 @@ pub struct Bench<'a> {
     pub folder: &'a Path,
     /// Members of a server.
     pub members: usize,
+    /// Delay between members each way, for the workload that has one.
+    pub delay: Duration,
+    /// The servers' `--auth-token`, if auth is enabled.
+    pub auth: Option<&'a str>,
     /// Longest that a phase of a run may take.
     pub deadline: Duration,
     /// Share of a peak that open loops send.
@@ -111,11 +119,17 @@ impl Bench<'_> {
     pub fn run(&self, workload: Workload, side: &Side, rate: Option<f64>) -> Result<Figures> {
         (self.show)("starting", 0.0);
         let short = (workload.kind == Kind::CatchUp).then(|| side.with_short_log());
-        let server = short.as_ref().unwrap_or(side).start(self.members, self.folder, self.deadline)?;
-        let pool = ConnectionPool::connect(server.url(), workload.connections, self.threads, self.deadline)?;
+        let setup = Setup {
+            members: self.members,
+            delay: (workload.kind == Kind::Delayed).then_some(self.delay),
+            auth: self.auth.map(str::to_owned),
+            extra_quota: if workload.is_large() { QUOTA_PER_BYTE * workload.bytes() } else { 0 },
+        };
+        let server = short.as_ref().unwrap_or(side).start(setup, self.folder, self.deadline)?;
+        let pool = server.connect(workload.connections, self.threads, self.deadline)?;
         let mut run = Run { bench: self, workload, server, pool, next: 0 };
         let result = match workload.kind {
-            Kind::Put | Kind::Get { .. } | Kind::Guarded | Kind::Mixed => run.requests(rate),
+            Kind::Put | Kind::Delayed | Kind::Get { .. } | Kind::Guarded | Kind::Mixed => run.requests(rate),
             Kind::List | Kind::Pages { .. } => run.list(),
             Kind::ListUnderWrites => run.list_under_writes(),
             Kind::FanOut { watchers } => run.fan_out(watchers, rate),
@@ -125,6 +139,9 @@ impl Bench<'_> {
             Kind::Growth => run.growth(),
             Kind::Overload => run.overload(),
             Kind::CatchUp => run.catch_up(),
+            Kind::Written => run.written(),
+            Kind::NewMember => run.new_member(),
+            Kind::Start => run.start(),
         };
         if !side.is_program() {
             run.clean()?;
@@ -207,7 +224,7 @@ impl Run<'_> {
 
     fn note_memory(&self, figures: &mut Figures) -> Result<()> {
         if let Some(usage) = self.server.usage()? {
-            figures.set("rss_mib", usage.rss_bytes as f64 / f64::from(1 << 20));
+            figures.set("rss_mib", mib(usage.rss_bytes));
         }
         Ok(())
     }

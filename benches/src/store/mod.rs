@@ -4,8 +4,10 @@
 //! What is reported of them is the kernel's accounting of each process, so that the load generator is in the throughput
 //! (it shares the cores) but not in the CPU of an operation.
 
+mod auth;
+mod delay;
 mod measure;
-mod server;
+pub(crate) mod server;
 mod workload;
 
 use std::path::PathBuf;
@@ -19,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::measure::Bench;
 use self::server::Side;
-use self::workload::{WORKLOADS, Workload};
-use crate::report::comparison::{Comparison, Report, cores};
+use self::workload::{Kind, WORKLOADS, Workload};
+use crate::report::comparison::{Comparison, DETAILS, Report, cores};
 use crate::report::figures::Figures;
 use crate::report::plot;
 
@@ -28,6 +30,8 @@ use crate::report::plot;
 const QUICK: f64 = 0.1;
 /// Alternations of a comparison that is not quick.
 const ALTERNATIONS: u32 = 3;
+/// Default of `--delay`, in milliseconds.
+const DELAY_MS: u64 = 25;
 
 /// Options of `kelson bench store`.
 #[derive(Args)]
@@ -42,7 +46,7 @@ pub struct StoreBench {
     /// The kelson to measure [default: this program].
     #[arg(long, value_name = "BINARY")]
     server: Option<PathBuf>,
-    /// What to run, separated by commas [default: everything].
+    /// What to run, separated by commas [default: all but new-member and start].
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = workload_names())]
     workload: Vec<String>,
     /// A tenth of every size, and one alternation: about two minutes.
@@ -54,6 +58,18 @@ pub struct StoreBench {
     /// Keys of restart and the most keys of put-growth [default: 1,000,000 times the scale].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1_000..=100_000_000))]
     keys: Option<u64>,
+    /// Size of all values of new-member and start [default: 2 and 8, times the scale].
+    #[arg(long, value_name = "GB", value_parser = scale)]
+    gigabytes: Option<f64>,
+    /// Size of each of these values [default: 1024].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(64..=1 << 20))]
+    value_bytes: Option<u32>,
+    /// Delay between the members of put-delay, in milliseconds each way [default: 25].
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=200))]
+    delay: Option<u64>,
+    /// Enable auth, with this value of the servers' --auth-token; clients are a user with a role for their keys.
+    #[arg(long, value_name = "TOKENS", num_args = 0..=1, default_missing_value = "simple", conflicts_with = "endpoint")]
+    auth: Option<String>,
     /// Members of each server, all on this machine; clients go to the one that leads, and CPU and memory are those of
     /// all.
     #[arg(long, default_value_t = 1, value_name = "N", conflicts_with = "endpoint", value_parser = clap::value_parser!(u8).range(1..=7))]
@@ -127,6 +143,43 @@ fn sides(options: &StoreBench) -> Result<Vec<Side>> {
     Ok([Some(ours), peer].into_iter().flatten().collect())
 }
 
+/// Why a workload cannot run with these options.
+fn obstacle(options: &StoreBench, row: &Workload) -> Option<&'static str> {
+    if options.endpoint.is_some() && !row.suits_endpoint() {
+        Some("needs the server's processes, which --endpoint leaves to others: leave it out of --workload")
+    } else if options.auth.is_some() && row.starts_members() {
+        Some("starts members, which do not know the token of --auth: leave it out of --workload")
+    } else if !row.suits_members(options.members) {
+        Some("is about a cluster: it needs --members 3 or more")
+    } else {
+        None
+    }
+}
+
+/// The workloads to run, in their sizes.
+fn workloads(options: &StoreBench, scale: f64) -> Result<Vec<Workload>> {
+    let mut chosen = Vec::new();
+    for row in WORKLOADS {
+        let is_named = options.workload.iter().any(|name| name == row.name);
+        let is_default = options.workload.is_empty() && !row.is_large();
+        match obstacle(options, row) {
+            Some(why) if is_named => bail!("{} {why}", row.name),
+            None if is_named || is_default => {
+                let sized = row.scaled(scale).with_keys(options.keys);
+                chosen.push(sized.with_size(options.gigabytes, options.value_bytes));
+            }
+            _ => {}
+        }
+    }
+
+    let has_size = options.gigabytes.is_some() || options.value_bytes.is_some();
+    let uses_size = chosen.iter().any(Workload::is_large);
+    ensure!(uses_size || !has_size, "--gigabytes and --value-bytes need --workload new-member or start");
+    let uses_delay = chosen.iter().any(|row| row.kind == Kind::Delayed);
+    ensure!(uses_delay || options.delay.is_none(), "--delay needs --workload put-delay and --members 3");
+    Ok(chosen)
+}
+
 fn compare(options: &StoreBench, lower_priority: fn(), stop: CancellationToken) -> Result<()> {
     if options.output == Format::Svg && options.peer.is_none() {
         bail!("--output svg draws ratios: it needs --peer");
@@ -134,20 +187,7 @@ fn compare(options: &StoreBench, lower_priority: fn(), stop: CancellationToken) 
     let sides = sides(options)?;
     let (scale, usual) = if options.quick { (QUICK, 1) } else { (options.scale, ALTERNATIONS) };
     let alternations = options.alternations.unwrap_or(usual);
-    let chosen = |row: &&Workload| options.workload.is_empty() || options.workload.iter().any(|name| name == row.name);
-    let mut workloads: Vec<_> = WORKLOADS.iter().filter(chosen).copied().collect();
-    if options.endpoint.is_some() {
-        if let Some(row) = workloads.iter().find(|row| !row.suits_endpoint() && !options.workload.is_empty()) {
-            bail!("{} restarts its server, which --endpoint leaves to others: leave it out of --workload", row.name);
-        }
-        workloads.retain(Workload::suits_endpoint);
-    }
-    if let Some(row) = workloads.iter().find(|row| !row.suits_members(options.members) && !options.workload.is_empty())
-    {
-        bail!("{} is about a cluster: it needs --members 3 or more", row.name);
-    }
-    workloads.retain(|row| row.suits_members(options.members));
-    let workloads: Vec<_> = workloads.into_iter().map(|row| row.scaled(scale).with_keys(options.keys)).collect();
+    let workloads = workloads(options, scale)?;
     let folder = options.dir.clone().unwrap_or_else(std::env::temp_dir);
 
     let runs = workloads.len() as u64 * u64::from(alternations) * sides.len() as u64;
@@ -163,6 +203,8 @@ fn compare(options: &StoreBench, lower_priority: fn(), stop: CancellationToken) 
                 let bench = Bench {
                     folder: &folder,
                     members: options.members.into(),
+                    delay: Duration::from_millis(options.delay.unwrap_or(DELAY_MS)),
+                    auth: options.auth.as_deref(),
                     deadline: Duration::from_secs(options.deadline.into()),
                     share: options.rate,
                     threads: (cores() / 2).max(1),
@@ -185,7 +227,12 @@ fn compare(options: &StoreBench, lower_priority: fn(), stop: CancellationToken) 
     match options.output {
         Format::Json => println!("{}", serde_json::to_string_pretty(&report.json())?),
         Format::Svg => print!("{}", plot::svg(&report)),
-        Format::Table => println!("{}", report.table()),
+        Format::Table => {
+            println!("{}", report.table());
+            if let Some(details) = report.details() {
+                println!("{details}");
+            }
+        }
     }
     let write =
         |file: &PathBuf| std::fs::write(file, plot::svg(&report)).with_context(|| format!("--plot {}", file.display()));
@@ -227,7 +274,11 @@ impl Bar {
         self.bar.set_position((run + 1) * STEPS);
         if !self.terminal {
             let of = |name| figures.get(name).map_or("-".to_owned(), |figure| format!("{figure:.1}"));
-            eprintln!("{what}: {}/s, CPU {} µs, p99 {} ms", of("throughput"), of("cpu_us"), of("p99_ms"));
+            let detail = |(title, name, digits): &(&str, &str, usize)| {
+                figures.get(name).map(|figure| format!("; {title}: {figure:.digits$}"))
+            };
+            let details: String = DETAILS.iter().filter_map(detail).collect();
+            eprintln!("{what}: {}/s, CPU {} µs, p99 {} ms{details}", of("throughput"), of("cpu_us"), of("p99_ms"));
         }
     }
 

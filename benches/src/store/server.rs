@@ -1,11 +1,13 @@
 //! The processes under measurement.
 
+mod learner;
+
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::{ConnectionPool, Method, child, frame, free_port, source};
+use crate::{ConnectionPool, Method, child, disk, frame, free_port, source};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
@@ -14,7 +16,10 @@ use hyper_util::rt::TokioExecutor;
 use kelson_wire::pb::etcdserverpb::{RangeRequest, RangeResponse, StatusRequest, StatusResponse};
 use tempfile::TempDir;
 
-use crate::process::{Usage, usage};
+use super::auth;
+use super::delay::DelayProxy;
+use crate::data::ROOT;
+use crate::process::{Usage, anonymous_memory, usage};
 
 /// Pause between two looks at a server that starts or ends.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -24,8 +29,20 @@ const ANSWER: Duration = Duration::from_secs(10);
 const RUNNING: Duration = Duration::from_secs(10);
 /// Longest that a server may take to end.
 const END: Duration = Duration::from_secs(60);
-/// Space quota of both, in bytes: above what the largest workload writes.
-const QUOTA: &str = "17179869184";
+/// Space quota of both in bytes, on top of [`Setup::extra_quota`].
+const QUOTA: u64 = 16 << 30;
+
+/// How the members of a server are started.
+#[derive(Clone, Debug, Default)]
+pub struct Setup {
+    pub members: usize,
+    /// Delay between members, each way.
+    pub delay: Option<Duration>,
+    /// The value of `--auth-token`, if auth is enabled.
+    pub auth: Option<String>,
+    /// In bytes.
+    pub extra_quota: u64,
+}
 
 /// A program that serves etcd's API: started by the benchmark, or already running.
 #[derive(Clone, Debug)]
@@ -83,32 +100,32 @@ impl Side {
         matches!(self.place, Place::Program(..))
     }
 
-    /// Starts it with so many members, each on an empty directory under `folder`, and waits until they answer
+    /// Starts its members, each on an empty directory under `folder`, and waits until they answer
     /// linearizable reads.
     ///
     /// # Errors
     /// If one ends instead, or does not answer within `limit`.
-    pub fn start(&self, members: usize, folder: &Path, limit: Duration) -> Result<Server> {
-        let mut server = Server { side: self.clone(), members: Vec::new(), leader: 0 };
+    pub fn start(&self, setup: Setup, folder: &Path, limit: Duration) -> Result<Server> {
+        let members = setup.members;
+        let mut server = Server { side: self.clone(), setup, token: None, members: Vec::new(), leader: 0 };
         let mut limit = limit;
         if let Place::Endpoint(url) = &self.place {
-            server.members.push(Member { url: url.clone(), peer: String::new(), running: None });
+            server.members.push(Member { url: url.clone(), ..Member::default() });
             limit = limit.min(RUNNING);
         } else {
             // What the run before left to write is not this one's to wait for.
-            let disk = std::fs::File::open(folder).with_context(|| format!("{}; see --dir", folder.display()))?;
-            rustix::fs::syncfs(disk)?;
+            disk::sync(folder).with_context(|| format!("{}; see --dir", folder.display()))?;
             for _ in 0..members {
-                let [url, peer] = [free_port()?, free_port()?].map(|port| format!("http://127.0.0.1:{port}"));
-                server.members.push(Member { url, peer, running: None });
+                server.members.push(Member::new(server.setup.delay)?);
             }
             for at in 0..members {
-                let data = tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(folder);
-                let data = data.with_context(|| format!("a directory in {}; see --dir", folder.display()))?;
-                server.spawn(at, data)?;
+                server.spawn(at, data_directory(folder)?)?;
             }
         }
         server.wait(limit)?;
+        if server.setup.auth.is_some() {
+            server.token = Some(auth::enable(&server.connect(1, 1, limit)?, limit).context("--auth")?);
+        }
         Ok(server)
     }
 }
@@ -116,20 +133,49 @@ impl Side {
 /// A running server of one member or several. Killed, and its data removed, when dropped.
 pub struct Server {
     side: Side,
+    setup: Setup,
+    /// The token of clients, if auth is enabled.
+    token: Option<Bytes>,
     members: Vec<Member>,
     /// Place of the member that leads.
     leader: usize,
 }
 
+#[derive(Default)]
 struct Member {
     url: String,
+    /// The URL that it listens on for other members.
     peer: String,
+    /// Stands between the other members and `peer`.
+    proxy: Option<DelayProxy>,
     running: Option<Running>,
+}
+
+impl Member {
+    fn new(delay: Option<Duration>) -> Result<Member> {
+        let peer_port = free_port()?;
+        let proxy = delay.map(|delay| DelayProxy::start(peer_port, delay)).transpose()?;
+        let [url, peer] = [free_port()?, peer_port].map(|port| format!("http://127.0.0.1:{port}"));
+        Ok(Member { url, peer, proxy, running: None })
+    }
+
+    /// The URL that other members call.
+    fn advertised_peer(&self) -> String {
+        self.proxy.as_ref().map_or_else(|| self.peer.clone(), |proxy| format!("http://{}", proxy.address))
+    }
+}
+
+/// What one member holds and has used.
+pub struct Footprint {
+    pub usage: Usage,
+    /// The resident set without mapped files.
+    pub anonymous_bytes: u64,
+    pub disk_bytes: u64,
 }
 
 struct Running {
     child: Child,
-    /// Ended in order, and not started again yet.
+    /// Ended on purpose, and not started again yet.
     ended: bool,
     /// Removed with this; taken out where the next process goes on with it.
     data: Option<TempDir>,
@@ -147,6 +193,32 @@ impl Server {
     /// Where clients go: to the member that leads, which is the fastest for either side.
     pub fn url(&self) -> &str {
         &self.members[self.leader].url
+    }
+
+    /// The client URLs of all members.
+    pub fn urls(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.url.clone()).collect()
+    }
+
+    /// Opens connections to [`Server::url`], with a token if auth is enabled.
+    pub fn connect(&self, connections: usize, threads: usize, limit: Duration) -> Result<ConnectionPool> {
+        let mut pool = ConnectionPool::connect(self.url(), connections, threads, limit)?;
+        if let Some(token) = &self.token {
+            pool.set_token(token);
+        }
+        Ok(pool)
+    }
+
+    /// The footprint of each member. All of them must run.
+    pub fn footprints(&self) -> Result<Vec<Footprint>> {
+        let footprint = |member: &Member| {
+            let running = member.running.as_ref().context("an endpoint has no process here")?;
+            let data = running.data.as_ref().context("a member has no data directory")?;
+            let pid = running.child.id();
+            let disk_bytes = disk::used(&data.path().join("data"))?;
+            Ok(Footprint { usage: usage(pid)?, anonymous_bytes: anonymous_memory(pid)?, disk_bytes })
+        };
+        self.members.iter().map(footprint).collect()
     }
 
     /// CPU, memory and disk so far of all members together; `None` for an endpoint.
@@ -181,11 +253,22 @@ impl Server {
         let Place::Program(program, words) = &self.side.place else { bail!("an endpoint is not ours to start") };
         let Member { url, peer, .. } = &self.members[at];
         let mut command = Command::new(program);
-        command.args(*words).args(["--log-level", "error", "--quota-backend-bytes", QUOTA]);
+        command.args(*words).args(["--log-level", "error", "--quota-backend-bytes"]);
+        command.arg((QUOTA + self.setup.extra_quota).to_string());
+        command.args(self.setup.auth.iter().map(|token| format!("--auth-token={token}")));
+        if at >= self.setup.members {
+            command.arg("--initial-cluster-state=existing");
+        }
         command.arg("--name").arg(name(at)).arg("--data-dir").arg(data.path().join("data"));
         command.args(["--listen-client-urls", url, "--advertise-client-urls", url]);
-        command.args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]);
-        let all = self.members.iter().enumerate().map(|(at, member)| format!("{}={}", name(at), member.peer));
+        command.args([
+            "--listen-peer-urls",
+            peer,
+            "--initial-advertise-peer-urls",
+            &self.members[at].advertised_peer(),
+        ]);
+        let all =
+            self.members.iter().enumerate().map(|(at, member)| format!("{}={}", name(at), member.advertised_peer()));
         command.arg("--initial-cluster").arg(all.collect::<Vec<_>>().join(","));
         // What it would read from the environment is not in the comparison.
         for (variable, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_")) {
@@ -196,14 +279,34 @@ impl Server {
         Ok(())
     }
 
+    /// Starts an ended member on the data that it has, without waiting for it.
+    pub fn respawn(&mut self, at: usize) -> Result<()> {
+        let data = self.members[at].running.take().and_then(|mut running| running.data.take());
+        self.spawn(at, data.context("an endpoint is not ours to start")?)
+    }
+
+    /// Ends a member with SIGKILL.
+    pub fn kill(&mut self, at: usize) -> Result<()> {
+        self.check("under load")?;
+        let running = self.members[at].running.as_mut().context("an endpoint is not ours to end")?;
+        running.child.kill()?;
+        running.child.wait()?;
+        running.ended = true;
+        Ok(())
+    }
+
+    /// Kills all members, and returns the folders with their data and logs, which are not removed.
+    pub fn keep_data(self) -> Vec<PathBuf> {
+        self.members.into_iter().filter_map(|member| Some(member.running?.data.take()?.keep())).collect()
+    }
+
     /// Starts it again on the data that it has, after [`Server::end`], and waits until it answers a linearizable read.
     ///
     /// # Errors
     /// If it ends instead, or does not answer within `limit`.
     pub fn start_again(&mut self, limit: Duration) -> Result<()> {
         for at in 0..self.members.len() {
-            let data = self.members[at].running.take().and_then(|mut running| running.data.take());
-            self.spawn(at, data.context("an endpoint is not ours to start")?)?;
+            self.respawn(at)?;
         }
         self.wait(limit)
     }
@@ -254,8 +357,7 @@ impl Server {
     pub fn start_follower(&mut self, at: usize, limit: Duration) -> Result<Duration> {
         let began = Instant::now();
         let (written, _) = self.wait_for(self.leader, began + limit)?;
-        let data = self.members[at].running.take().and_then(|mut running| running.data.take());
-        self.spawn(at, data.context("an endpoint is not ours to start")?)?;
+        self.respawn(at)?;
         while self.wait_for(at, began + limit)?.0 < written {
             std::thread::sleep(PAUSE);
         }
@@ -263,7 +365,7 @@ impl Server {
     }
 
     /// Fails where a member has ended.
-    fn check(&mut self, what: &str) -> Result<()> {
+    pub fn check(&mut self, what: &str) -> Result<()> {
         let running = self.members.iter_mut().filter_map(|member| member.running.as_mut());
         for running in running.filter(|running| !running.ended) {
             if let Some(status) = running.child.try_wait()? {
@@ -314,6 +416,11 @@ impl Running {
     }
 }
 
+fn data_directory(folder: &Path) -> Result<TempDir> {
+    let data = tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(folder);
+    data.with_context(|| format!("a directory in {}; see --dir", folder.display()))
+}
+
 fn name(at: usize) -> String {
     format!("bench{at}")
 }
@@ -329,7 +436,11 @@ fn leads(pool: &ConnectionPool) -> Result<bool, crate::Error> {
 /// # Errors
 /// If it is not answered.
 pub fn revision(pool: &ConnectionPool) -> Result<i64, crate::Error> {
-    let request = RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, ..RangeRequest::default() };
+    read_revision(pool, false)
+}
+
+fn read_revision(pool: &ConnectionPool, serializable: bool) -> Result<i64, crate::Error> {
+    let request = RangeRequest { key: ROOT.into(), serializable, count_only: true, ..RangeRequest::default() };
     let answer: RangeResponse = source::decode(pool.call(Method::Range, frame(&request), ANSWER)?)?;
     let header = answer.header.ok_or_else(|| crate::Error::Answer("a range was answered without a header".into()))?;
     Ok(header.revision)

@@ -43,6 +43,14 @@ pub enum Kind {
     Overload,
     /// Puts at a fixed rate while a member that was away gets what it lacks.
     CatchUp,
+    /// Puts, with all that they cause to be written to the disk.
+    Written,
+    /// Puts with a delay between the members.
+    Delayed,
+    /// Puts at a fixed rate while a new member gets a large store.
+    NewMember,
+    /// The start of a large store.
+    Start,
 }
 
 /// A row.
@@ -224,9 +232,71 @@ pub const WORKLOADS: &[Workload] = &[
         rate: 5_000.0,
         ..USUAL
     },
+    Workload {
+        name: "put-bytes",
+        about: "bytes written to the disk for a put of 1 KiB, 64 clients",
+        kind: Kind::Written,
+        clients: 64,
+        operations: 200_000,
+        seconds: 0.0,
+        ..USUAL
+    },
+    Workload {
+        name: "put-delay",
+        about: "puts of 1 KiB, 8 clients, with --delay between the members; needs --members 3 or more",
+        kind: Kind::Delayed,
+        clients: 8,
+        operations: 600,
+        seconds: 10.0,
+        ..USUAL
+    },
+    Workload {
+        name: "new-member",
+        about: "1,000 puts of 1 KiB a second while a new member gets 2 GB (--gigabytes); runs only if named",
+        kind: Kind::NewMember,
+        clients: 64,
+        keys: 2_000_000_000 / 1_024,
+        operations: 20_000,
+        rate: 1_000.0,
+        ..USUAL
+    },
+    Workload {
+        name: "start",
+        about: "time to the first read of a start with 8 GB (--gigabytes), and the memory then; runs only if named",
+        kind: Kind::Start,
+        keys: 8_000_000_000 / 1_024,
+        operations: 20_000,
+        seconds: 0.0,
+        ..USUAL
+    },
 ];
 
 impl Workload {
+    /// Whether it fills the store with gigabytes.
+    pub fn is_large(&self) -> bool {
+        matches!(self.kind, Kind::NewMember | Kind::Start)
+    }
+
+    /// Bytes of the values of all keys.
+    pub fn bytes(&self) -> u64 {
+        self.keys * self.length as u64
+    }
+
+    /// With so many bytes in values of this length, if it is large.
+    pub fn with_size(self, gigabytes: Option<f64>, length: Option<u32>) -> Workload {
+        if !self.is_large() {
+            return self;
+        }
+        let bytes = gigabytes.map_or(self.bytes(), |gigabytes| (gigabytes * 1e9) as u64);
+        let length = length.map_or(self.length, |length| length as usize);
+        Workload { keys: bytes.div_ceil(length as u64), length, ..self }
+    }
+
+    /// Whether it starts processes during the run. They do not know the simple tokens of clients.
+    pub fn starts_members(&self) -> bool {
+        matches!(self.kind, Kind::Restart | Kind::CatchUp | Kind::NewMember | Kind::Start)
+    }
+
     /// With this many keys, where the number of keys is what is measured.
     pub fn with_keys(self, keys: Option<u64>) -> Workload {
         match (self.kind, keys) {
@@ -237,12 +307,12 @@ impl Workload {
 
     /// Whether a server that runs already can be asked for it.
     pub fn suits_endpoint(&self) -> bool {
-        !matches!(self.kind, Kind::Restart | Kind::CatchUp)
+        !self.starts_members() && !matches!(self.kind, Kind::Written | Kind::Delayed)
     }
 
     /// Whether a server of so many members can be asked for it.
     pub fn suits_members(&self, members: u8) -> bool {
-        self.kind != Kind::CatchUp || members >= 3
+        !matches!(self.kind, Kind::CatchUp | Kind::Delayed) || members >= 3
     }
 
     /// Of this share of its full size; at least so large that its figures mean something.

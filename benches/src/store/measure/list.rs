@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::source::{List, Pages, Put};
-use crate::{ConnectionPool, Outcome, Pacing, RunControl};
+use crate::{Outcome, Pacing, RunControl};
 use anyhow::{Context, Result, anyhow};
 
 use super::{FOLDER, Run, Sources, WARM_UP, clients, note_peak, note_slowdown};
@@ -31,7 +31,7 @@ impl Run<'_> {
         let Workload { keys, length, clients: count, seconds, rate, .. } = self.workload;
         self.fill(0, keys)?;
         // Of the same connection a put would wait for the list's bytes before it.
-        let listing = ConnectionPool::connect(self.server.url(), 1, 1, self.bench.deadline)?;
+        let listing = self.server.connect(1, 1, self.bench.deadline)?;
         // Both clients are on this machine: how long one reads a list is not to be in the latency of the other's puts.
         listing.on_each_thread(self.bench.lower_priority);
         let pace = Pacing::Open { rate, operations: ((rate * seconds) as u64).max(1) };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::source::Put;
-use crate::{ConnectionPool, Failures, Load, Pacing};
+use crate::{Failures, Load, Pacing};
 use anyhow::{Context, Result, ensure};
 
 use super::{FOLDER, LATENCY, Run, clients};
@@ -26,7 +26,7 @@ impl Run<'_> {
         let put = Put { folder: FOLDER, keys, length };
         let (peak, _) = self.load("closed loop", Pacing::Closed { operations }, clients(count, |_| put.clone()))?;
 
-        let crowd = ConnectionPool::connect(self.server.url(), CONNECTIONS, self.bench.threads, self.bench.deadline)?;
+        let crowd = self.server.connect(CONNECTIONS, self.bench.threads, self.bench.deadline)?;
         let rate = peak.throughput() * TIMES;
         let total = ((rate * seconds) as u64).max(1);
         let pace = Pacing::Open { rate, operations: total };

@@ -15,7 +15,7 @@ use crate::data::{key, value};
 use crate::{Error, Method};
 
 /// Clients, each with one lease at a time. The number is odd, so that each of them revokes every second lease.
-pub const HOLDERS: usize = 7;
+pub const HOLDERS: usize = 3;
 const TTL: Duration = Duration::from_secs(3);
 const RENEWALS: usize = 3;
 /// Time between two renewals, and between two reads of the key of an abandoned lease.

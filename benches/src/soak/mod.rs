@@ -41,10 +41,10 @@ pub struct SoakBench {
     #[arg(long, default_value_t = 60, value_name = "S", value_parser = value_parser!(u32).range(5..=3_600))]
     interval: u32,
     /// Writes per second.
-    #[arg(long, default_value_t = 200, value_name = "N", value_parser = value_parser!(u32).range(10..=20_000))]
+    #[arg(long, default_value_t = 30, value_name = "N", value_parser = value_parser!(u32).range(10..=20_000))]
     rate: u32,
     /// Long-lived keys, which get a twentieth of the writes.
-    #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 2_000, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     cold_keys: u64,
     /// Seed of the keys and sizes of the writes.
     #[arg(long, default_value_t = 1, value_name = "N")]

@@ -44,12 +44,12 @@ impl WriteMix {
             state = scatter(state);
             state % end
         };
-        // The mean is 2.3 KiB.
+        // The mean is 7 KiB.
         let length = match below(1_000) {
             0..200 => below(128),
-            200..700 => below(2 << 10),
-            700..990 => below(8 << 10),
-            990..999 => below(64 << 10),
+            200..550 => below(2 << 10),
+            550..900 => below(8 << 10),
+            900..990 => below(64 << 10),
             _ => below(512 << 10),
         };
         let value = Some(value(number, length as usize));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::ops::ControlFlow;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -55,7 +56,8 @@ pub struct LogStore {
     tables: Mutex<HashMap<String, Files>>,
     /// Held as long as this process may write.
     lock: Option<File>,
-    clock: ClockFile,
+    /// Its locks guard numbers that are valid after any panic. The store is `RefUnwindSafe` in its releases.
+    clock: AssertUnwindSafe<ClockFile>,
 }
 
 #[derive(Default)]
@@ -118,7 +120,7 @@ impl LogStore {
             resource_id: resource_id.to_owned(),
             tables: Mutex::new(tables),
             lock: None,
-            clock,
+            clock: AssertUnwindSafe(clock),
         })
     }
 

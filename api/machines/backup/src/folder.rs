@@ -8,7 +8,6 @@ use std::path::Path;
 use kelson_common::file::sync_parent;
 
 use crate::error::BackupError;
-use crate::name::BackupName;
 
 /// Names and sizes of the files. A missing folder has none.
 pub fn list(folder: &Path) -> Result<Vec<(String, u64)>, BackupError> {
@@ -24,12 +23,13 @@ pub fn list(folder: &Path) -> Result<Vec<(String, u64)>, BackupError> {
 /// Creates a private file with what `write` writes. It gets its name when it is complete and durable.
 pub fn create(
     folder: &Path,
-    name: &BackupName,
+    name: &str,
+    writer: &str,
     write: impl FnOnce(&File) -> io::Result<()>,
 ) -> Result<u64, BackupError> {
     // The name has no time, so that the next backup replaces what a killed server has left.
-    let unfinished = folder.join(format!(".{}_{}.unfinished", name.server, name.cluster));
-    let path = folder.join(name.to_string());
+    let unfinished = folder.join(format!(".{writer}.unfinished"));
+    let path = folder.join(name);
     let steps = || -> io::Result<u64> {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
         let _ = fs::remove_file(&unfinished);

@@ -63,17 +63,25 @@ impl Repository {
     /// # Errors
     /// If the location cannot be read.
     pub async fn list(&self) -> Result<Vec<StoredBackup>, BackupError> {
-        let files = match &self.backend {
-            Backend::Folder(path) => {
-                let path = path.clone();
-                blocking(move || folder::list(&path)).await?
-            }
-            Backend::S3(s3) => s3.list().await?,
-        };
+        let files = self.files().await?;
         let parse = |(file, bytes): (String, u64)| Some(StoredBackup { name: BackupName::parse(&file)?, bytes });
         let mut backups: Vec<_> = files.into_iter().filter_map(parse).collect();
         backups.sort();
         Ok(backups)
+    }
+
+    /// Names and sizes of all files at the location.
+    ///
+    /// # Errors
+    /// If the location cannot be read.
+    pub async fn files(&self) -> Result<Vec<(String, u64)>, BackupError> {
+        match &self.backend {
+            Backend::Folder(path) => {
+                let path = path.clone();
+                blocking(move || folder::list(&path)).await
+            }
+            Backend::S3(s3) => s3.list().await,
+        }
     }
 
     /// Encrypts all of `content` and stores it. A file for S3 is written to the folder `scratch` first, without a name.
@@ -83,29 +91,48 @@ impl Repository {
     pub async fn save(
         &self,
         name: BackupName,
-        mut content: File,
+        content: File,
         secret: &str,
         scratch: &Path,
     ) -> Result<StoredBackup, BackupError> {
+        let writer = format!("{}_{}", name.server, name.cluster);
+        let bytes = self.save_file(&name.to_string(), &writer, content, secret, scratch).await?;
+        Ok(StoredBackup { name, bytes })
+    }
+
+    /// [`Repository::save`] with any name. Returns the stored bytes. Each `writer` saves one file at a time, and
+    /// replaces what its interrupted predecessor has left.
+    ///
+    /// # Errors
+    /// As [`Repository::save`].
+    pub async fn save_file(
+        &self,
+        name: &str,
+        writer: &str,
+        mut content: File,
+        secret: &str,
+        scratch: &Path,
+    ) -> Result<u64, BackupError> {
         content.rewind()?;
         let secret = secret.to_owned();
         let encrypt = move |file: &File| format::encrypt(content, file, &secret);
         let bytes = match &self.backend {
             Backend::Folder(path) => {
                 let path = path.clone();
-                let name = name.clone();
-                blocking(move || folder::create(&path, &name, encrypt)).await?
+                let name = name.to_owned();
+                let writer = writer.to_owned();
+                blocking(move || folder::create(&path, &name, &writer, encrypt)).await?
             }
             Backend::S3(s3) => {
                 let file = unnamed_file(scratch)?;
                 let mut file = blocking(move || Ok(encrypt(&file).map(|()| file)?)).await?;
                 let bytes = file.stream_position()?;
                 file.rewind()?;
-                s3.upload(&name.to_string(), file).await?;
+                s3.upload(name, file).await?;
                 bytes
             }
         };
-        Ok(StoredBackup { name, bytes })
+        Ok(bytes)
     }
 
     /// Deletes the oldest backups of the server that has just made `latest`, until `retention` are left. `latest`
@@ -120,19 +147,31 @@ impl Repository {
         earlier.truncate((earlier.len() + 1).saturating_sub(retention));
         for backup in earlier {
             let file = backup.name.to_string();
-            match &self.backend {
-                Backend::Folder(path) => {
-                    let path = path.join(&file);
-                    tokio::fs::remove_file(&path).await.map_err(BackupError::at("cannot delete", &path))?;
-                }
-                Backend::S3(s3) => s3.delete(&file).await?,
-            }
+            self.delete(&file).await?;
             tracing::debug!(file, "an old backup is deleted");
         }
         Ok(())
     }
 
-    async fn decrypt(&self, name: &str, secret: &str, scratch: &Path) -> Result<File, BackupError> {
+    /// Deletes a file.
+    ///
+    /// # Errors
+    /// If the folder or S3 refuses.
+    pub async fn delete(&self, name: &str) -> Result<(), BackupError> {
+        match &self.backend {
+            Backend::Folder(path) => {
+                let path = path.join(name);
+                tokio::fs::remove_file(&path).await.map_err(BackupError::at("cannot delete", &path))
+            }
+            Backend::S3(s3) => s3.delete(name).await,
+        }
+    }
+
+    /// Returns the content of a file, in a file without a name in the folder `scratch`.
+    ///
+    /// # Errors
+    /// If the file cannot be read, is damaged, or needs another secret.
+    pub async fn decrypt(&self, name: &str, secret: &str, scratch: &Path) -> Result<File, BackupError> {
         let mut file = match &self.backend {
             Backend::Folder(path) => {
                 let path = path.join(name);

@@ -40,6 +40,7 @@ mod version;
 mod watch;
 
 pub use auth::{AuthOptions, TokenKind};
+pub use background::corruption::peer::ask as peer_hash;
 pub use cpu_scheduling::lower_thread_priority;
 #[allow(deprecated, reason = "existing users import it")]
 pub use deprecated::stand_back;

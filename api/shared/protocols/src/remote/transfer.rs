@@ -1,20 +1,27 @@
-//! What moving a whole store needs of an etcd endpoint: its snapshot, or where that is not allowed its keys and leases.
+//! What moving a whole store needs of an etcd endpoint: its snapshot, its keys and leases, and its changes.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use http::uri::PathAndQuery;
+use prost::Message;
+use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
+use tonic_prost::ProstCodec;
 
 use super::endpoint::{RemoteOptions, channel};
 use crate::pb::etcdserverpb::auth_client::AuthClient;
 use crate::pb::etcdserverpb::kv_client::KvClient;
 use crate::pb::etcdserverpb::lease_client::LeaseClient;
 use crate::pb::etcdserverpb::maintenance_client::MaintenanceClient;
+use crate::pb::etcdserverpb::watch_client::WatchClient;
+use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{
     AuthenticateRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest, SnapshotRequest, SnapshotResponse,
-    StatusRequest, StatusResponse,
+    StatusRequest, StatusResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use crate::pb::mvccpb::KeyValue;
 
@@ -140,6 +147,38 @@ impl Transfer {
 
     fn failure(&self, status: &Status) -> TransferError {
         failure(&self.endpoint, status)
+    }
+
+    /// Calls a method with one response, such as `/etcdserverpb.KV/Range`.
+    ///
+    /// # Errors
+    /// [`TransferError`].
+    pub async fn unary<Q, R>(&self, path: &'static str, request: Q) -> Result<R, TransferError>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
+        let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER);
+        client.ready().await.map_err(|error| self.failure(&Status::from_error(error.into())))?;
+        let codec = ProstCodec::<Q, R>::default();
+        let answer = client.unary(self.timed(request), PathAndQuery::from_static(path), codec).await;
+        Ok(answer.map_err(|status| self.failure(&status))?.into_inner())
+    }
+
+    /// Opens a stream with one watch.
+    ///
+    /// # Errors
+    /// [`TransferError`].
+    pub async fn watch(
+        &self,
+        create: WatchCreateRequest,
+    ) -> Result<BoxStream<'static, Result<WatchResponse, TransferError>>, TransferError> {
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let requests = stream::iter([create]).chain(stream::pending());
+        let mut client = WatchClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER);
+        let answer = client.watch(self.request(requests)).await.map_err(|status| self.failure(&status))?;
+        let endpoint = self.endpoint.clone();
+        Ok(answer.into_inner().map_err(move |status| failure(&endpoint, &status)).boxed())
     }
 
     /// Asks for the snapshot, which takes as long as it takes.

@@ -9,7 +9,7 @@
 //! Only hashes of the same revision after the same compaction are comparable. Members that do not answer, lag behind,
 //! or made another compaction are skipped.
 
-mod peer;
+pub(crate) mod peer;
 mod verdict;
 
 use std::sync::Arc;

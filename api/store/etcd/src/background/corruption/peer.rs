@@ -50,7 +50,7 @@ pub(crate) async fn answer(context: &Context, request: Request<RequestBody>) -> 
 }
 
 /// Requests the hash from the member at `url`.
-pub(super) async fn ask(dial: &dyn Dial, url: &str, cluster: u64, revision: i64) -> Result<HashKv, String> {
+pub async fn ask(dial: &dyn Dial, url: &str, cluster: u64, revision: i64) -> Result<HashKv, String> {
     let stream = dial.dial(url).await.map_err(|error| error.to_string())?;
     let made = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = made.map_err(|error| error.to_string())?;

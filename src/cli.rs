@@ -77,10 +77,10 @@ pub enum Command {
     Stack(crate::stack::Stack),
     /// The cluster that an aks-engine API model describes.
     Deploy(crate::deploy::Deploy),
-    /// Snapshots of a store: save, look at, restore.
+    /// Snapshots and continuous backups of a store: save, look at, restore.
     #[command(subcommand)]
     Snapshot(crate::snapshot::Snapshot),
-    /// Move from a running etcd into a new data directory for `kelson store`.
+    /// Move from an etcd: into a data directory for `kelson store`, or with --follow while its clients go on.
     Migrate(crate::snapshot::MigrateOptions),
     /// A directory that serves as KUBEBUILDER_ASSETS: the control plane of envtest suites.
     Envtest(crate::envtest::Envtest),

@@ -18,6 +18,7 @@ pub fn parse(text: &str) -> Result<EnvFilter> {
     if text != DEFAULT {
         return Ok(filter);
     }
-    // openraft warns of each ordinary election. A server's few messages are the record of joins and rotations.
-    Ok(filter.add_directive("openraft=error".parse()?).add_directive("kelson_server=info".parse()?))
+    // openraft warns of each ordinary election. The few other messages are the record of joins, rotations and backups.
+    let directives = ["openraft=error", "kelson_server=info", "kelson_follow=info"];
+    directives.iter().try_fold(filter, |filter, directive| Ok(filter.add_directive(directive.parse()?)))
 }

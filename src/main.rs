@@ -43,6 +43,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
+use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::SubscriberExt;
@@ -87,8 +88,19 @@ fn main() -> ExitCode {
         let log = [format!("--log={}", cli.log)];
         return apiserver::main(ProgramName::Kelson, &[&log[..], &flags[..]].concat());
     }
-    match server::config_file::apply(&matches).and_then(|configured| start(configured.unwrap_or(cli))) {
-        Ok(()) => ExitCode::SUCCESS,
+    let ended = match &cli.command {
+        Command::Migrate(options)
+            if options.follow && matches.value_source("log") == Some(ValueSource::CommandLine) =>
+        {
+            Err(anyhow::anyhow!("a member has no --log: use `-- --log-level LEVEL`"))
+        }
+        Command::Migrate(options) if options.follow => options.run_member(&program),
+        _ => server::config_file::apply(&matches)
+            .and_then(|configured| start(configured.unwrap_or(cli)))
+            .map(|()| ExitCode::SUCCESS),
+    };
+    match ended {
+        Ok(code) => code,
         Err(error) => {
             eprintln!("kelson: {error:#}");
             if error.is::<kelson_server::RemovedServer>() { ExitCode::from(REMOVED_SERVER) } else { ExitCode::FAILURE }

@@ -1,6 +1,7 @@
 //! `kelson migrate`: a data directory from a running etcd, by its snapshot where that is allowed, else by its keys.
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -12,12 +13,13 @@ use kelson_engine::LeaseTime;
 use kelson_etcd::backup::Restored;
 use kelson_raft::{Data, DataImport, Error as RaftError};
 use kelson_store::EtcdDirectory;
-use kelson_wire::remote::{Page, SnapshotStream, Transfer, TransferError};
+use kelson_wire::remote::{Page, Transfer, TransferError};
 use tokio::task::spawn_blocking;
 
 use super::connection::{ConnectionOptions, connect};
+use super::follow::{self, FollowCommand};
 use super::restore;
-use super::save::{FetchError, fetch};
+use super::save::fetch;
 use super::spool::Spool;
 use super::target::TargetMember;
 use crate::progress::Progress;
@@ -28,7 +30,13 @@ const PAGE: i64 = 1_000;
 const LEASES: usize = 32;
 
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct MigrateOptions {
+    #[command(subcommand)]
+    command: Option<FollowCommand>,
+    /// Run a member that follows the etcd and relays clients to it, until `kelson migrate cut-over`.
+    #[arg(long, conflicts_with = "from_wal_dir")]
+    pub follow: bool,
     /// The etcd to move from: one or more endpoints, of which the first that answers is asked, or the data directory of
     /// an etcd that is stopped.
     #[arg(long, required = true, value_name = "URL|DIR", value_delimiter = ',')]
@@ -40,10 +48,25 @@ pub struct MigrateOptions {
     pub connection: ConnectionOptions,
     #[command(flatten)]
     pub target: TargetMember,
+    /// With --follow: the flags of `kelson store` for this member.
+    #[arg(last = true, requires = "follow", value_name = "FLAGS")]
+    store_flags: Vec<String>,
+}
+
+impl MigrateOptions {
+    /// Runs `kelson migrate --follow`. The member has a runtime and a log of its own.
+    pub fn run_member(&self, program: &str) -> Result<ExitCode> {
+        let source = self.connection.source(&self.from, "--from")?;
+        let flags = [self.target.store_flags(), self.store_flags.clone()].concat();
+        Ok(kelson_store::follow(program, &flags, kelson_allocator::use_small_pages, &source))
+    }
 }
 
 /// Runs `kelson migrate`.
 pub async fn run(options: MigrateOptions) -> Result<()> {
+    if let Some(command) = options.command {
+        return follow::run(command).await;
+    }
     let config = options.target.config()?;
     let Data::Dir(folder) = &config.data else { bail!("--data-dir names no directory") };
     let folder = folder.clone();
@@ -62,29 +85,24 @@ pub async fn run(options: MigrateOptions) -> Result<()> {
     println!("moving from {} (etcd {})", transfer.endpoint(), status.version);
     // Refused before anything is fetched, and kept from others while it is.
     let founding = DataImport::begin(config).context("--data-dir")?;
+    let file = tempfile::tempfile_in(&folder).with_context(|| format!("cannot write in {}", folder.display()))?;
     let fetched = match transfer.snapshot().await {
-        Ok(stream) => snapshot(stream, &folder).await,
+        Ok(stream) => fetch(stream, &file, &folder).await,
         Err(error) => Err(error.into()),
     };
     match fetched {
-        Ok(db) => {
+        Ok(_) => {
+            let db = Db::of(file, "the fetched snapshot")?;
             spawn_blocking(move || restore::import(&db, founding, 0)).await??;
             println!("by its snapshot: every revision, lease, user and role is as it was there");
             Ok(())
         }
-        Err(FetchError::Transfer(TransferError::Refused { message, .. })) => {
+        Err(kelson_follow::Error::Transfer(TransferError::Refused { message, .. })) => {
             println!("the snapshot is not to be had ({message}); moving keys and leases one by one");
             ranges(transfer, founding, &folder).await
         }
         Err(error) => Err(error.into()),
     }
-}
-
-/// Fetches the snapshot into a file without a name.
-async fn snapshot(stream: SnapshotStream, folder: &Path) -> Result<Db, FetchError> {
-    let file = tempfile::tempfile_in(folder).with_context(|| format!("cannot write in {}", folder.display()))?;
-    fetch(stream, &file, folder).await?;
-    Ok(Db::of(file, "the fetched snapshot").map_err(anyhow::Error::from)?)
 }
 
 /// Takes every key at one revision, and the leases.

@@ -8,16 +8,23 @@ use kelson_bolt::Db;
 use kelson_common::umask;
 use kelson_etcd::backup::{self, Restored};
 use kelson_raft::{Config, DataImport};
+use tokio::task::spawn_blocking;
 
+use super::continuous::PointOptions;
 use super::file::{self, Sum};
 use super::target::TargetMember;
 use crate::progress::Progress;
 
 #[derive(Args)]
 pub struct RestoreOptions {
-    /// The snapshot.
+    /// The snapshot, or with --key-file the folder or s3:// URL of a continuous backup.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
+    /// File with the key of the continuous backup.
+    #[arg(long, value_name = "FILE", conflicts_with = "skip_hash_check")]
+    pub key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub point: PointOptions,
     #[command(flatten)]
     pub target: TargetMember,
     /// Take the file without a checksum, as a copy of an etcd's `member/snap/db` has none.
@@ -36,7 +43,7 @@ pub struct RestoreOptions {
 }
 
 /// Checks the snapshot and makes a data directory of it.
-pub fn run(options: &RestoreOptions) -> Result<()> {
+pub async fn run(options: RestoreOptions) -> Result<()> {
     if (options.bump_revision > 0) != options.mark_compacted {
         bail!("--bump-revision N and --mark-compacted need each other");
     }
@@ -44,9 +51,18 @@ pub fn run(options: &RestoreOptions) -> Result<()> {
         eprintln!("--initial-memory-map-size has no effect: there is no bbolt here");
     }
     let config = options.target.config()?;
+    let location = options.file.to_string_lossy();
+    if let Some(key_file) = &options.key_file {
+        umask::set_private();
+        let directory = DataImport::begin(config).context("--data-dir")?;
+        let db = Db::of(options.point.extract(&location, key_file).await?.file, &options.file)?;
+        return spawn_blocking(move || import(&db, directory, options.bump_revision)).await?;
+    }
+    if options.file.is_dir() || location.starts_with("s3://") {
+        bail!("{location} is no snapshot file: a continuous backup needs --key-file");
+    }
     let sum = if options.skip_hash_check { Sum::Ignored } else { Sum::Needed };
-    let db = file::open(&options.file, sum)?;
-    into(&db, config, options.bump_revision)
+    spawn_blocking(move || into(&file::open(&options.file, sum)?, config, options.bump_revision)).await?
 }
 
 /// Makes a data directory of a backend file, and says what is in it.

@@ -8,6 +8,10 @@ use clap::Args;
 use kelson_raft::{Config, Data};
 use kelson_store::{ClusterIdentity, Url};
 
+const DEFAULT_NAME: &str = "default";
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
 /// The member that a data directory is made for.
 #[derive(Args)]
 pub struct TargetMember {
@@ -18,21 +22,36 @@ pub struct TargetMember {
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
     /// Name of the member.
-    #[arg(long, default_value = "default")]
+    #[arg(long, default_value = DEFAULT_NAME)]
     pub name: String,
     /// The cluster's members, as NAME=URL,NAME=URL: each makes its data directory from the same snapshot
     /// [default: NAME=the peer URLs].
     #[arg(long, value_name = "NAME=URL,...")]
     pub initial_cluster: Option<String>,
     /// The cluster's token: with another one the same URLs make another cluster.
-    #[arg(long, default_value = "etcd-cluster", value_name = "TOKEN")]
+    #[arg(long, default_value = DEFAULT_TOKEN, value_name = "TOKEN")]
     pub initial_cluster_token: String,
     /// The member's peer URLs.
-    #[arg(long, default_value = "http://localhost:2380", value_name = "URL", value_delimiter = ',')]
+    #[arg(long, default_value = DEFAULT_PEER_URL, value_name = "URL", value_delimiter = ',')]
     pub initial_advertise_peer_urls: Vec<String>,
 }
 
 impl TargetMember {
+    /// The same member in flags of `kelson store`. Defaults are left out, so that `ETCD_*` variables can replace them.
+    pub fn store_flags(&self) -> Vec<String> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
+        let flags = [
+            ("data-dir", path(&self.data_dir), ""),
+            ("wal-dir", path(&self.wal_dir), ""),
+            ("name", self.name.clone(), DEFAULT_NAME),
+            ("initial-cluster", self.initial_cluster.clone().unwrap_or_default(), ""),
+            ("initial-cluster-token", self.initial_cluster_token.clone(), DEFAULT_TOKEN),
+            ("initial-advertise-peer-urls", self.initial_advertise_peer_urls.join(","), DEFAULT_PEER_URL),
+        ];
+        let given = flags.into_iter().filter(|(_, value, default)| value != default);
+        given.map(|(flag, value, _)| format!("--{flag}={value}")).collect()
+    }
+
     /// The member's configuration; one of its own cluster.
     ///
     /// # Errors

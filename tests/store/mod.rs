@@ -2,6 +2,7 @@
 
 mod certificates;
 mod flags;
+mod follow;
 mod handover;
 mod health;
 mod listeners;

@@ -124,6 +124,11 @@ pub fn server_options(settings: &MemberSettings) -> Result<ServerOptions, String
     Ok(options)
 }
 
+/// The quota of the store; negative for none.
+pub fn quota_bytes(settings: &MemberSettings) -> i64 {
+    if settings.quota_backend_bytes == 0 { 2 << 30 } else { settings.quota_backend_bytes }
+}
+
 /// Shortest time of a lease in seconds: one and a half election timeouts, rounded up.
 fn min_lease_ttl(settings: &MemberSettings) -> i64 {
     let heartbeat = settings.heartbeat_ms.max(1);

@@ -6,6 +6,8 @@ use std::time::Duration;
 use kelson_common::duration::GoDuration;
 use kelson_common::tasks::Tasks;
 use kelson_etcd::{Listener, ServerOptions, Serves};
+use kelson_follow::SourceOptions;
+use kelson_follow::migration::{Migration, is_unfinished};
 use kelson_raft::Node;
 use serde_json::Value as Json;
 
@@ -14,7 +16,7 @@ use crate::listeners::{self, ListenerAddress};
 use crate::settings::MemberSettings;
 use crate::signals::{Signals, StopSignal};
 use crate::url::texts;
-use crate::{discovery, first_start, log, member_config, notify, sockets};
+use crate::{discovery, first_start, log, member_config, migration, notify, sockets};
 
 /// Time for which a start may ignore a signal. Name lookups and the disk can block it for much longer.
 const BLOCKED_START: Duration = Duration::from_secs(1);
@@ -26,17 +28,18 @@ pub enum Exit {
     Removed,
 }
 
-/// Runs a member until a signal asks for its end or it is removed. Returns when everything is closed.
+/// Runs a member until a signal asks for its end or it is removed. Returns when everything is closed. With a
+/// `source` the member follows that etcd until a cut-over.
 ///
 /// # Errors
 /// The text of what could not be started, or failed later.
-pub async fn run(mut settings: MemberSettings) -> Result<Exit, String> {
+pub async fn run(mut settings: MemberSettings, source: Option<&SourceOptions>) -> Result<Exit, String> {
     // Signals are received for as long as the process runs: one that arrives between two runs of the member must not be
     // lost.
     let mut signals = Signals::listen().map_err(|error| error.to_string())?;
     loop {
         // A member that was too far behind has received a snapshot now, and starts from it as after any restart.
-        if let Some(exit) = once(&mut settings, &mut signals).await? {
+        if let Some(exit) = once(&mut settings, &mut signals, source).await? {
             return Ok(exit);
         }
         log::info("restarting from the state that another member has sent", &[]);
@@ -58,9 +61,10 @@ struct StartedMember {
     listeners: Vec<Listener>,
     addresses: Vec<ListenerAddress>,
     options: ServerOptions,
+    migration: Option<Migration>,
 }
 
-async fn start(settings: &mut MemberSettings) -> Result<StartedMember, String> {
+async fn start(settings: &mut MemberSettings, source: Option<&SourceOptions>) -> Result<StartedMember, String> {
     let found = directory::prepare(settings)?;
     log_directory(settings, found);
     if found == DirectoryState::Empty {
@@ -70,20 +74,35 @@ async fn start(settings: &mut MemberSettings) -> Result<StartedMember, String> {
     let mut options = member_config::server_options(settings)?;
     let peers = listeners.iter().filter(|listener| listener.serves == Serves::Peers);
     let peers = peers.map(|listener| &listener.socket);
-    let config = first_start::refusing_connections(peers, member_config::raft_config(settings, found)).await?;
+    let configured = async {
+        match source {
+            Some(source) => migration::prepare(settings, found, source).await.map(|(config, run)| (config, Some(run))),
+            None => member_config::raft_config(settings, found).await.map(|config| (config, None)),
+        }
+    };
+    let (config, migration) = first_start::refusing_connections(peers, configured).await?;
     options.corruption.dial = config.dial.clone();
     log_start(settings, found);
     // A restart within this process must not discard the members again.
     settings.force_new_cluster = false;
     let node = Node::open(config).await.map_err(|error| error.to_string())?;
-    Ok(StartedMember { node, listeners, addresses, options })
+    if migration.is_none() && is_unfinished(&node) {
+        // The refusal is the error to report.
+        let _ = node.shutdown().await;
+        return Err(migration::UNFINISHED.into());
+    }
+    Ok(StartedMember { node, listeners, addresses, options, migration })
 }
 
 /// One run; `None` when it has to begin again.
-async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Option<Exit>, String> {
+async fn once(
+    settings: &mut MemberSettings,
+    signals: &mut Signals,
+    source: Option<&SourceOptions>,
+) -> Result<Option<Exit>, String> {
     let watchdog = tokio::spawn(end_blocked_start(Signals::listen().map_err(|error| error.to_string())?));
     let started = tokio::select! {
-        started = start(settings) => started,
+        started = start(settings, source) => started,
         asked = signals.next() => {
             // The data on disk is consistent at any moment.
             log_signal(asked);
@@ -91,9 +110,12 @@ async fn once(settings: &mut MemberSettings, signals: &mut Signals) -> Result<Op
         }
     };
     watchdog.abort();
-    let StartedMember { node, listeners, addresses, options } = started?;
+    let StartedMember { node, listeners, addresses, options, migration } = started?;
     let mut tasks = Tasks::default();
-    tasks.start("server", kelson_etcd::serve_all(node.clone(), listeners, options, tasks.token()));
+    match migration {
+        Some(migration) => tasks.start("server", migration.serve(node.clone(), listeners, options, tasks.token())),
+        None => tasks.start("server", kelson_etcd::serve_all(node.clone(), listeners, options, tasks.token())),
+    }
     let failed = |error: kelson_raft::Error| match error {
         kelson_raft::Error::Replaced => RunEnd::Replaced,
         kelson_raft::Error::Removed => RunEnd::Removed,
@@ -186,7 +208,7 @@ fn log_directory(settings: &MemberSettings, found: DirectoryState) {
 fn log_start(settings: &MemberSettings, found: DirectoryState) {
     let text = |text: &str| Json::from(text);
     let retention = &settings.compaction_retention;
-    let quota = if settings.quota_backend_bytes == 0 { 2 << 30 } else { settings.quota_backend_bytes };
+    let quota = member_config::quota_bytes(settings);
     log::info(
         "starting an etcd server",
         &[

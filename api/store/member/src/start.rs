@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use kelson_follow::SourceOptions;
 use serde_json::Value as Json;
 
 use crate::commandline::{self, CommandLineError};
@@ -27,7 +28,16 @@ struct ExitStatus(u8);
 /// Runs the store. `arguments` are those after the program's name, or after `store`. `use_small_pages` is called
 /// for a store without syncs: only tests have such a store, and they start many that hold little.
 pub fn main(program: &str, arguments: &[String], use_small_pages: fn()) -> ExitCode {
-    match start(program, arguments, use_small_pages) {
+    exit(start(program, arguments, use_small_pages, None))
+}
+
+/// Like [`main`], for a member that follows the etcd at `source` until a cut-over.
+pub fn follow(program: &str, arguments: &[String], use_small_pages: fn(), source: &SourceOptions) -> ExitCode {
+    exit(start(program, arguments, use_small_pages, Some(source)))
+}
+
+fn exit(ended: Result<Exit, ExitStatus>) -> ExitCode {
+    match ended {
         Ok(Exit::Signal(by)) => signals::end(by),
         Ok(Exit::Removed) => ExitCode::SUCCESS,
         Err(ExitStatus(status)) => ExitCode::from(status),
@@ -39,7 +49,12 @@ fn print(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
-fn start(program: &str, arguments: &[String], use_small_pages: fn()) -> Result<Exit, ExitStatus> {
+fn start(
+    program: &str,
+    arguments: &[String],
+    use_small_pages: fn(),
+    source: Option<&SourceOptions>,
+) -> Result<Exit, ExitStatus> {
     let given = match commandline::parse(arguments) {
         Ok(given) => given,
         Err(CommandLineError::Help) => {
@@ -90,7 +105,7 @@ fn start(program: &str, arguments: &[String], use_small_pages: fn()) -> Result<E
         log::log(Level::Fatal, "starting the runtime failed", &[("error", error.to_string().into())]);
         ExitStatus(INVALID)
     })?;
-    let ended = runtime.block_on(run::run(settings));
+    let ended = runtime.block_on(run::run(settings, source));
     // Blocking tasks that still wait for a name server must not delay the end.
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN);
     ended.map_err(|why| {

@@ -31,6 +31,7 @@ const OURS: &[&str] = &[
     "kubeconfig",
     "lost+found",
     MEMBER,
+    kelson_follow::migration::FOLDER,
 ];
 
 /// How a data directory was found.

@@ -1,0 +1,330 @@
+//! The member that copies etcd's changes, adds the other members, and carries out the cut-over.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kelson_raft::{Change as MemberChange, Dial, Member, Node};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::control::{CutOver, CutOverReport, Response};
+use super::journal::{Commit, Journal};
+use super::phase::{self, Phase};
+use super::replica::{Replica, settle};
+use super::{compare, fence};
+use crate::change::Change;
+use crate::error::{Error, Result};
+use crate::feed::{Feed, ends_round};
+use crate::source::{LOG_INTERVAL, Source, SourceOptions};
+
+/// Pause between two rounds, and after a failure.
+const ROUND_PAUSE: Duration = Duration::from_millis(250);
+/// The fence follows the first round that is this short, or the last of this many.
+const SHORT_ROUND: Duration = Duration::from_millis(50);
+const MAX_CATCH_UP_ROUNDS: usize = 10;
+/// Time in which etcd must answer when a committed cut-over is resumed. It may have lost its quorum already.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Responder = oneshot::Sender<Response<CutOverReport>>;
+pub(super) type CutOverRequest = (CutOver, Responder);
+
+/// What the coordinator shares with the rest of its member.
+#[derive(Clone, Default)]
+pub(super) struct Progress {
+    pub source: Option<Source>,
+    /// The start of the last complete round.
+    pub synced: Option<Instant>,
+    pub error: Option<String>,
+    /// Whether this member has a journal without a commit. A new import has no phase yet.
+    pub is_undecided: bool,
+}
+
+pub(super) struct Coordinator {
+    pub node: Node,
+    pub options: SourceOptions,
+    pub members: Vec<Member>,
+    pub dial: Arc<dyn Dial>,
+    pub quota_bytes: u64,
+    pub data_dir: PathBuf,
+    pub journal: Journal,
+    pub progress: Arc<Mutex<Progress>>,
+}
+
+/// The copying on one connection. It ends with the first error.
+struct Session {
+    source: Source,
+    feed: Feed,
+    replica: Replica,
+    /// During a cut-over, the keys that have changed since their comparison.
+    changed: Option<Vec<Bytes>>,
+}
+
+impl Coordinator {
+    /// Runs until the members serve.
+    pub async fn run(mut self, mut requests: mpsc::Receiver<CutOverRequest>) {
+        loop {
+            let ended = match self.journal.commit {
+                Some(commit) => self.resume(commit).await,
+                None => self.follow(&mut requests).await,
+            };
+            let Err(error) = ended else { return };
+            let text = describe(&error);
+            if self.progress.lock().error.replace(text.clone()).as_ref() != Some(&text) {
+                tracing::warn!("the migration is interrupted: {text}");
+            }
+            // A request must not wait for the end of a failure, and then take effect unattended.
+            if let Ok((_, response)) = requests.try_recv() {
+                let _ = response.send(Err(format!("no cut-over was begun: {text}")));
+            }
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    async fn follow(&mut self, requests: &mut mpsc::Receiver<CutOverRequest>) -> Result<()> {
+        let source = self.options.connect(Some(self.journal.cluster)).await?;
+        self.progress.lock().source = Some(source.clone());
+        // This comes first, because it needs no quorum of the new cluster.
+        fence::remove(&source, self.journal.owner).await?;
+        settle(&self.node).await?;
+        Phase::Following.enter(&self.node).await?;
+
+        let replica = Replica::new(self.node.clone());
+        let feed = Feed::open(source.clone(), replica.position(self.journal.auth), &self.data_dir).await?;
+        let mut session = Session { source, feed, replica, changed: None };
+        let mut logged: Option<Instant> = None;
+        loop {
+            let before = self.node.reader().revision();
+            let lag = self.round(&mut session).await?;
+            if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+                logged = Some(Instant::now());
+                let revision = self.node.reader().revision();
+                tracing::info!(revision, "lag-revisions" = revision - before, ?lag, "following etcd");
+            }
+            self.add_members().await?;
+
+            if let Ok(Some((request, response))) = timeout(ROUND_PAUSE, requests.recv()).await {
+                let (answer, ended) = match self.cut_over(&mut session, request, &response).await {
+                    Ok(report) => (Ok(report), Ok(())),
+                    Err(error) => (Err(self.roll_back(&session.source, &error).await), Err(error)),
+                };
+                let _ = response.send(answer);
+                return ended;
+            }
+            // The requests of a failed cut-over can take effect late.
+            fence::remove(&session.source, self.journal.owner).await?;
+            Phase::Following.enter(&self.node).await?;
+        }
+    }
+
+    /// Copies all that etcd has now, and returns the time that this took.
+    async fn round(&mut self, session: &mut Session) -> Result<Duration> {
+        let begun = Instant::now();
+        loop {
+            let batch = session.feed.next().await?;
+            session.replica.apply(&batch).await?;
+            if let Some(changed) = &mut session.changed {
+                for change in &batch {
+                    if let Change::Transaction(transaction) = change {
+                        changed.extend(transaction.writes.iter().map(|write| Bytes::copy_from_slice(&write.key)));
+                    }
+                }
+                match compare::keys(&session.source, self.node.reader(), changed).await {
+                    // The keys are compared with the next batch. etcd's last revision is never compacted.
+                    Err(error) if error.is_compacted() => {}
+                    compared => compared.map(|()| changed.clear())?,
+                }
+            }
+            if ends_round(&batch) {
+                break;
+            }
+        }
+
+        let auth = session.feed.position().auth;
+        if auth != self.journal.auth {
+            self.save(Journal { auth, ..self.journal })?;
+        }
+        let mut progress = self.progress.lock();
+        progress.synced = Some(begun);
+        progress.error = None;
+        Ok(begun.elapsed())
+    }
+
+    /// Adds the missing members as learners, and promotes those that have started.
+    async fn add_members(&self) -> Result<()> {
+        let present = self.node.members();
+        for Member { id, peer_urls, .. } in self.members.iter().cloned() {
+            match present.iter().find(|member| member.id == id) {
+                None => {
+                    phase::persist(&self.node).await?;
+                    self.node.change_members(MemberChange::Add { id, peer_urls, learner: true }).await?;
+                }
+                Some(member) if member.is_learner && !member.name.is_empty() => {
+                    if let Err(error) = self.node.change_members(MemberChange::Promote { id }).await {
+                        tracing::debug!("{} stays a learner for now: {error}", member.name);
+                    }
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn cut_over(
+        &mut self,
+        session: &mut Session,
+        request: CutOver,
+        command: &Responder,
+    ) -> Result<CutOverReport> {
+        let CutOver { max_pause, keeps_etcd } = request;
+        self.check_readiness()?;
+        fence::expect_alarms(&session.source, None).await?;
+        phase::persist(&self.node).await?;
+        let compared_keys = self.compare_all(session).await?;
+        let leader = if keeps_etcd { None } else { Some(fence::leader(&self.options, self.journal.cluster).await?) };
+        session.feed.reread_leases();
+        for _ in 0..MAX_CATCH_UP_ROUNDS {
+            if self.round(session).await? <= SHORT_ROUND {
+                break;
+            }
+        }
+        if command.is_closed() {
+            return Err(Error::Failed("the cut-over was cancelled".into()));
+        }
+
+        tracing::info!("stopping etcd's writes");
+        let paused = Instant::now();
+        let late = |_| {
+            Error::Failed(format!("the last changes took more than {max_pause:?}: try again, or raise --max-pause"))
+        };
+        let revision = timeout(max_pause, self.drain(session)).await.map_err(late)??;
+        self.save(Journal { commit: Some(Commit { revision, keeps_etcd }), ..self.journal })?;
+        tracing::info!(revision, "committed the cut-over");
+        let warning = self.complete(leader.map(Ok)).await?;
+        Ok(CutOverReport { revision, compared_keys, pause_seconds: paused.elapsed().as_secs_f64(), warning })
+    }
+
+    fn check_readiness(&self) -> Result<()> {
+        let present = self.node.members();
+        let votes = |wanted: &Member| present.iter().any(|member| member.id == wanted.id && !member.is_learner);
+        if let Some(missing) = self.members.iter().find(|member| !votes(member)) {
+            return Err(Error::Failed(format!("the member {} has not caught up: start it, or wait", missing.name)));
+        }
+        let bytes = self.node.reader().in_use_bytes();
+        if bytes >= self.quota_bytes {
+            return Err(Error::Failed(format!("the copy has {bytes} bytes: raise --quota-backend-bytes")));
+        }
+        Ok(())
+    }
+
+    /// Compares all members and all keys while the copy goes on. Returns the number of keys.
+    async fn compare_all(&mut self, session: &mut Session) -> Result<u64> {
+        tracing::info!(keys = self.node.reader().key_count(), "comparing the copy with etcd");
+        session.changed = Some(Vec::new());
+        let node = self.node.clone();
+        let dial = self.dial.clone();
+        let source = session.source.clone();
+        let mut comparison = AbortOnDropHandle::new(tokio::spawn(async move {
+            compare::members(&node, &*dial).await?;
+            compare::all_keys(&source, node.reader()).await
+        }));
+        loop {
+            self.round(session).await?;
+            if let Ok(compared) = timeout(ROUND_PAUSE, &mut comparison).await {
+                return compared?;
+            }
+        }
+    }
+
+    /// Stops etcd's writes, and copies and compares the last ones. Returns etcd's last revision.
+    async fn drain(&mut self, session: &mut Session) -> Result<i64> {
+        let fence = fence::raise(&session.source, self.journal.owner).await?;
+        self.round(session).await?;
+        Phase::Switching.enter(&self.node).await?;
+
+        let source = &session.source;
+        let mut theirs = session.feed.position().clone();
+        (theirs.revision, theirs.auth, ()) =
+            tokio::try_join!(source.revision(), source.auth_version(), fence::expect_alarms(source, Some(fence)))?;
+        compare::positions(&session.replica.position(self.journal.auth), &theirs)?;
+        Ok(theirs.revision)
+    }
+
+    /// Lets etcd go on after a failed cut-over, unless that is committed. Returns the text for the operator.
+    async fn roll_back(&self, source: &Source, error: &Error) -> String {
+        let error = describe(error);
+        if self.journal.commit.is_some() {
+            return format!("the cut-over is committed, and is completed as soon as possible: {error}");
+        }
+        match fence::remove(source, self.journal.owner).await {
+            Ok(()) => format!("the cut-over has failed, and etcd goes on: {error}"),
+            Err(_) => format!("the cut-over has failed, and etcd goes on as soon as this member reaches it: {error}"),
+        }
+    }
+
+    /// Continues a committed cut-over after a crash or a failure.
+    async fn resume(&mut self, commit: Commit) -> Result<()> {
+        settle(&self.node).await?;
+        if Phase::of(self.node.reader()) == Phase::Serving {
+            self.progress.lock().error = None;
+            return Ok(());
+        }
+        // No member has served yet. If an operator has disarmed the alarm meanwhile, etcd has the newer data.
+        let Journal { cluster, owner, auth, .. } = self.journal;
+        let has_gone_on = async {
+            let source = self.options.connect(Some(cluster)).await?;
+            let has_changed = source.revision().await? != commit.revision || source.auth_version().await? != auth;
+            Result::Ok(has_changed || fence::list(&source, owner).await?.is_empty())
+        };
+        if let Ok(Ok(true)) = timeout(RESUME_TIMEOUT, has_gone_on).await {
+            self.save(Journal { commit: None, ..self.journal })?;
+            return Err(Error::Failed(
+                "etcd has gone on since the cut-over was interrupted: repeat the cut-over".into(),
+            ));
+        }
+
+        // The commit may be written but not synced.
+        self.save(self.journal)?;
+        let leader = if commit.keeps_etcd { None } else { Some(fence::leader(&self.options, cluster).await) };
+        self.complete(leader).await.map(drop)
+    }
+
+    /// Ends etcd's quorum through its `leader`, and lets the members serve. Returns a warning if etcd may keep it.
+    async fn complete(&self, leader: Option<Result<Source>>) -> Result<Option<String>> {
+        let retired = match leader {
+            Some(Ok(leader)) => fence::retire(&leader).await,
+            Some(Err(error)) => Err(error),
+            None => Err(Error::Failed("--keep-etcd is set".into())),
+        };
+        let warning = retired.err().map(|why| format!("stop etcd now: it may answer reads with old data ({why})"));
+        Phase::Serving.enter(&self.node).await?;
+        if let Some(warning) = &warning {
+            tracing::warn!("{warning}");
+        }
+        self.progress.lock().error.clone_from(&warning);
+        Ok(warning)
+    }
+
+    fn save(&mut self, journal: Journal) -> Result<()> {
+        let saved = journal.save(&self.data_dir);
+        // A failed write may have replaced the file. The fence must stay if the file has a commit.
+        self.journal = match saved {
+            Ok(()) => journal,
+            Err(_) => Journal::load(&self.data_dir).ok().flatten().unwrap_or(journal),
+        };
+        self.progress.lock().is_undecided = self.journal.commit.is_none();
+        saved
+    }
+}
+
+fn describe(error: &Error) -> String {
+    match error {
+        Error::Diverged(_) => {
+            format!("{error}: stop all new members, delete their data directories, and start them again")
+        }
+        _ => error.to_string(),
+    }
+}

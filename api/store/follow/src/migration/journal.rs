@@ -1,0 +1,57 @@
+//! What the coordinator must remember after a crash. The file exists from before the import until the members serve.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use kelson_common::file::{replace_private, sync_parent};
+use serde::{Deserialize, Serialize};
+
+use crate::change::AuthVersion;
+use crate::error::{Error, Result};
+
+/// The folder of a migration in the data directory of each member.
+pub const FOLDER: &str = "migration";
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Journal {
+    /// The ID of etcd's cluster.
+    pub cluster: u64,
+    /// Identifies the fences of this migration.
+    pub owner: u32,
+    /// The last state of etcd's users that was copied completely.
+    pub auth: AuthVersion,
+    pub commit: Option<Commit>,
+}
+
+/// The decision for a cut-over.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Commit {
+    /// etcd's last revision.
+    pub revision: i64,
+    pub keeps_etcd: bool,
+}
+
+impl Journal {
+    pub fn path(data_dir: &Path) -> PathBuf {
+        data_dir.join(FOLDER).join("journal.json")
+    }
+
+    pub fn load(data_dir: &Path) -> Result<Option<Journal>> {
+        let path = Journal::path(data_dir);
+        match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            loaded => loaded.map(Some).map_err(Error::at("cannot read", &path)),
+        }
+    }
+
+    pub fn save(&self, data_dir: &Path) -> Result<()> {
+        let path = Journal::path(data_dir);
+        let encoded = serde_json::to_vec(self).map_err(io::Error::from);
+        encoded.and_then(|bytes| replace_private(&path, bytes)).map_err(Error::at("cannot write", &path))
+    }
+
+    pub fn remove(data_dir: &Path) -> Result<()> {
+        let path = Journal::path(data_dir);
+        std::fs::remove_file(&path).and_then(|()| sync_parent(&path)).map_err(Error::at("cannot delete", &path))
+    }
+}

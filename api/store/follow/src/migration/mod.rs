@@ -1,0 +1,35 @@
+//! The move from a running etcd.
+//!
+//! One member, the coordinator, imports a snapshot and proposes etcd's changes. The others get both through raft.
+//! Until the cut-over each member relays the connections of its clients to etcd.
+//!
+//! | step of a cut-over | after a failure or a crash |
+//! |---|---|
+//! | 1. All keys and all members are compared, while etcd takes writes | etcd goes on |
+//! | 2. The fence stops etcd's writes. The last changes are copied and compared | the fence is removed |
+//! | 3. The members close the relayed connections, and let new ones wait | the fence is removed |
+//! | 4. The coordinator commits the cut-over in its journal | the cut-over is completed |
+//! | 5. etcd loses its quorum, and the members serve | the cut-over is completed |
+//!
+//! - A member serves only after the commit, and the fence is removed only without one. So at most one side is writable.
+//! - At the commit, a quorum has every write that etcd has acknowledged, at the same revision.
+//! - Before the commit only the coordinator changes the copy: no lease expires, and nothing is compacted.
+//! - Steps 2 to 5 read no key that has not changed since step 1.
+
+mod compare;
+mod control;
+mod coordinator;
+mod fence;
+mod import;
+mod journal;
+mod phase;
+mod relay;
+mod replica;
+mod serve;
+mod users;
+
+pub use control::{CutOverReport, MigrationStatus, cut_over, status};
+pub use import::import;
+pub use journal::FOLDER;
+pub use phase::is_unfinished;
+pub use serve::Migration;

@@ -1,0 +1,90 @@
+//! The start of a member under `kelson migrate --follow`.
+
+use std::time::Duration;
+
+use kelson_common::file::sync_parent;
+use kelson_follow::SourceOptions;
+use kelson_follow::migration::{self, FOLDER, Migration};
+use kelson_raft::Config;
+
+use crate::directory::DirectoryState;
+use crate::settings::MemberSettings;
+use crate::url::Url;
+use crate::{cluster, log, member_config};
+
+/// Pause between two attempts to join the coordinator.
+const JOIN_PAUSE: Duration = Duration::from_millis(250);
+
+/// The reason why `kelson store` refuses a copy.
+pub const UNFINISHED: &str = "this member is part of a migration, and etcd may still take writes: start it with \
+                              `kelson migrate --follow` until the cut-over is complete";
+
+/// Imports etcd's snapshot if this member is the coordinator, or waits until that has added it. A member with data
+/// needs neither.
+///
+/// # Errors
+/// If the flags or the directory do not fit a migration, or the import fails.
+pub async fn prepare(
+    settings: &MemberSettings,
+    found: DirectoryState,
+    source: &SourceOptions,
+) -> Result<(Config, Migration), String> {
+    check_schemes(settings, source)?;
+    let identity = cluster::new_cluster(settings)?;
+    let path = settings.data_path();
+    let is_empty = found == DirectoryState::Empty || path.join("unfinished").exists();
+    let folder = path.join(FOLDER);
+    if !is_empty && !folder.exists() {
+        return Err(format!("{} has a store that does not follow an etcd: name a new --data-dir", path.display()));
+    }
+    let created = std::fs::create_dir_all(&folder).and_then(|()| sync_parent(&folder));
+    created.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+
+    let coordinator = &identity.members[0].name;
+    let mut config = if is_empty && *coordinator != settings.name {
+        join(settings, coordinator, identity.member_id).await?
+    } else {
+        if is_empty {
+            let new = MemberSettings { initial_cluster_state: "new".into(), ..settings.clone() };
+            let config = member_config::raft_config(&new, DirectoryState::Empty).await?;
+            let alone = Config { founders: Vec::new(), ..config };
+            migration::import(source, alone).await.map_err(|error| format!("cannot copy etcd: {error}"))?;
+        }
+        member_config::raft_config(settings, DirectoryState::Member).await?
+    };
+    let quota = u64::try_from(member_config::quota_bytes(settings)).unwrap_or(u64::MAX);
+    let migration = Migration::new(source.clone(), identity.members, quota, &mut config);
+    Ok((config, migration.map_err(|error| error.to_string())?))
+}
+
+/// The relay does not add or remove TLS. A port for TLS must not lead to an etcd without it.
+fn check_schemes(settings: &MemberSettings, source: &SourceOptions) -> Result<(), String> {
+    for endpoint in source.endpoints() {
+        let etcd = Url::parse(endpoint).map_err(|why| format!("--from {endpoint}: {why}"))?;
+        let mut urls = settings.listen_client_urls.iter().chain(&settings.listen_client_http_urls);
+        if let Some(url) = urls.find(|url| url.is_secure() != etcd.is_secure()) {
+            return Err(format!("the clients of {url} are relayed to {etcd}: use TLS for both or for neither"));
+        }
+    }
+    Ok(())
+}
+
+async fn join(settings: &MemberSettings, coordinator: &str, member: u64) -> Result<Config, String> {
+    let joining = MemberSettings { initial_cluster_state: "existing".into(), ..settings.clone() };
+    let mut logged = String::new();
+    loop {
+        match member_config::raft_config(&joining, DirectoryState::Empty).await {
+            Err(why) if why != kelson_raft::already_bootstrapped(member) => {
+                if why != logged {
+                    log::info(
+                        &format!("waiting until {coordinator} has copied etcd"),
+                        &[("reason", why.as_str().into())],
+                    );
+                    logged = why;
+                }
+                tokio::time::sleep(JOIN_PAUSE).await;
+            }
+            joined => return joined,
+        }
+    }
+}

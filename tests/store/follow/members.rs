@@ -1,0 +1,130 @@
+//! Clusters whose members are etcd, Kelson, or Kelson that follows an etcd.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::client::Client;
+use crate::cluster::{KELSON, START, peer};
+use crate::group::Group;
+use crate::poll;
+use crate::program::Program;
+
+pub struct Members {
+    pub group: Group,
+    /// The program with the arguments before the flags of a member.
+    pub command: Vec<String>,
+}
+
+/// Runs `kelson`. Returns its output, or its error.
+pub fn kelson(arguments: &[&str]) -> Result<String, String> {
+    let output = Command::new(KELSON).args(arguments).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+#[track_caller]
+pub fn assert_refused<T: std::fmt::Debug>(result: Result<T, impl ToString>, expected: &str) {
+    let error = result.expect_err(expected).to_string();
+    assert!(error.contains(expected), "{expected:?} is not in: {error}");
+}
+
+impl Members {
+    fn new(count: usize, command: &[&str]) -> Members {
+        let group = Group::new(&["a", "b", "c"][..count], None);
+        Members { group, command: command.iter().map(ToString::to_string).collect() }
+    }
+
+    pub fn etcd(count: usize) -> Option<Members> {
+        let program = peer("KELSON_TEST_ETCD", "following a real etcd")?;
+        // The check would refuse to remove members in their first 5 s.
+        Some(Members::new(count, &[program.to_str().unwrap(), "--strict-reconfig-check=false"]))
+    }
+
+    pub fn kelson(count: usize) -> Members {
+        Members::new(count, &[KELSON, "store"])
+    }
+
+    pub fn following(count: usize, etcd: &Members) -> Members {
+        Members::new(count, &[KELSON, "migrate", "--follow", "--from", &etcd.endpoints(), "--user=root:top", "--"])
+    }
+
+    pub fn endpoints(&self) -> String {
+        self.group.endpoints(0..self.group.members.len())
+    }
+
+    pub fn data(&self, at: usize) -> PathBuf {
+        self.group.path(&self.group.members[at].name)
+    }
+
+    /// The flags that a member and its restore have in common.
+    pub fn identity(&self, at: usize) -> [String; 4] {
+        let member = &self.group.members[at];
+        [
+            format!("--data-dir={}", self.data(at).display()),
+            format!("--name={}", member.name),
+            format!("--initial-cluster={}", self.group.named()),
+            format!("--initial-advertise-peer-urls={}", member.peer()),
+        ]
+    }
+
+    pub fn begin(&mut self, at: usize) -> &mut Program {
+        let mut command = Command::new(&self.command[0]);
+        command.args(&self.command[1..]).args(self.identity(at)).arg("--bcrypt-cost=4");
+        let member = &mut self.group.members[at];
+        command.args(["--listen-peer-urls", &member.peer(), "--listen-client-urls", &member.client()]);
+        command.args(["--advertise-client-urls", &member.client()]);
+        member.program.insert(Program::start(&member.name, &mut command))
+    }
+
+    pub fn started(mut self) -> Members {
+        (0..self.group.members.len()).for_each(|at| _ = self.begin(at));
+        (0..self.group.members.len()).for_each(|at| self.group.ready(at));
+        self
+    }
+
+    /// Starts the only member again without its data. The cluster keeps its ID.
+    pub fn emptied(mut self) -> Members {
+        self.group.kill(0);
+        std::fs::remove_dir_all(self.data(0)).unwrap();
+        self.started()
+    }
+
+    /// Starts etcd from a snapshot.
+    pub fn etcd_from(snapshot: &str) -> Option<Members> {
+        let etcd = Members::etcd(1)?;
+        let mut etcdutl = Command::new(peer("KELSON_TEST_ETCDUTL", "the way back to etcd")?);
+        let restored = etcdutl.args(["snapshot", "restore", snapshot]).args(etcd.identity(0)).output().unwrap();
+        assert!(restored.status.success(), "{restored:?}");
+        Some(etcd.started())
+    }
+
+    pub fn client(&self, at: usize) -> Client {
+        Client::new(&self.group.members[at].client())
+    }
+
+    /// Runs a subcommand of `kelson migrate` for a member.
+    pub fn migrate(&self, at: usize, arguments: &[&str]) -> Result<Value, String> {
+        let printed = kelson(&[&["migrate"], arguments, &[&self.identity(at)[0], "--output=json"]].concat())?;
+        Ok(serde_json::from_str(&printed).unwrap())
+    }
+
+    /// Waits for a status of the coordinator.
+    #[track_caller]
+    pub fn wait_for(&self, is_wanted: impl Fn(&Value) -> bool) -> Value {
+        poll::until("the status", START, || {
+            let status = self.migrate(0, &["status"])?;
+            if is_wanted(&status) { Ok(status) } else { Err(status.to_string()) }
+        })
+    }
+
+    /// Waits until all members vote, and the copy has `revision`.
+    #[track_caller]
+    pub fn wait_for_copy(&self, revision: i64) {
+        self.wait_for(|status| {
+            let is_healthy = status["error"].is_null() && status["lagSeconds"].is_number();
+            is_healthy && status["voters"] == status["members"] && status["revision"].as_i64() >= Some(revision)
+        });
+    }
+}

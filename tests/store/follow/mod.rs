@@ -1,0 +1,7 @@
+//! Live migration and continuous backups, with a real etcd.
+
+mod archive;
+mod client;
+mod members;
+mod migration;
+mod workload;

@@ -258,6 +258,13 @@ envtest-assets: compile ## a directory for KUBEBUILDER_ASSETS: make envtest-asse
 backups: build ## a restore from SeaweedFS while pods run, as root; needs micromamba
 	@tests/suites/backups.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(PEERS)" "$(CACHE)/backups"
 
+.PHONY: migration point-in-time
+migration: build etcd-peers ## kube-apiserver moves from three members of etcd to Kelson and back; needs micromamba
+	@tests/suites/migration.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/migration" $(ARGS)
+
+point-in-time: build ## a continuous backup in SeaweedFS is restored to a revision and a time; needs micromamba
+	@tests/suites/point_in_time.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/backups"
+
 idle-servers: compile peers ## what an idle server and worker use, next to etcd and Kubernetes, as root; needs micromamba
 	@tests/suites/idle_servers.py "$(PROGRAM)" "$(PEERS)" "$(CACHE)/idle-servers" $(ARGS)
 

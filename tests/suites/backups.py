@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from conformance_images import BUSYBOX
-from control_plane import REPOSITORY, is_isolated, poll, restart_isolated, running
+from control_plane import REPOSITORY, install_from_conda, is_isolated, poll, restart_isolated, running
 from machines import NETWORKS, Lab, Machine, Service
 
 SERVER = "/var/lib/kelson/server"
@@ -170,9 +170,7 @@ def main() -> None:
         sys.exit("only root can run containers")
     if not is_isolated():
         subprocess.run(["bash", ".ci/kubernetes", options.peers, *NODE_PROGRAMS], cwd=REPOSITORY, check=True)
-        tools = options.results / "seaweedfs"
-        if not (tools / "bin/weed").exists():
-            subprocess.run(["micromamba", "create", "-qy", "-p", tools, "-c", "conda-forge", "seaweedfs"], check=True)
+        install_from_conda(options.results / "seaweedfs", "seaweedfs", "weed")
         restart_isolated()
     with contextlib.ExitStack() as stack:
         run(options, stack)

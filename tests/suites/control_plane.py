@@ -44,6 +44,12 @@ def restart_isolated() -> None:
     os.execvpe(command[0], command, os.environ | {"KELSON_SUITE_ISOLATED": "1"})
 
 
+def install_from_conda(folder: Path, package: str, program: str) -> None:
+    """Installs a package of conda-forge, unless the folder has its program."""
+    if not (folder / "bin" / program).exists():
+        subprocess.run(["micromamba", "create", "-qy", "-p", folder, "-c", "conda-forge", package], check=True)
+
+
 def free_ports(count: int) -> list[int]:
     """All are bound at the same time, so that they differ."""
     with contextlib.ExitStack() as stack:

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from control_plane import REPOSITORY, TOKEN, answers, is_isolated, poll, restart_isolated
+from control_plane import REPOSITORY, TOKEN, answers, install_from_conda, is_isolated, poll, restart_isolated
 from machines import Lab, Machine
 
 BUILT = ["kube-apiserver", "kubelet", "kube-proxy", "containerd", "containerd-shim-runc-v2", "ctr"]
@@ -137,10 +137,7 @@ def main() -> None:
         sys.exit("only root can run containers")
     if not is_isolated():
         subprocess.run(["bash", ".ci/kubernetes", options.peers, *BUILT], cwd=REPOSITORY, check=True)
-        tools = options.results / "kubernetes"
-        if not (tools / "bin/kube-scheduler").exists():
-            command = ["micromamba", "create", "-qy", "-p", str(tools), "-c", "conda-forge", "kubernetes-server"]
-            subprocess.run(command, check=True)
+        install_from_conda(options.results / "kubernetes", "kubernetes-server", "kube-scheduler")
         restart_isolated()
     with contextlib.ExitStack() as stack:
         measure(options, stack)

@@ -50,7 +50,8 @@ pub struct Config {
     pub dial: Option<Arc<dyn Dial>>,
     /// Incarnation: a number that is different for each start of the member.
     pub life: u64,
-    /// Bytes per second that are sent to a member that is far behind: log entries or a snapshot.
+    /// Most bytes per second that are sent to a member that is far behind: log entries or a snapshot. No limit by
+    /// default. Below the limit, the rate adapts to the latency of writes.
     pub state_rate: u64,
     /// In a cluster of several members the log of this many flushes is retained, so that a member that was down gets
     /// what it misses from the log. See `snapshot_entries` and `snapshot_bytes`.
@@ -123,7 +124,7 @@ impl Config {
             health_interval: Duration::from_secs(5),
             dial: None,
             life: random(),
-            state_rate: 16 << 20,
+            state_rate: u64::MAX,
             kept_flushes: 16,
             kept_bytes: 4 << 30,
             data,

@@ -8,6 +8,7 @@
 //! | `node`, `start` | the public handle; start and stop |
 //! | `proposal` | the way of a command into the log: queue, batches, forwarding to the leader, outcomes |
 //! | `read_index`, `leases` | linearizable reads; deadlines and renewals of leases |
+//! | `pipeline` | how many batches of writes or reads are in flight |
 //! | `log`, `state` | the raft log, and the state machine that applies it |
 //! | `storage` | the data directory: lock, checks before a start, import, defragmentation |
 //! | `cluster` | members and their changes, and the checks that their data belongs together |
@@ -27,6 +28,7 @@ mod leases;
 mod log;
 mod node;
 mod peer;
+mod pipeline;
 mod proposal;
 mod read_index;
 mod runtime;

@@ -257,7 +257,7 @@ impl Node {
     /// Waits for a round of heartbeats that starts after this call.
     pub(crate) async fn read_index_round(&self) -> Result<(), Error> {
         let answer = self.inner.handles.read_index.join().map_err(|e| self.explain(e))?;
-        self.wait(answer).await.map_err(|e| self.explain(e))
+        self.wait(answer).await.map(drop).map_err(|e| self.explain(e))
     }
 
     /// Consistent reads of the state. They are linearizable only after [`Node::read_barrier`].

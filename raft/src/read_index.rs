@@ -1,14 +1,13 @@
 //! Linearizable reads in a cluster of several members (raft's read index). All waiting readers share one round of
-//! heartbeats.
+//! heartbeats. Rounds overlap between distant members, see [`crate::pipeline`].
+
+mod confirmation;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use kelson_engine::planted_bugs::{Bug, planted};
-use openraft::{
-    ReadPolicy,
-    async_runtime::WatchReceiver,
-    errors::{LinearizableReadError, RaftError},
-};
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, oneshot},
@@ -19,13 +18,14 @@ use crate::{
     Error,
     cluster::history,
     peer::{CallError, Kind, Transport, message},
+    pipeline::Pipeline,
     state::Raft,
 };
 
 /// Pause before a round without a leader is repeated.
 const PAUSE: Duration = Duration::from_millis(10);
 
-type Reader = oneshot::Sender<Result<(), Error>>;
+type Reader = oneshot::Sender<Result<u64, Error>>;
 
 /// Readers that wait for the next round.
 pub(crate) struct ReadIndex {
@@ -41,9 +41,9 @@ impl ReadIndex {
         ReadIndex { waiting: Mutex::new(Some(Vec::new())), joined: Notify::new(), limit }
     }
 
-    /// Joins the next round. The receiver gets `Ok` when everything that was committed before this call is applied
-    /// here.
-    pub(crate) fn join(&self) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
+    /// Joins the next round. The receiver gets the read index when that is applied here. It includes everything that
+    /// was committed before this call.
+    pub(crate) fn join(&self) -> Result<oneshot::Receiver<Result<u64, Error>>, Error> {
         let (reader, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         let readers = waiting.as_mut().ok_or(Error::Stopped)?;
@@ -65,8 +65,21 @@ impl ReadIndex {
 /// Runs rounds until the node stops. A round starts after its readers have joined: an earlier one could miss writes
 /// that they must see.
 pub(crate) async fn run(raft: Raft, transport: Arc<Transport>, read_index: Arc<ReadIndex>) {
+    let mut pipeline = Pipeline::new(1);
+    let mut rounds = FuturesUnordered::new();
+    let raft = &raft;
+    let transport = &transport;
     loop {
-        read_index.joined.notified().await;
+        let is_due = async {
+            pipeline.ready(|| transport.travel_time()).await;
+            read_index.joined.notified().await;
+        };
+        tokio::select! {
+            biased;
+            Some(()) = rounds.next() => continue,
+            () = is_due => {}
+        }
+
         let readers = match &mut *read_index.waiting.lock() {
             Some(waiting) => std::mem::take(waiting),
             None => return,
@@ -74,17 +87,21 @@ pub(crate) async fn run(raft: Raft, transport: Arc<Transport>, read_index: Arc<R
         if readers.is_empty() {
             continue;
         }
-        let outcome = round(&raft, &transport).await;
-        for reader in readers {
-            // The reader may have timed out.
-            let _ = reader.send(outcome.clone());
-        }
+        let slot = pipeline.begin(0);
+        rounds.push(async move {
+            let outcome = round(raft, transport).await;
+            drop(slot);
+            for reader in readers {
+                // The reader may have timed out.
+                let _ = reader.send(outcome.clone());
+            }
+        });
     }
 }
 
 /// Runs one round. A leader sends heartbeats; another member asks the leader for its read index and waits until it is
 /// applied. Repeated during a change of leader, which is safe for reads.
-async fn round(raft: &Raft, transport: &Transport) -> Result<(), Error> {
+async fn round(raft: &Raft, transport: &Arc<Transport>) -> Result<u64, Error> {
     let until = Instant::now() + transport.timing.request;
     loop {
         let leader = raft.metrics().borrow_watched().current_leader;
@@ -100,11 +117,11 @@ async fn round(raft: &Raft, transport: &Transport) -> Result<(), Error> {
                     () = replaced(raft, leader) => Err(CallError::Lost("another member leads".to_owned())),
                 };
                 match called {
-                    Ok(_) if planted(Bug::FollowerReadsEarly) => Ok(()),
+                    Ok(_) if planted(Bug::FollowerReadsEarly) => Ok(0),
                     Ok(body) => match (message::number(body).map_err(Error::Storage)?, committed) {
-                        // A confirmed leader has applied everything that was committed before the call.
+                        // The index of a confirmed leader includes everything that was committed before the call.
                         (index, Some(own)) if index < own.index => Err(history::stop(transport, leader, own.index)),
-                        (index, _) => applied(raft, index, left).await,
+                        (index, _) => applied(raft, index, left).await.map(|()| index),
                     },
                     Err(CallError::Refused(error)) => Err(error),
                     Err(CallError::Unreached(_) | CallError::Lost(_)) => Err(Error::NoLeader),
@@ -112,10 +129,12 @@ async fn round(raft: &Raft, transport: &Transport) -> Result<(), Error> {
             }
             Some(leader) if leader == transport.me => {
                 if planted(Bug::LeaderReadsAlone) {
-                    return Ok(());
+                    return Ok(raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index));
                 }
-                let confirmed = raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
-                confirmed.map(|_| ()).map_err(|e| refusal(&e))
+                match confirmation::confirmed_index(raft, transport).await {
+                    Ok(index) => applied(raft, index, left).await.map(|()| index),
+                    refused => refused,
+                }
             }
             _ => Err(Error::NoLeader),
         };
@@ -148,12 +167,4 @@ pub(crate) async fn applied(raft: &Raft, index: u64, limit: Duration) -> Result<
         }
     };
     timeout(limit, reached).await.unwrap_or(Err(Error::Timeout))
-}
-
-fn refusal(error: &RaftError<crate::types::Types, LinearizableReadError<crate::types::Types>>) -> Error {
-    match error {
-        RaftError::APIError(LinearizableReadError::ForwardToLeader(_)) => Error::NoLeader,
-        RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => Error::Timeout,
-        RaftError::Fatal(_) => Error::Stopped,
-    }
 }

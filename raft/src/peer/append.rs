@@ -1,6 +1,7 @@
 //! Log replication to one follower: pipelined appends, answered in order, with limits on both sides.
 
 use std::{
+    collections::VecDeque,
     io,
     sync::{
         Arc,
@@ -9,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt};
+use futures_util::Stream;
 use kelson_engine::planted_bugs::{Bug, planted};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf},
@@ -31,17 +32,24 @@ use crate::{
     types::LogId,
 };
 
+mod catch_up;
+mod commit_delay;
 mod follower;
+mod merge;
+#[cfg(test)]
+mod tests;
 
+use catch_up::CatchUp;
+use commit_delay::CommitDelay;
 pub(crate) use follower::serve;
 
-/// Most unanswered appends per follower. With at most [`READ_BYTES`](crate::log) each this limits the memory for a slow
-/// follower. The buffers of the stream are much smaller.
-const WINDOW: usize = 32;
-
-/// A follower that lacks more entries is far behind. It gets them at the rate of a snapshot, because client requests
-/// need the disk and the network too, unless it would fall further behind.
-const FAR: u64 = WINDOW as u64 * 64;
+/// Places for the unanswered appends to one follower: enough for the pipelines of three members and their commits.
+const WINDOW: usize = 256;
+/// An append takes one place for each of these many bytes, up to [`MAX_PLACES`].
+const PLACE_BYTES: usize = 32 << 10;
+/// Places of an append of [`READ_BYTES`](crate::log), or of a single larger entry. So a slow follower has 8 MiB or 32
+/// such entries in flight.
+const MAX_PLACES: usize = 8;
 
 /// Number of checks per stall timeout on a stream that may have much data in transit.
 const LOOKS: u32 = 4;
@@ -74,6 +82,8 @@ pub(crate) struct Appends {
 
 struct Window {
     places: Semaphore,
+    /// Places of each unanswered append.
+    taken: parking_lot::Mutex<VecDeque<usize>>,
     sent: AtomicU64,
     /// Whether the input has ended.
     ended: AtomicBool,
@@ -110,13 +120,16 @@ impl Appends {
         };
         let window = Arc::new(Window {
             places: Semaphore::new(WINDOW),
+            taken: parking_lot::Mutex::default(),
             sent: AtomicU64::new(0),
             ended: AtomicBool::new(false),
             changed: Notify::new(),
             #[cfg(feature = "sim")]
             newest: parking_lot::Mutex::default(),
         });
-        let writer = task::spawn(write(digest, input, into, window.clone(), flow.clone(), rate));
+        let input = CommitDelay::new(input, target);
+        let catch_up = CatchUp::new(transport.write_latency.clone(), rate);
+        let writer = task::spawn(write(digest, input, into, window.clone(), flow.clone(), catch_up));
         let since = Instant::now();
         let stall = transport.timing.stall;
         Ok(Appends {
@@ -162,10 +175,13 @@ impl Appends {
                     Err(why) => return Some(Err(broken(why))),
                 },
                 Ok(Ok(Some((APPENDED, body)))) => {
+                    let Some(places) = self.window.taken.lock().pop_front() else {
+                        return Some(Err(broken("an answer without an append")));
+                    };
                     self.answered += 1;
                     self.since = Instant::now();
                     self.look = self.since + self.stall / LOOKS;
-                    self.window.places.add_permits(1);
+                    self.window.places.add_permits(places);
                     #[cfg(feature = "sim")]
                     if let (true, Ok(Ok(_)), newest @ Some(_)) =
                         (planted(Bug::SentIsStored), message::streamed(body.clone()), *self.window.newest.lock())
@@ -212,11 +228,11 @@ impl Appends {
 
 async fn write<S, W>(
     digest: Option<EntryDigest>,
-    mut input: S,
+    mut input: CommitDelay<S>,
     mut into: WriteHalf<W>,
     window: Arc<Window>,
     flow: Arc<Flow>,
-    rate: u64,
+    mut catch_up: CatchUp,
 ) where
     S: Stream<Item = Append> + Send + Unpin,
     W: AsyncRead + AsyncWrite + Unpin,
@@ -225,11 +241,10 @@ async fn write<S, W>(
         // After an error the first append fails too.
         let _ = flow.write(&mut into, Frame::with(DIGEST, &message::encode_digest(&digest))).await;
     }
-    let mut behind = 0;
     loop {
-        // A place is acquired first. The append then contains all entries that have arrived meanwhile.
-        let Ok(place) = window.places.acquire().await else { break };
-        place.forget();
+        // Places are acquired first. The append then contains all entries that have arrived meanwhile.
+        let Ok(places) = window.places.acquire_many(MAX_PLACES as u32).await else { break };
+        places.forget();
         let Some(append) = input.next().await else { break };
         #[cfg(feature = "sim")]
         if let Some(last) = append.entries.last() {
@@ -237,8 +252,10 @@ async fn write<S, W>(
         }
         let mut frame = Frame::new(APPEND);
         message::put_append(&mut frame, &append);
-        let size = frame.len() as u64;
-        let lacks = lacks(&append);
+        let size = frame.len();
+        let places = size.div_ceil(PLACE_BYTES).min(MAX_PLACES);
+        window.places.add_permits(MAX_PLACES - places);
+        window.taken.lock().push_back(places);
         window.sent.fetch_add(1, Ordering::SeqCst);
         window.changed.notify_one();
         // The reader of the stream notices the error too.
@@ -248,20 +265,10 @@ async fn write<S, W>(
             }
             break;
         }
-        if lacks > FAR && lacks < behind {
-            tokio::time::sleep(Duration::from_micros(size.saturating_mul(1_000_000) / rate.max(1))).await;
-        }
-        behind = lacks;
+        catch_up.pace(&append, size).await;
     }
     window.ended.store(true, Ordering::SeqCst);
     window.changed.notify_one();
     // The stream stays open for the responses.
     std::future::pending::<()>().await;
-}
-
-/// Number of committed entries that are still missing after this append.
-fn lacks(append: &Append) -> u64 {
-    let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-    let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
-    index(append.leader_commit).saturating_sub(index(last))
 }

@@ -235,6 +235,16 @@ pub(crate) async fn write<W: AsyncWrite + Unpin>(into: &mut W, frame: Frame) -> 
     into.flush().await
 }
 
+/// Writes short frames with one system call, and flushes the stream.
+pub(super) async fn write_all<W: AsyncWrite + Unpin>(into: &mut W, frames: Vec<Frame>) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    for frame in frames {
+        frame.finish()?.iter().for_each(|piece| bytes.extend_from_slice(piece));
+    }
+    into.write_all(&bytes).await?;
+    into.flush().await
+}
+
 /// Writes the pieces with as few system calls as the stream allows.
 async fn write_pieces<W: AsyncWrite + Unpin>(into: &mut W, pieces: &[Bytes]) -> io::Result<()> {
     let mut slices: Vec<_> = pieces.iter().filter(|piece| !piece.is_empty()).map(|piece| IoSlice::new(piece)).collect();

@@ -14,18 +14,19 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Mutex as AsyncMutex, mpsc, oneshot, watch},
+    sync::{Mutex as AsyncMutex, Semaphore, mpsc, oneshot, watch},
     task::JoinHandle,
-    time::{Instant, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
     frame::{Flow, Frame, Frames, RECEIPT},
     message::{self, CLOCK, DONE, Kind, PROPOSE_BEFORE, REFUSED, TIMED},
+    round_trip::RoundTrip,
     stream::{Connection, Purpose, broken},
     transport::Transport,
 };
-use crate::{Error, runtime::task};
+use crate::{Error, pipeline::MAX_DEPTH, runtime::task};
 
 /// Most calls that wait to be written.
 const WAITING: usize = 64;
@@ -48,7 +49,6 @@ pub(crate) enum CallError {
 type Answer = oneshot::Sender<Result<Bytes, Error>>;
 
 /// Connection to one member.
-#[derive(Default)]
 pub(crate) struct Link {
     target: u64,
     calls: StreamSlot,
@@ -59,6 +59,9 @@ pub(crate) struct Link {
     incoming: AtomicU64,
     /// Whether the member's release probes other members.
     probes: AtomicBool,
+    round_trip: Mutex<RoundTrip>,
+    /// Limits the unanswered heartbeats for reads, which would pile up at a member that is slower than the majority.
+    pub(crate) confirmations: Arc<Semaphore>,
 }
 
 /// An open stream, if there is one.
@@ -69,6 +72,8 @@ struct OpenStream {
     version: u8,
     calls: mpsc::Sender<Frame>,
     shared: Arc<Shared>,
+    /// Held while a batch waits for the first clock.
+    clock_turn: AsyncMutex<()>,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -95,7 +100,21 @@ struct PendingCalls {
 
 impl Link {
     pub(crate) fn new(target: u64) -> Self {
-        Link { target, ..Link::default() }
+        Link {
+            target,
+            calls: StreamSlot::default(),
+            batches: StreamSlot::default(),
+            receipts: AtomicU64::new(0),
+            incoming: AtomicU64::new(0),
+            probes: AtomicBool::new(false),
+            round_trip: Mutex::default(),
+            confirmations: Arc::new(Semaphore::new(MAX_DEPTH)),
+        }
+    }
+
+    /// Round-trip time of the network. `None` if the member has not answered recently.
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        self.round_trip.lock().get(Instant::now())
     }
 
     /// Records a receipt of the member for a long append.
@@ -128,8 +147,15 @@ impl Link {
     ) -> Result<Bytes, CallError> {
         let begun = Instant::now();
         let live = self.reach(transport, &self.calls, limit).await?;
-        let call = Call { kind: kind as u8, limit: limit.saturating_sub(begun.elapsed()) };
-        call_on(transport, &self.calls, &live, call, body).await
+        let sent = Instant::now();
+        let call = Call { kind: kind as u8, limit: limit.saturating_sub(sent - begun) };
+        let outcome = call_on(transport, &self.calls, &live, call, body).await;
+
+        if matches!(outcome, Ok(_) | Err(CallError::Refused(_))) {
+            let now = Instant::now();
+            self.round_trip.lock().record(now - sent, now);
+        }
+        outcome
     }
 
     /// Makes a call of [`Kind::Propose`] with a body of about `length` bytes. `limit` is the timeout for the response.
@@ -151,10 +177,13 @@ impl Link {
         if live.version < TIMED {
             return call_on(transport, slot, &live, Call { kind: Kind::Propose as u8, limit: left() }, body).await;
         }
-        // The clock follows the handshake immediately.
+        // The clock follows the handshake immediately. Batches wait for it in turn, which keeps their order.
+        let until = Instant::now() + left().min(transport.timing.connect);
+        let turn = live.clock_turn.lock().await;
         let mut clock = live.shared.clock.subscribe();
-        let shown = timeout(left().min(transport.timing.connect), clock.wait_for(Option::is_some)).await;
+        let shown = timeout_at(until, clock.wait_for(Option::is_some)).await;
         let shown = shown.ok().and_then(Result::ok).and_then(|shown| *shown);
+        drop(turn);
         let Some((shown, when)) = shown else {
             forget(slot, &live).await;
             return Err(CallError::Unreached(io::ErrorKind::TimedOut.into()));
@@ -173,17 +202,19 @@ impl Link {
         slot: &StreamSlot,
         limit: Duration,
     ) -> Result<Arc<OpenStream>, CallError> {
-        let dialled = timeout(limit.min(transport.timing.connect), self.live(transport, slot)).await;
+        let dialled = timeout(limit, self.live(transport, slot)).await;
         dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(CallError::Unreached)
     }
 
     async fn live(&self, transport: &Transport, slot: &StreamSlot) -> io::Result<Arc<OpenStream>> {
-        let mut live = slot.lock().await;
+        // Waiting and dialling have a timeout each. With a common one, none of many waiting callers would have enough
+        // time left for a handshake.
+        let mut live = timeout(transport.timing.connect, slot.lock()).await?;
         if let Some(live) = live.as_ref().filter(|live| !live.shared.pending.lock().broken) {
             return Ok(live.clone());
         }
         *live = None;
-        let stream = transport.open(self.target, Purpose::Calls).await?;
+        let stream = timeout(transport.timing.connect, transport.open(self.target, Purpose::Calls)).await??;
         let made = Arc::new(OpenStream::new(stream));
         self.probes.store(made.version >= TIMED, Ordering::Relaxed);
         *live = Some(made.clone());
@@ -291,7 +322,7 @@ impl OpenStream {
                 shared.end();
             })
         };
-        OpenStream { version, calls, shared, tasks: [writing, reading] }
+        OpenStream { version, calls, shared, clock_turn: AsyncMutex::default(), tasks: [writing, reading] }
     }
 }
 

@@ -81,6 +81,11 @@ fn maybe(body: &mut Body) -> Parsed<Option<LogId>> {
     if body.u8()? == 0 { Ok(None) } else { body.log_id().map(Some) }
 }
 
+/// ID up to which the logs match after this append.
+pub(super) fn last_id(append: &Append) -> Option<LogId> {
+    append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id)
+}
+
 /// Encodes an append. Entries are encoded as log records, with length, version and checksum.
 pub(crate) fn put_append(frame: &mut Frame, append: &Append) {
     let mut head = Vec::with_capacity(96);

@@ -44,7 +44,7 @@ pub(crate) struct Network {
     pub(crate) log: LogStore,
     /// Source of the snapshots.
     pub(crate) backend: Arc<dyn Backend>,
-    /// Bytes per second of snapshots, and of log entries for members that are far behind.
+    /// Most bytes per second of snapshots, and of log entries for members that are far behind.
     pub(crate) rate: u64,
     pub(crate) retention: Arc<LogRetention>,
     /// Incarnation of this member.

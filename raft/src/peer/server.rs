@@ -15,7 +15,7 @@ use openraft::{
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Semaphore, mpsc, oneshot, watch},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -270,24 +270,26 @@ impl PeerServer {
     async fn read(&self) -> Result<u64, Error> {
         self.leads().ok_or(Error::NoLeader)?;
         let answer = self.handles.read_index.join()?.await;
-        answer.unwrap_or(Err(Error::Stopped))?;
-        // The applied index includes everything that was committed before the round.
-        Ok(self.handles.reader.applied().map_or(0, |applied| applied.index))
+        answer.unwrap_or(Err(Error::Stopped))
     }
 
     async fn propose(&self, body: Bytes) -> Result<(), Error> {
         let wrong = |why: String| Error::Storage(format!("a member's batch cannot be read: {why}"));
         let (leader, origin, batch) = message::propose(body).map_err(wrong)?;
         // An unreadable batch must not get into the log: applying it would stop every member.
-        Batch::decode(batch.clone()).map_err(wrong)?;
+        let batch = Batch::forwarded(batch, origin).decoded().map_err(wrong)?;
+        let began = Instant::now();
         let (done, answer) = oneshot::channel();
         let respond = Callback::new(move |result: ClientWriteResult<Types>| {
             let _ = done.send(result.map(drop));
         });
-        let write = self.handles.raft.write(Batch::forwarded(batch, origin)).responder(respond).with_leader(leader);
+        let write = self.handles.raft.write(batch).responder(respond).with_leader(leader);
         write.await.map_err(|_| Error::Stopped)?;
         match answer.await {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(())) => {
+                self.handles.transport.write_latency.record(began.elapsed());
+                Ok(())
+            }
             // The batch was not appended.
             Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(Error::NoLeader),
             Ok(Err(_)) => Err(Error::LeaderChanged),

@@ -20,6 +20,7 @@ use super::{
     frame::Frames,
     handshake::{self, DataCheck, Handshake},
     link::Link,
+    pacer::WriteLatency,
     stream::{Connection, Dial, Purpose},
 };
 use crate::{
@@ -52,6 +53,7 @@ pub(crate) struct Transport {
     /// State of this member's own data.
     pub(crate) bootstrap: Bootstrap,
     pub(crate) active_peers: ActivePeers,
+    pub(crate) write_latency: Arc<WriteLatency>,
     dial: Option<Arc<dyn Dial>>,
     metrics: OnceLock<WatchReceiverOf<Types, RaftMetrics<Types>>>,
     links: Mutex<HashMap<u64, Arc<Link>>>,
@@ -71,6 +73,7 @@ impl Transport {
             timing,
             bootstrap,
             active_peers: ActivePeers::default(),
+            write_latency: Arc::default(),
             dial,
             metrics: OnceLock::new(),
             links: Mutex::default(),
@@ -109,6 +112,19 @@ impl Transport {
     pub(crate) fn link(&self, target: u64) -> Arc<Link> {
         let mut links = self.links.lock();
         links.entry(target).or_insert_with(|| Arc::new(Link::new(target))).clone()
+    }
+
+    /// Time that a write or a read of this member spends on the network: a round trip to the leader, and one to the
+    /// nearest majority. A follower estimates the second by its own links. Zero while nothing is known.
+    pub(crate) fn travel_time(&self) -> Duration {
+        let Some(metrics) = self.metrics.get() else { return Duration::ZERO };
+        let now = metrics.borrow_watched();
+        let round_trip = |id| if id == self.me { Some(Duration::ZERO) } else { self.link(id).round_trip() };
+        let mut voters: Vec<_> = now.membership_config.voter_ids().map(round_trip).collect();
+        voters.sort_unstable_by_key(|time| time.unwrap_or(Duration::MAX));
+
+        let to_majority = voters.iter().take(voters.len() / 2 + 1).flatten().max().copied();
+        to_majority.unwrap_or_default() + now.current_leader.and_then(round_trip).unwrap_or_default()
     }
 
     fn urls(&self, target: u64) -> Vec<String> {

@@ -8,7 +8,8 @@ use std::{
 use bytes::Bytes;
 use kelson_engine::Command;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
+
+use crate::pipeline::Slot;
 
 /// Identifies a batch that a follower has forwarded, so that the follower recognises it when it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,10 +29,10 @@ struct Inner {
     encoded: Bytes,
     /// `None` if the leader itself created the batch.
     origin: Option<Origin>,
-    /// Decoded commands on the member that created the batch. The first application takes them, which frees the memory.
+    /// Decoded commands on the leader that proposed the batch. The first application takes them, to free the memory.
     commands: Mutex<Option<Vec<Command>>>,
-    /// Permit of the proposer's pipeline. Released when the batch is applied.
-    slot: Mutex<Option<OwnedSemaphorePermit>>,
+    /// Place in the proposer's pipeline. Released when the batch is applied.
+    slot: Mutex<Option<Slot>>,
 }
 
 static PLACEHOLDER: LazyLock<Batch> = LazyLock::new(|| Batch::from_log(Bytes::new()));
@@ -47,7 +48,7 @@ impl Batch {
     }
 
     /// Encodes commands as `count (4) | (length (4) | command) ...`.
-    pub(crate) fn new(commands: Vec<Command>, bytes: usize, slot: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(commands: Vec<Command>, bytes: usize, slot: Slot) -> Self {
         Batch(Arc::new(Inner {
             encoded: Self::encode(&commands, bytes),
             origin: None,
@@ -80,6 +81,12 @@ impl Batch {
         Batch(Arc::new(Inner { encoded, origin: Some(origin), commands: Mutex::new(None), slot: Mutex::new(None) }))
     }
 
+    /// Decodes the commands now, and keeps them until the batch is applied.
+    pub(crate) fn decoded(self) -> Result<Self, String> {
+        *self.0.commands.lock() = Some(Batch::decode(self.0.encoded.clone())?);
+        Ok(self)
+    }
+
     pub(crate) fn origin(&self) -> Option<&Origin> {
         self.0.origin.as_ref()
     }
@@ -88,7 +95,7 @@ impl Batch {
         &self.0.encoded
     }
 
-    /// Returns the commands. Decodes them only if this member did not create the batch.
+    /// Returns the commands. Decodes them only if this member did not propose the batch.
     pub(crate) fn take_commands(&self) -> Result<Vec<Command>, String> {
         if let Some(commands) = self.0.commands.lock().take() {
             return Ok(commands);

@@ -21,11 +21,12 @@ use bytes::Bytes;
 use kelson_engine::planted_bugs::{Bug, planted};
 use openraft::{RaftMetrics, ServerState, async_runtime::WatchReceiver, type_config::alias::WatchReceiverOf};
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
     Error,
     peer::{CallError, Transport, message},
+    pipeline::Slot,
     proposal::{
         batch::{Batch, Origin},
         inbox::Inboxes,
@@ -35,8 +36,6 @@ use crate::{
     types::{LeaderId, Replies, Types, is_learner},
 };
 
-/// Most batches in transit to the leader. The next batch collects commands meanwhile.
-const MAX_IN_FLIGHT: usize = 4;
 /// Pause before a refused batch is sent again, and between two checks for a leader.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -57,7 +56,6 @@ pub(crate) struct Forwarder {
     queue: Arc<Queue>,
     metrics: OnceLock<WatchReceiverOf<Types, RaftMetrics<Types>>>,
     state: Mutex<State>,
-    places: Arc<Semaphore>,
     /// Set when raft has refused a batch.
     refusal: AtomicBool,
 }
@@ -83,17 +81,7 @@ impl Forwarder {
         queue.set_timeout(transport.timing.request);
         let metrics = OnceLock::new();
         let state = Mutex::default();
-        let places = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
-        Forwarder {
-            me: transport.me,
-            incarnation,
-            transport,
-            queue,
-            metrics,
-            state,
-            places,
-            refusal: AtomicBool::new(false),
-        }
+        Forwarder { me: transport.me, incarnation, transport, queue, metrics, state, refusal: AtomicBool::new(false) }
     }
 
     /// Sets the source of raft's state.
@@ -133,10 +121,9 @@ impl Forwarder {
         now.state == ServerState::Leader && now.membership_config.nodes().count() > 1
     }
 
-    /// Sends commands to the leader and returns when the next batch may form. Without a leader the commands return to
-    /// the queue after a short pause, except those that have timed out.
-    pub(crate) async fn send(self: &Arc<Self>, waiting: Vec<QueuedCommand>) {
-        let Ok(place) = self.places.clone().acquire_owned().await else { return };
+    /// Sends commands to the leader, and keeps `slot` until it responds. Without a leader the commands return to the
+    /// queue after a short pause, except those that have timed out.
+    pub(crate) async fn send(self: &Arc<Self>, waiting: Vec<QueuedCommand>, slot: Slot) {
         let now = Instant::now();
         let (over, waiting): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|waiting| waiting.reply.is_expired(now));
         refuse(over, &Error::Timeout);
@@ -162,7 +149,7 @@ impl Forwarder {
         let forwarder = self.clone();
         task::spawn(async move {
             forwarder.call(leader, number, batch, (first, last)).await;
-            drop(place);
+            drop(slot);
         });
     }
 

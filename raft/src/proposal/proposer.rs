@@ -1,18 +1,16 @@
 //! Group commit: all waiting commands become one log entry. The next entry collects commands while the current one is
-//! written.
+//! written, see [`crate::pipeline`].
 
 use std::{sync::Arc, time::Duration};
 
 use kelson_engine::Command;
-use openraft::{
-    ServerState, async_runtime::WatchReceiver, errors::ClientWriteError, metrics::RaftServerMetrics,
-    raft::ClientWriteResult, type_config::alias::WatchReceiverOf,
-};
-use tokio::{sync::Semaphore, time::Instant};
+use openraft::{ServerState, async_runtime::WatchReceiver, errors::ClientWriteError, raft::ClientWriteResult};
+use tokio::time::Instant;
 
 use crate::{
     Error,
-    cluster::sole_member::is_sole,
+    cluster::sole_member::{ServerMetrics, is_sole},
+    pipeline::Pipeline,
     proposal::{
         batch::Batch,
         batch_delay::BatchDelay,
@@ -29,10 +27,13 @@ use crate::{
 mod check_quorum;
 mod reachability;
 
-/// Most entries in flight. The next entry is sent when the current one is applied. If it were sent as soon as the
-/// current one is synced, it would be small, because the clients of the current one have not sent new commands yet.
-/// Small entries lead to more small entries, and each costs a sync and several thread wake-ups.
-const PIPELINE: usize = 1;
+/// Entries in flight between near members. The next entry is sent when the current one is applied. If it were sent as
+/// soon as the current one is synced, it would be small, because the clients of the current one have not sent new
+/// commands yet. Small entries lead to more small entries, and each costs a sync and several thread wake-ups.
+const ENTRY_DEPTH: usize = 1;
+
+/// Forwarded batches in flight to a near leader.
+const FORWARD_DEPTH: usize = 4;
 
 /// Pause after raft has refused a batch, before it is proposed again or forwarded.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -53,40 +54,54 @@ pub(crate) async fn run(
     sole_commits: Arc<SoleCommits>,
     mut batch_delay: BatchDelay,
 ) {
-    let slots = Arc::new(Semaphore::new(PIPELINE));
+    let transport = forwarder.transport();
+    let mut entries = Pipeline::new(ENTRY_DEPTH);
+    let mut forwards = Pipeline::new(FORWARD_DEPTH);
+    let mut forwarded_to = None;
     let mut server = raft.server_metrics();
     task::spawn(check_quorum::run(raft.clone(), forwarder.transport()));
     task::spawn(reachability::run(raft.clone(), forwarder.transport()));
     loop {
-        // The slot is acquired before the commands are collected, so that commands which arrive during a write join the
-        // batch.
-        let slot = tokio::select! {
+        let (leads, leader) = role(&server);
+        if leader.is_some() && leader != forwarded_to {
+            // A former leader may never respond.
+            forwards = Pipeline::new(FORWARD_DEPTH);
+            forwarded_to = leader;
+        }
+
+        // The commands are collected afterwards, so that those which arrive during this wait join the batch.
+        let pipeline = if leads { &mut entries } else { &mut forwards };
+        tokio::select! {
             biased;
-            slot = slots.clone().acquire_owned() => slot.ok(),
+            () = pipeline.ready(|| transport.travel_time()) => {}
             // Entries in flight may never be applied.
             () = queue.closed() => return,
             // An entry of this member's former term may wait for the next leader. Other commands need not wait for it.
-            () = follows(&mut server) => None,
-        };
+            () = role_changed(&mut server, (leads, leader)) => continue,
+        }
         batch_delay.gather(&queue).await;
-        let Some(first) = queue.next().await else { return };
+        if !queue.filled().await {
+            return;
+        }
+        if role(&server) != (leads, leader) {
+            continue;
+        }
+
+        let Some(first) = queue.pop() else { continue };
         let Some(lead) = forwarder.lead() else {
-            forwarder.send(waiting(first, &queue, limits)).await;
+            let waiting = waiting(first, &queue, limits);
+            let slot = forwards.begin(waiting.iter().map(|waiting| waiting.bytes).sum());
+            forwarder.send(waiting, slot).await;
             continue;
         };
-        let Some(slot) = slot else {
-            // This member has just become the leader.
-            queue.requeue(first);
-            continue;
-        };
-        let is_sole = is_sole(&server.borrow_watched());
+        let is_sole = is_sole(&server.borrow_watched()) && entries.is_empty();
         sole_commits.prepare(is_sole).await;
         let Collected { commands, replies, bytes, terms } = collect(first, &queue, limits, lead.term);
         if commands.is_empty() {
             continue;
         }
         batch_delay.begin(commands.len());
-        let batch = Batch::new(commands, bytes, slot);
+        let batch = Batch::new(commands, bytes, entries.begin(bytes));
         match sole_commits.commit(&batch) {
             Some(Ok(outcomes)) => {
                 deliver(replies, outcomes);
@@ -99,13 +114,19 @@ pub(crate) async fn run(
                 continue;
             }
             // The replies are dropped, and their callers get the reason when the node has stopped.
-            Some(Err(error)) => return forwarder.transport().end(Error::storage(error).with_remedy()),
+            Some(Err(error)) => return transport.end(Error::storage(error).with_remedy()),
             None => sole_commits.catch_up().await,
         }
         let refused = batch.clone();
         let returns = forwarder.clone();
         let bound = !terms.is_empty();
-        let answer = Callback::new(move |result| answer(result, replies, (&refused, &terms[..]), &returns));
+        let began = Instant::now();
+        let answer = Callback::new(move |result: ClientWriteResult<Types>| {
+            if result.is_ok() {
+                returns.transport().write_latency.record(began.elapsed());
+            }
+            answer(result, replies, (&refused, &terms[..]), &returns);
+        });
         // After an error the replies are dropped, and their callers get [`Error::Stopped`].
         let proposed = match bound {
             true => raft.write(batch).responder(answer).with_leader(lead).await,
@@ -121,9 +142,15 @@ pub(crate) async fn run(
     }
 }
 
-/// Waits until this member is not the leader.
-async fn follows(server: &mut WatchReceiverOf<Types, RaftServerMetrics<Types>>) {
-    while server.borrow_watched().state == ServerState::Leader {
+/// Whether this member leads, and the leader that it knows.
+fn role(server: &ServerMetrics) -> (bool, Option<u64>) {
+    let now = server.borrow_watched();
+    (now.state == ServerState::Leader, now.current_leader)
+}
+
+/// Waits until the result of [`role`] differs from `before`.
+async fn role_changed(server: &mut ServerMetrics, before: (bool, Option<u64>)) {
+    while role(server) == before {
         if server.changed().await.is_err() {
             // raft has stopped. The next proposal reports that.
             std::future::pending::<()>().await;

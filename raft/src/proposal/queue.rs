@@ -240,7 +240,7 @@ impl Queue {
         fence(Ordering::SeqCst);
     }
 
-    /// Waits until `enough` commands are queued or `patience` is ready. Only for the caller of [`Queue::next`].
+    /// Waits until `enough` commands are queued or `patience` is ready. Only for the caller of [`Queue::filled`].
     pub(crate) async fn gather(&self, enough: usize, patience: impl Future<Output = ()>) {
         self.set_wake_threshold(enough);
         let gathered = async {
@@ -264,14 +264,14 @@ impl Queue {
         Some(next)
     }
 
-    /// Waits for a command. `None` after the queue was closed. Only for a single caller.
-    pub(crate) async fn next(&self) -> Option<QueuedCommand> {
+    /// Waits for a command. `false` after the queue was closed. Only for a single caller.
+    pub(crate) async fn filled(&self) -> bool {
         loop {
-            if let Some(next) = self.pop() {
-                return Some(next);
+            if !self.waiting.is_empty() {
+                return true;
             }
             if self.closed.load(Ordering::SeqCst) {
-                return None;
+                return false;
             }
             self.filled.notified().await;
         }
@@ -480,7 +480,7 @@ mod loom_tests {
             });
             block_on(async {
                 queue.gather(2, ready(())).await;
-                queue.next().await.unwrap();
+                assert!(queue.filled().await);
             });
             caller.join().unwrap();
         });

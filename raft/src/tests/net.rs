@@ -1,5 +1,6 @@
 //! A network within the process, whose links can be cut one by one, and a cluster on it.
 
+mod distant;
 mod hung;
 mod lost;
 mod older;
@@ -50,6 +51,8 @@ pub(super) struct Net {
     healed: Notify,
     /// Bandwidth of each link in bytes per second, shared by all its streams; 0 for no limit.
     rate: AtomicU64,
+    /// Time that bytes travel on each link.
+    delay: Duration,
     /// When the last queued bytes of each link arrive.
     busy: Mutex<HashMap<(u64, u64), Instant>>,
     /// Newest protocol version of single members, instead of that of this build.
@@ -163,7 +166,7 @@ impl Net {
             let mut buffer = vec![0; 16 << 10];
             // The end of the stream is carried as an empty message.
             while let Ok(length) = out.read(&mut buffer).await {
-                let arrives = self.arrival((from, to), length);
+                let arrives = self.arrival((from, to), length) + self.delay;
                 if sent.send((arrives, buffer[..length].to_vec())).is_err() || length == 0 {
                     return;
                 }
@@ -234,7 +237,13 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn found(ids: &[u64], change: fn(Config) -> Config) -> Cluster {
-        let mut cluster = Cluster { net: Arc::default(), media: HashMap::new(), change, founders: ids.to_vec() };
+        Cluster::found_apart(ids, change, Duration::ZERO).await
+    }
+
+    /// Founds a cluster whose links have this delay in each direction.
+    async fn found_apart(ids: &[u64], change: fn(Config) -> Config, delay: Duration) -> Cluster {
+        let net = Arc::new(Net { delay, ..Net::default() });
+        let mut cluster = Cluster { net, media: HashMap::new(), change, founders: ids.to_vec() };
         for id in ids {
             cluster.start(*id).await.unwrap();
         }

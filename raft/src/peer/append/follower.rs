@@ -1,12 +1,6 @@
 //! The follower's end of a replication stream.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-};
+use std::{collections::VecDeque, io, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
@@ -16,14 +10,16 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval},
 };
 
-use super::{APPEND, APPENDED, DIGEST};
+use super::{
+    APPENDED,
+    merge::{AppendReader, Merged},
+};
 use crate::{
     cluster::append_check::check_append,
     handles::Handles,
     peer::{
         frame::{self, Frame, Frames, RECEIPTS},
         message::{self, Append},
-        stream::broken,
         transport::Transport,
     },
     runtime::task,
@@ -44,22 +40,23 @@ where
     let arrivals = frames.arrivals();
     let (frames, mut into) = frames.split();
     let broke = Arc::new(parking_lot::Mutex::new(None));
-    let taken = Arc::new(AtomicU64::new(0));
+    // For each append that raft has not answered, the last log IDs of its parts. raft takes 64 at most.
+    let taken = Arc::new(parking_lot::Mutex::new(VecDeque::new()));
     let raft = handles.raft.clone();
     let transport = handles.transport.clone();
-    let input = stream::unfold((frames, handles), {
+    let input = stream::unfold((AppendReader::new(frames), handles), {
         let failed = broke.clone();
         let taken = taken.clone();
-        move |(mut frames, handles)| {
+        move |(mut reader, handles)| {
             let failed = failed.clone();
             let taken = taken.clone();
             async move {
-                let read = next_append(&mut frames, &handles).await.transpose()?;
+                let read = next_append(&mut reader, &handles).await.transpose()?;
                 match read {
-                    Ok(append) => {
+                    Ok(Merged { append, ends, .. }) => {
                         handles.transport.record_leader_contact();
-                        taken.fetch_add(1, Ordering::Relaxed);
-                        Some((append, (frames, handles)))
+                        taken.lock().push_back(ends);
+                        Some((append, (reader, handles)))
                     }
                     Err(error) => {
                         *failed.lock() = Some(error);
@@ -70,7 +67,6 @@ where
         }
     });
     let mut answers = std::pin::pin!(raft.stream_append(input));
-    let mut answered = 0;
     let mut signs_of_leader = LeaderSigns::new(raft, transport, agreed.caller);
     let mut signs = interval(signs_of_leader.transport.timing.stall / RECEIPTS_PER_STALL);
     signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -80,9 +76,14 @@ where
             biased;
             answer = answers.next() => {
                 let Some(answer) = answer else { break };
-                answered += 1;
-                let answer = answer.map_err(io::Error::other)?;
-                frame::write(&mut into, Frame::with(APPENDED, &message::encode_streamed(&answer))).await?;
+                let ends = taken.lock().pop_front().unwrap_or_default();
+                let response = |answer| Frame::with(APPENDED, &message::encode_streamed(&answer));
+                let responses = match answer.map_err(io::Error::other)? {
+                    Ok(matched) => ends.into_iter().map(|end| response(Ok(end.min(matched)))).collect(),
+                    // A refusal is that of the first part, and ends the stream.
+                    refusal => vec![response(refusal)],
+                };
+                frame::write_all(&mut into, responses).await?;
             }
             () = arrivals.due() => {
                 signs_of_leader.on_data();
@@ -92,7 +93,7 @@ where
             }
             _ = signs.tick() => {
                 let now = arrivals.bytes();
-                let working = taken.load(Ordering::Relaxed) > answered;
+                let working = !taken.lock().is_empty();
                 if receipts && (working || now > last) {
                     frame::write(&mut into, arrivals.receipt()).await?;
                 }
@@ -105,20 +106,13 @@ where
 }
 
 /// Reads and checks the next append. `None` at the end of the stream.
-async fn next_append<R: AsyncRead + Unpin>(frames: &mut Frames<R>, handles: &Handles) -> io::Result<Option<Append>> {
-    let mut previous = None;
-    loop {
-        match frames.next().await? {
-            Some((DIGEST, body)) => previous = Some(message::digest(body).map_err(broken)?),
-            Some((APPEND, body)) => {
-                let append = message::append(body).map_err(broken)?;
-                check_append(handles, &append, previous).await?;
-                return Ok(Some(append));
-            }
-            Some((kind, _)) => return Err(broken(format!("kind {kind} among appends"))),
-            None => return Ok(None),
-        }
-    }
+async fn next_append<R: AsyncRead + Unpin>(
+    reader: &mut AppendReader<R>,
+    handles: &Handles,
+) -> io::Result<Option<Merged>> {
+    let Some(mut merged) = reader.next().await? else { return Ok(None) };
+    check_append(handles, &merged.append, merged.previous.take()).await?;
+    Ok(Some(merged))
 }
 
 /// Treats each received part of a long frame as a sign of the leader. Its heartbeats may be delayed on a link that the

@@ -61,10 +61,18 @@ struct State {
     moved: Instant,
     /// Most unacknowledged bytes.
     window: u64,
-    /// Position and time of the write whose receipt is being measured.
-    timed: Option<(u64, Instant)>,
+    timed: Option<TimedWrite>,
     /// Time until a receipt on the idle link.
     quickest: Option<Duration>,
+}
+
+/// The write whose receipt is being measured.
+struct TimedWrite {
+    /// Position that the receipt must reach.
+    position: u64,
+    since: Instant,
+    /// End of the frame, if this was its last write. A receipt from there on may be sent much later than the arrival.
+    frame_end: Option<u64>,
 }
 
 impl Flow {
@@ -102,8 +110,7 @@ impl Flow {
             into.flush().await?;
             let start = at;
             at += next.iter().map(|piece| piece.len() as u64).sum::<u64>();
-            // The end of a frame gets no receipt, so the start of its last write is timed.
-            self.record_write(at, if at < begin + length as u64 { at } else { start + 1 });
+            self.record_write(start, at, at == begin + length as u64);
         }
         Ok(())
     }
@@ -125,14 +132,17 @@ impl Flow {
         }
     }
 
-    /// Records a write up to `at`. The time until the receipt for `timed` is measured, unless another one is.
-    fn record_write(&self, at: u64, timed: u64) {
-        self.written.store(at, Ordering::Relaxed);
+    /// Records a write from `start` to `end`. The time until its receipt is measured, unless that of an earlier write
+    /// within a frame is.
+    fn record_write(&self, start: u64, end: u64, ends_frame: bool) {
+        self.written.store(end, Ordering::Relaxed);
         let mut state = self.state.lock();
-        if self.receipts {
-            state.timed.get_or_insert_with(|| (timed, Instant::now()));
-        } else {
+        if !self.receipts {
             state.moved = Instant::now();
+        } else if state.timed.as_ref().is_none_or(|timed| timed.frame_end.is_some() && !ends_frame) {
+            // The end of a frame gets no receipt, so the start of its last write is timed.
+            let position = if ends_frame { start + 1 } else { end };
+            state.timed = Some(TimedWrite { position, since: Instant::now(), frame_end: ends_frame.then_some(end) });
         }
     }
 
@@ -150,11 +160,10 @@ impl Flow {
             state.moved = Instant::now();
         }
         state.arrived = state.arrived.max(arrived);
-        if let Some((at, since)) = state.timed
-            && arrived >= at
+        if let Some(timed) = state.timed.take_if(|timed| arrived >= timed.position)
+            && timed.frame_end.is_none_or(|end| arrived < end)
         {
-            state.timed = None;
-            let took = since.elapsed();
+            let took = timed.since.elapsed();
             // Increases slowly, because the route may have changed to a longer one.
             let quickest = state.quickest.map_or(took, |quickest| took.min(quickest + quickest / 16));
             state.quickest = Some(quickest);

@@ -1,8 +1,8 @@
 //! Sends a snapshot (the whole state) from the leader to a member that is so far behind that the leader's log no longer
 //! has the entries that it needs.
 //!
-//! The sender reads the state from a pinned view of the backend while writes continue, and sends it in pieces at a
-//! limited rate. The receiver stores it separately. When it is complete the receiving node stops and restarts with it,
+//! The sender reads the state from a pinned view of the backend while writes continue, and sends it in pieces at an
+//! adapted rate. The receiver stores it separately. When it is complete the receiving node stops and restarts with it,
 //! see [`super::staging`]. The receiver acknowledges stored pieces, and the sender keeps the others. So a new stream
 //! can resume where an earlier one broke. A sender that missed the final response gets it from the restarted member.
 //!
@@ -13,6 +13,7 @@
 mod piece;
 mod receiver;
 mod sender;
+mod window;
 
 #[cfg(test)]
 mod tests;

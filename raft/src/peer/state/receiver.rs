@@ -3,6 +3,7 @@ use std::{future::Future, io, pin::pin, sync::Arc};
 use bytes::Bytes;
 use kelson_engine::{
     Backend,
+    backend::Batch,
     planted_bugs::{Bug, planted},
 };
 use tokio::{
@@ -11,7 +12,7 @@ use tokio::{
     time::{interval, timeout},
 };
 
-use super::{BEGIN, END, PATIENCE, PIECE, READY, REFUSED, STORED, TAKEN, piece::batch};
+use super::{BEGIN, END, PATIENCE, PIECE, READY, REFUSED, STORED, TAKEN, piece::decode};
 use crate::{
     Error,
     peer::{
@@ -23,8 +24,8 @@ use crate::{
     runtime::task,
 };
 
-/// Most received pieces that wait to be written.
-const WAITING: usize = 4;
+/// Most received pieces that wait to be written. They share one write.
+const WAITING: usize = 8;
 /// Number of receipts for parts of a piece within the sender's timeout.
 const SIGNS: u32 = 6;
 /// Error of a stream that was replaced by a later one.
@@ -251,17 +252,24 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// Stores the next piece. `None` marks the end of the snapshot.
-    fn take(&mut self, piece: Option<Bytes>) -> Result<(), Error> {
+    /// Stores the next pieces. `None` marks the end of the snapshot.
+    fn take(&mut self, pieces: &[Option<Bytes>]) -> Result<(), Error> {
         let backend = match &self.backend {
             Some(backend) => backend,
             None => self.backend.insert(self.staging.begin()?),
         };
-        if let Some(piece) = piece {
-            backend.write(batch(piece).map_err(Error::Storage)?)?;
+        let mut batch = Batch::default();
+        for piece in pieces.iter().flatten() {
+            decode(piece.clone(), &mut batch).map_err(Error::Storage)?;
             self.pieces += 1;
+        }
+        if !batch.is_empty() {
+            backend.write(batch)?;
+        }
+        if !pieces.contains(&None) {
             return Ok(());
         }
+
         backend.flush()?;
         self.whole = true;
         // An older state would lose entries that this member has acknowledged.
@@ -281,8 +289,10 @@ async fn write_in_background(
     stored: watch::Sender<u64>,
 ) -> Result<Incoming, Error> {
     let write = move || {
-        while let Some(piece) = pieces.blocking_recv() {
-            let taken = incoming.take(piece).map_err(Error::with_remedy);
+        let mut waiting = Vec::new();
+        while pieces.blocking_recv_many(&mut waiting, WAITING) > 0 {
+            let taken = incoming.take(&waiting).map_err(Error::with_remedy);
+            waiting.clear();
             taken.inspect_err(|error| tracing::error!("the state from the leader cannot be stored: {error}"))?;
             stored.send_replace(incoming.pieces);
         }
@@ -301,7 +311,7 @@ async fn write_in_background(
         if piece.is_none() {
             tokio::time::sleep(incoming.staging.flushes()).await;
         }
-        incoming.take(piece)?;
+        incoming.take(&[piece])?;
         stored.send_replace(incoming.pieces);
     }
     Ok(incoming)

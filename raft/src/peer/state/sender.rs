@@ -8,24 +8,23 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{BEGIN, END, PATIENCE, PIECE, READY, REFUSED, STORED, TAKEN, piece::read};
+use super::{BEGIN, END, PATIENCE, PIECE, READY, REFUSED, STORED, TAKEN, piece::read, window::Window};
 use crate::{
     codec::Body,
     peer::{
         frame::{self, Frame, Frames, RECEIPT},
         message,
+        pacer::Pacer,
         stream::{Connection, Purpose, broken},
         transport::Transport,
     },
     runtime::task,
 };
 
-/// Most pieces in memory: unsent ones, and sent ones without an acknowledgement.
-const WINDOW: usize = 8;
+/// Most pieces that are read but not sent.
+const READ_AHEAD: usize = 4;
 /// Time for a member to restart with a complete snapshot.
 const RESTART: Duration = Duration::from_secs(300);
-/// Delay of a piece that is compensated by sending the next ones at once.
-const CREDIT: Duration = Duration::from_millis(100);
 /// Pause between two streams for the same snapshot.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -49,9 +48,9 @@ pub(crate) async fn send(
     head: &[u8],
     rate: u64,
 ) -> io::Result<()> {
-    let (pieces, ready) = mpsc::channel(1);
+    let (pieces, ready) = mpsc::channel(READ_AHEAD);
     let reading = task::spawn(read_in_background(backend, pieces));
-    let mut state = Outgoing::new(ready, rate);
+    let mut state = Outgoing::new(ready, Pacer::new(transport.write_latency.clone(), rate, Instant::now()));
     let mut moved = Instant::now();
     let mut opened = Ok(stream);
     loop {
@@ -98,25 +97,21 @@ pub(super) struct Outgoing {
     /// Pieces of the state. `None` marks the end.
     ready: mpsc::Receiver<Option<Bytes>>,
     /// Pieces without an acknowledgement.
-    window: VecDeque<Bytes>,
-    /// Number of acknowledged pieces, which precede the window.
+    pending: VecDeque<Bytes>,
+    /// Number of acknowledged pieces, which precede the pending ones.
     pub(super) stored: u64,
     /// Checksum of all pieces so far.
     crc: u32,
     /// Whether the last piece was read.
     whole: bool,
-    rate: u64,
-    /// Earliest time for the next piece at the configured rate.
-    due: Instant,
+    pacer: Pacer,
     /// Number of bytes sent so far.
     pub(super) sent: u64,
 }
 
 impl Outgoing {
-    pub(super) fn new(ready: mpsc::Receiver<Option<Bytes>>, rate: u64) -> Self {
-        let window = VecDeque::with_capacity(WINDOW);
-        let due = Instant::now();
-        Outgoing { ready, window, stored: 0, crc: 0, whole: false, rate, due, sent: 0 }
+    pub(super) fn new(ready: mpsc::Receiver<Option<Bytes>>, pacer: Pacer) -> Self {
+        Outgoing { ready, pending: VecDeque::new(), stored: 0, crc: 0, whole: false, pacer, sent: 0 }
     }
 
     /// Sends the missing pieces until the other member accepts the snapshot or the stream breaks.
@@ -127,19 +122,10 @@ impl Outgoing {
         frame::write(stream.stream(), Frame::with(BEGIN, head)).await?;
         let mut ready = false;
         let mut ended = false;
-        // Index of the first piece in the window that was not sent on this stream.
-        let mut next = 0;
+        let mut window = Window::new();
         loop {
-            if ready && let Some(piece) = self.window.get(next).cloned() {
-                next += 1;
-                self.sent += piece.len() as u64;
-                let mut frame = Frame::new(PIECE);
-                frame.put_shared(&piece);
-                frame::write_within(stream.stream(), frame, PATIENCE).await?;
-                self.limit_rate(piece.len() as u64).await;
-                continue;
-            }
-            if ready && self.whole && !ended {
+            let is_all_sent = window.pieces() == self.pending.len();
+            if ready && is_all_sent && self.whole && !ended {
                 ended = true;
                 frame::write(stream.stream(), Frame::with(END, &self.crc.to_le_bytes())).await?;
             }
@@ -153,8 +139,10 @@ impl Outgoing {
                         ready = true;
                     }
                     Some((STORED, body)) if ready => {
-                        let stored = self.acknowledge(body)?.and_then(|pieces| next.checked_sub(pieces));
-                        next = stored.ok_or_else(|| broken("pieces are stored that were not sent"))?;
+                        let now = Instant::now();
+                        if !self.acknowledge(body)?.is_some_and(|pieces| (0..pieces).all(|_| window.acknowledge(now))) {
+                            return Err(broken("pieces are stored that were not sent"));
+                        }
                     }
                     // A receipt for a part of a large piece.
                     Some((RECEIPT, _)) => {}
@@ -163,10 +151,23 @@ impl Outgoing {
                     Some((kind, _)) => return Err(broken(format!("an answer of kind {kind} to a state"))),
                     None => return Err(io::ErrorKind::UnexpectedEof.into()),
                 },
-                piece = self.ready.recv(), if ready && !self.whole && self.window.len() < WINDOW => match piece {
+                () = self.pacer.ready(), if ready && !is_all_sent && window.has_room() => {
+                    let piece = &self.pending[window.pieces()];
+                    let now = Instant::now();
+                    self.sent += piece.len() as u64;
+                    self.pacer.record(piece.len(), now);
+                    window.record(piece.len(), now);
+
+                    let mut frame = Frame::new(PIECE);
+                    frame.put_shared(piece);
+                    frame::write_within(stream.stream(), frame, PATIENCE).await?;
+                    // The node's other tasks run on this thread, and serve clients.
+                    tokio::task::yield_now().await;
+                }
+                piece = self.ready.recv(), if ready && is_all_sent && !self.whole => match piece {
                     Some(Some(piece)) => {
                         self.crc = crc32c::crc32c_append(self.crc, &piece);
-                        self.window.push_back(piece);
+                        self.pending.push_back(piece);
                     }
                     Some(None) => self.whole = true,
                     None => return Ok(Ended::Unread),
@@ -175,23 +176,14 @@ impl Outgoing {
         }
     }
 
-    /// Waits until `bytes` more bytes may be sent at the configured rate. Client requests need the disk and the network
-    /// too. Time in which nothing could be sent is not compensated.
-    pub(super) async fn limit_rate(&mut self, bytes: u64) {
-        let now = Instant::now();
-        let earliest = now.checked_sub(CREDIT).unwrap_or(now);
-        self.due = self.due.max(earliest) + Duration::from_micros(bytes.saturating_mul(1_000_000) / self.rate.max(1));
-        tokio::time::sleep_until(self.due).await;
-    }
-
-    /// Handles an acknowledgement. Returns the number of pieces that leave the window; `None` if the receiver has lost
+    /// Handles an acknowledgement. Returns the number of newly acknowledged pieces; `None` if the receiver has lost
     /// pieces.
     fn acknowledge(&mut self, body: Bytes) -> io::Result<Option<usize>> {
         let stored = message::number(body).map_err(broken)?;
         let Some(pieces) = stored.checked_sub(self.stored) else { return Ok(None) };
-        let pieces = usize::try_from(pieces).ok().filter(|pieces| *pieces <= self.window.len());
+        let pieces = usize::try_from(pieces).ok().filter(|pieces| *pieces <= self.pending.len());
         let pieces = pieces.ok_or_else(|| broken("pieces are stored that were not sent"))?;
-        self.window.drain(..pieces);
+        self.pending.drain(..pieces);
         self.stored = stored;
         Ok(Some(pieces))
     }

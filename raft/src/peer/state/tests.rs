@@ -15,7 +15,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     sync::mpsc,
     task::JoinHandle,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use super::{
@@ -29,6 +29,7 @@ use crate::{
         MemoryStaging,
         frame::{self, Agreed, Frame, Frames},
         message,
+        pacer::Pacer,
     },
     types::{LeaderId, LocalVote, LogId},
 };
@@ -74,7 +75,7 @@ fn all(backend: &dyn Backend) -> Vec<Bytes> {
 fn outgoing(backend: Arc<MemoryBackend>) -> Outgoing {
     let (pieces, ready) = mpsc::channel(1);
     tokio::spawn(read_in_background(backend, pieces));
-    Outgoing::new(ready, u64::MAX)
+    Outgoing::new(ready, Pacer::new(Arc::default(), u64::MAX, Instant::now()))
 }
 
 /// The parts of a member that receive snapshots.
@@ -245,17 +246,4 @@ async fn a_state_that_came_wrong_is_not_kept() {
     assert_eq!(sender.next().await.unwrap().unwrap().0, REFUSED);
     assert!(received.await.unwrap().is_err());
     assert!(member.staging.kept.lock().is_none());
-}
-
-#[tokio::test]
-async fn time_without_a_stream_is_not_made_up_for() {
-    let (_pieces, ready) = mpsc::channel(1);
-    let mut sending = Outgoing::new(ready, 10 << 20);
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    let begun = Instant::now();
-    for _ in 0..40 {
-        sending.limit_rate(64 << 10).await;
-    }
-    // 2.5 MiB at the configured rate. The first tenth of a second is not delayed.
-    assert!(begun.elapsed() >= Duration::from_millis(150), "{:?}", begun.elapsed());
 }

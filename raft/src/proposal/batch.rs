@@ -8,7 +8,8 @@ use std::{
 use bytes::Bytes;
 use kelson_engine::Command;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
+
+use crate::pipeline::Slot;
 
 /// Identifies a batch that a follower has forwarded, so that the follower recognises it when it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +29,10 @@ struct Inner {
     encoded: Bytes,
     /// `None` if the leader itself created the batch.
     origin: Option<Origin>,
-    /// Permit of the proposer's pipeline. Released when the batch is applied.
-    slot: Mutex<Option<OwnedSemaphorePermit>>,
+    /// Commands that the leader has decoded to check them. The first application takes them, to free the memory.
+    commands: Mutex<Option<Vec<Command>>>,
+    /// Place in the proposer's pipeline. Released when the batch is applied.
+    slot: Mutex<Option<Slot>>,
 }
 
 static PLACEHOLDER: LazyLock<Batch> = LazyLock::new(|| Batch::from_log(Bytes::new()));
@@ -45,8 +48,13 @@ impl Batch {
     }
 
     /// Encodes commands as `count (4) | (length (4) | command) ...`.
-    pub(crate) fn new(commands: Vec<Command>, bytes: usize, slot: OwnedSemaphorePermit) -> Self {
-        Batch(Arc::new(Inner { encoded: Self::encode(&commands, bytes), origin: None, slot: Mutex::new(Some(slot)) }))
+    pub(crate) fn new(commands: Vec<Command>, bytes: usize, slot: Slot) -> Self {
+        Batch(Arc::new(Inner {
+            encoded: Self::encode(&commands, bytes),
+            origin: None,
+            commands: Mutex::new(None),
+            slot: Mutex::new(Some(slot)),
+        }))
     }
 
     /// Encodes commands for another member to propose.
@@ -65,12 +73,18 @@ impl Batch {
 
     /// A batch that was read from the log. Decoded when it is applied.
     pub(crate) fn from_log(encoded: Bytes) -> Self {
-        Batch(Arc::new(Inner { encoded, origin: None, slot: Mutex::new(None) }))
+        Batch(Arc::new(Inner { encoded, origin: None, commands: Mutex::new(None), slot: Mutex::new(None) }))
     }
 
     /// A batch that another member has encoded.
     pub(crate) fn forwarded(encoded: Bytes, origin: Origin) -> Self {
-        Batch(Arc::new(Inner { encoded, origin: Some(origin), slot: Mutex::new(None) }))
+        Batch(Arc::new(Inner { encoded, origin: Some(origin), commands: Mutex::new(None), slot: Mutex::new(None) }))
+    }
+
+    /// Decodes the commands now, and keeps them until the batch is applied.
+    pub(crate) fn decoded(self) -> Result<Self, String> {
+        *self.0.commands.lock() = Some(Batch::decode(self.0.encoded.clone())?);
+        Ok(self)
     }
 
     pub(crate) fn origin(&self) -> Option<&Origin> {
@@ -81,8 +95,11 @@ impl Batch {
         &self.0.encoded
     }
 
-    /// Decodes the commands. Their values are slices of the entry, by which the state finds them in the log's file.
-    pub(crate) fn commands(&self) -> Result<Vec<Command>, String> {
+    /// Returns the commands. Their values are slices of the entry, by which the state finds them in the log's file.
+    pub(crate) fn take_commands(&self) -> Result<Vec<Command>, String> {
+        if let Some(commands) = self.0.commands.lock().take() {
+            return Ok(commands);
+        }
         Batch::decode(self.0.encoded.clone())
     }
 

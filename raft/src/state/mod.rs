@@ -188,7 +188,7 @@ impl Applier {
             EntryPayload::Membership(membership) => self.apply_membership(&log_id, membership)?,
             EntryPayload::Normal(batch) => {
                 self.bytes += batch.encoded().len() as u64;
-                let commands = batch.commands().map_err(|e| corrupt(&log_id, &e))?;
+                let commands = batch.take_commands().map_err(|e| corrupt(&log_id, &e))?;
                 self.engine.set_next_entry(self.log.as_ref().and_then(|log| log.locate(log_id.index, batch.encoded())));
                 let mut replies = self.write(&log_id, &commands, &[], self.responses(batch.origin(), is_awaited))?;
                 self.leases.observe(&commands, &replies);

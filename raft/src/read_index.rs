@@ -131,7 +131,12 @@ async fn round(raft: &Raft, transport: &Arc<Transport>) -> Result<u64, Error> {
                 if planted(Bug::LeaderReadsAlone) {
                     return Ok(raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index));
                 }
-                match confirmation::confirmed_index(raft, transport).await {
+                let confirmed = tokio::select! {
+                    biased;
+                    confirmed = confirmation::confirmed_index(raft, transport) => confirmed,
+                    () = replaced(raft, leader) => Err(Error::NoLeader),
+                };
+                match confirmed {
                     Ok(index) => applied(raft, index, left).await.map(|()| index),
                     refused => refused,
                 }

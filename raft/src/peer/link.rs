@@ -35,6 +35,9 @@ const WAITING: usize = 64;
 /// time out. Otherwise it would continue to block other batches on a slow link.
 const SHARED: usize = 2 << 20;
 
+/// Time after a failed dial in which reads do not ask the member. Each of their rounds would dial again.
+const REDIAL_PAUSE: Duration = Duration::from_millis(50);
+
 /// Why a call has no result.
 #[derive(Debug)]
 pub(crate) enum CallError {
@@ -60,6 +63,7 @@ pub(crate) struct Link {
     /// Whether the member's release probes other members.
     probes: AtomicBool,
     round_trip: Mutex<RoundTrip>,
+    failed_dial: Mutex<Option<Instant>>,
     /// Limits the unanswered heartbeats for reads, which would pile up at a member that is slower than the majority.
     pub(crate) confirmations: Arc<Semaphore>,
 }
@@ -108,6 +112,7 @@ impl Link {
             incoming: AtomicU64::new(0),
             probes: AtomicBool::new(false),
             round_trip: Mutex::default(),
+            failed_dial: Mutex::default(),
             confirmations: Arc::new(Semaphore::new(MAX_DEPTH)),
         }
     }
@@ -115,6 +120,10 @@ impl Link {
     /// Round-trip time of the network. `None` if the member has not answered recently.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         self.round_trip.lock().get(Instant::now())
+    }
+
+    pub(crate) fn was_just_unreachable(&self) -> bool {
+        self.failed_dial.lock().is_some_and(|failed| failed.elapsed() < REDIAL_PAUSE)
     }
 
     /// Records a receipt of the member for a long append.
@@ -203,7 +212,9 @@ impl Link {
         limit: Duration,
     ) -> Result<Arc<OpenStream>, CallError> {
         let dialled = timeout(limit, self.live(transport, slot)).await;
-        dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(CallError::Unreached)
+        let dialled = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        *self.failed_dial.lock() = dialled.is_err().then(Instant::now);
+        dialled.map_err(CallError::Unreached)
     }
 
     async fn live(&self, transport: &Transport, slot: &StreamSlot) -> io::Result<Arc<OpenStream>> {

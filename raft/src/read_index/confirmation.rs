@@ -34,6 +34,9 @@ pub(super) async fn confirmed_index(raft: &Raft, transport: &Arc<Transport>) -> 
     let (membership, leader_commit) = {
         let metrics = raft.metrics();
         let now = metrics.borrow_watched();
+        if now.vote.leader_id > read_id.leader_id {
+            return Err(Error::NoLeader);
+        }
         // A commit index of a later leader must not be sent with this vote.
         (now.membership_config.clone(), now.cluster_committed.filter(|id| id.leader_id == read_id.leader_id))
     };
@@ -55,6 +58,9 @@ pub(super) async fn confirmed_index(raft: &Raft, transport: &Arc<Transport>) -> 
 /// Returns `voter` if it accepts the heartbeat.
 async fn send(transport: Arc<Transport>, voter: u64, heartbeat: Append) -> Option<u64> {
     let link = transport.link(voter);
+    if link.was_just_unreachable() {
+        return None;
+    }
     let place = link.confirmations.clone().acquire_owned().await.ok()?;
     // The call outlives a round that others have confirmed, so that it keeps its place.
     let call = task::spawn(async move {

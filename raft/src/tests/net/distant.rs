@@ -17,7 +17,7 @@ use crate::{
 };
 
 const THREE: [u64; 3] = [1, 2, 3];
-const ROUND_TRIP: Duration = Duration::from_millis(160);
+const ROUND_TRIP: Duration = Duration::from_millis(320);
 const CLIENTS: u32 = 16;
 
 /// Returns a cluster and its leader.
@@ -97,7 +97,7 @@ async fn responses_that_were_sent_before_a_read_do_not_confirm_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overlapping_writes_keep_their_order() {
-    let (cluster, leader) = found(ROUND_TRIP / 4).await;
+    let (cluster, leader) = found(ROUND_TRIP / 8).await;
     for node in [leader, leader % 3 + 1].map(|id| cluster.node(id)) {
         let mut step = tokio::time::interval(Duration::from_millis(2));
         let mut writes = Vec::new();
@@ -118,7 +118,7 @@ async fn overlapping_writes_keep_their_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overlapping_writes_take_effect_once_across_a_transfer_and_a_partition() {
-    let (cluster, leader) = found(ROUND_TRIP / 4).await;
+    let (cluster, leader) = found(ROUND_TRIP / 8).await;
     let successor = leader % 3 + 1;
     let start = Instant::now();
     let mut random = StdRng::seed_from_u64(1);

@@ -114,7 +114,13 @@ pub async fn record(options: RecordOptions) -> Result<()> {
 }
 
 pub async fn list(options: ListOptions) -> Result<()> {
-    let listed = Archive::list(&Repository::new(&options.at.location)?).await?;
+    let location = &options.at.location;
+    let repository = Repository::new(location)?;
+    // A repository takes a missing folder as empty, because its first backup creates it.
+    if !location.starts_with("s3://") {
+        std::fs::metadata(location).with_context(|| format!("cannot read {location} (name the folder of a backup)"))?;
+    }
+    let listed = Archive::list(&repository).await?;
     let document = serde_json::to_value(&listed)?;
     let mut table = output::table(["SERIES", "REVISIONS", "FROM", "TO", "FILES", "BYTES", "GAP"]);
     for series in listed {

@@ -24,6 +24,9 @@ pub enum FollowCommand {
         /// Leave etcd its members. It refuses writes, but answers reads with old data until you stop it.
         #[arg(long)]
         keep_etcd: bool,
+        /// Complete an interrupted cut-over although etcd does not answer. Writes that it has taken since are lost.
+        #[arg(long, conflicts_with_all = ["keep_etcd", "max_pause"])]
+        etcd_is_gone: bool,
     },
 }
 
@@ -40,8 +43,8 @@ pub struct RunningMember {
 pub async fn run(command: FollowCommand) -> Result<()> {
     match command {
         FollowCommand::Status(member) => status(member).await,
-        FollowCommand::CutOver { member, max_pause, keep_etcd } => {
-            let work = migration::cut_over(&member.data_dir, max_pause, keep_etcd);
+        FollowCommand::CutOver { member, max_pause, keep_etcd, etcd_is_gone } => {
+            let work = migration::cut_over(&member.data_dir, max_pause, keep_etcd, etcd_is_gone);
             let report = progress::during("comparing and cutting over", work).await?;
             let CutOverReport { revision, compared_keys, pause_seconds, .. } = report;
             let keys = progress::count(compared_keys, "key");

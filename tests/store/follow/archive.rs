@@ -123,6 +123,14 @@ fn restore_points(mut store: Members) {
 }
 
 #[test]
+fn a_missing_folder_is_not_listed_as_empty() {
+    let backup = Backup::new();
+    assert_refused(kelson(&["snapshot", "list", &backup.path("files")]), "name the folder of a backup");
+    fs::create_dir(backup.path("files")).unwrap();
+    assert!(backup.list().is_empty());
+}
+
+#[test]
 fn points_of_kelson_are_restored_exactly() {
     restore_points(Members::kelson(1).started());
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::client::Client;
 use crate::cluster::{KELSON, START, peer};
@@ -15,6 +15,8 @@ pub struct Members {
     pub group: Group,
     /// The program with the arguments before the flags of a member.
     pub command: Vec<String>,
+    /// Whether the URLs for clients have TLS.
+    pub is_secure: bool,
 }
 
 /// Runs `kelson`. Returns its output, or its error.
@@ -33,7 +35,7 @@ pub fn assert_refused<T: std::fmt::Debug>(result: Result<T, impl ToString>, expe
 impl Members {
     fn new(count: usize, command: &[&str]) -> Members {
         let group = Group::new(&["a", "b", "c"][..count], None);
-        Members { group, command: command.iter().map(ToString::to_string).collect() }
+        Members { group, command: command.iter().map(ToString::to_string).collect(), is_secure: false }
     }
 
     pub fn etcd(count: usize) -> Option<Members> {
@@ -54,6 +56,22 @@ impl Members {
         self.group.endpoints(0..self.group.members.len())
     }
 
+    pub fn url(&self, at: usize) -> String {
+        let url = self.group.members[at].client();
+        if self.is_secure { url.replace("http:", "https:") } else { url }
+    }
+
+    /// Kills the coordinator, and leaves its journal as a crash after the commit does. Returns the ID for a fence.
+    pub fn crash_after_commit(&mut self, revision: i64, keeps_etcd: bool) -> u64 {
+        self.wait_for_copy(revision);
+        self.group.kill(0);
+        let path = self.data(0).join("migration/journal.json");
+        let mut journal: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        journal["commit"] = json!({"revision": revision, "keeps_etcd": keeps_etcd});
+        std::fs::write(path, journal.to_string()).unwrap();
+        journal["owner"].as_u64().unwrap() << 32
+    }
+
     pub fn data(&self, at: usize) -> PathBuf {
         self.group.path(&self.group.members[at].name)
     }
@@ -72,9 +90,10 @@ impl Members {
     pub fn begin(&mut self, at: usize) -> &mut Program {
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]).args(self.identity(at)).arg("--bcrypt-cost=4");
+        let url = self.url(at);
         let member = &mut self.group.members[at];
-        command.args(["--listen-peer-urls", &member.peer(), "--listen-client-urls", &member.client()]);
-        command.args(["--advertise-client-urls", &member.client()]);
+        command.args(["--listen-peer-urls", &member.peer(), "--listen-client-urls", &url]);
+        command.args(["--advertise-client-urls", &url]);
         member.program.insert(Program::start(&member.name, &mut command))
     }
 

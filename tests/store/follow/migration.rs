@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use kelson_wire::pb::etcdserverpb as pb;
 use kelson_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use rand::Rng;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::client::Client;
 use super::members::{Members, assert_refused, kelson};
@@ -154,6 +154,54 @@ fn an_interrupted_command_begins_no_pause() {
     etcd.client(0).put("on", "").unwrap();
 }
 
+#[test]
+fn the_relay_skips_a_member_that_hangs() {
+    let Some(etcd) = Members::etcd(3).map(Members::started) else { return };
+    let ours = Members::following(1, &etcd).started();
+    ours.wait_for_copy(1);
+    etcd.group.signal(0, libc::SIGSTOP);
+    let relayed = Client::with(&ours.url(0), None, 2);
+    poll::until("a write", START, || relayed.put("key", ""));
+}
+
+#[test]
+fn following_leaves_the_log_of_an_idle_etcd_alone() {
+    let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
+    let ours = Members::following(1, &etcd).started();
+    ours.wait_for_copy(1);
+    let source = etcd.client(0);
+    let index = || source.call::<pb::StatusResponse>("Maintenance/Status", ()).unwrap().raft_index;
+    poll::until("three rounds with no entries but their writes", START, || {
+        let before = index();
+        (0..3).for_each(|_| ours.wait_for_copy(source.put("key", "").unwrap()));
+        let entries = index() - before;
+        if entries == 3 { Ok(()) } else { Err(entries) }
+    });
+}
+
+#[test]
+fn a_coordinator_that_is_stopped_in_the_pause_lets_etcd_go_on() {
+    let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
+    let source = etcd.client(0);
+    let mut ours = Members::following(2, &etcd);
+    // The search for etcd's leader, between the comparison and the pause, waits for this silent endpoint.
+    let address = format!("127.0.0.1:{}", crate::cluster::free_port());
+    ours.command[4] = format!("http://{address},{}", etcd.endpoints());
+    let mut ours = ours.started();
+    ours.wait_for_copy(1);
+    let silent = std::net::TcpListener::bind(address).unwrap();
+    silent.set_nonblocking(true).unwrap();
+    let arguments = ["migrate", "cut-over", "--max-pause=1m", &ours.identity(0)[0]];
+    let _command = Program::start("cut-over", Command::new(KELSON).args(arguments));
+    let search = poll::until("the search for the leader", START, || silent.accept());
+    // Without a quorum the pause reaches no commit.
+    ours.group.kill(1);
+    drop((silent, search));
+    poll::until("the fence", START, || source.alarms().pop().ok_or(()));
+    ours.group.terminate(0);
+    assert_eq!(source.alarms(), []);
+}
+
 /// Kills the coordinator ever later in the pause, until a cut-over is committed.
 fn kill_during_cut_overs(members: usize, flags: &[&str]) {
     let Some(etcd) = Members::etcd(members).map(Members::started) else { return };
@@ -206,15 +254,9 @@ fn a_committed_cut_over_is_completed_unless_etcd_was_disarmed() {
     let source = etcd.client(0);
     let mut ours = Members::following(1, &etcd).started();
     for is_fenced in [false, true] {
-        let revision = source.put("key", "").unwrap();
-        ours.wait_for_copy(revision);
-        ours.group.kill(0);
-        let path = ours.data(0).join("migration/journal.json");
-        let mut journal: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        journal["commit"] = json!({"revision": revision, "keeps_etcd": true});
-        std::fs::write(path, journal.to_string()).unwrap();
+        let fence = ours.crash_after_commit(source.put("key", "").unwrap(), true);
         if is_fenced {
-            source.set_alarm(journal["owner"].as_u64().unwrap() << 32, AlarmAction::Activate);
+            source.set_alarm(fence, AlarmAction::Activate);
         }
 
         ours.begin(0);
@@ -283,6 +325,7 @@ fn a_copy_that_differs_or_has_a_gap_never_serves() {
     let status = ours.wait_for(|status| status["error"].is_string() && status["etcdRevision"].is_number());
     assert!(status["revision"] == revision && status["etcdRevision"] == revision + 2, "{status}");
     assert_refused(ours.migrate(0, &["cut-over"]), "has compacted up to revision");
+    assert_refused(ours.migrate(0, &["cut-over"]), ": point the clients to etcd, then");
     assert_eq!(ours.client(0).put("relayed", "").unwrap(), source.revision());
 }
 

@@ -4,4 +4,6 @@ mod archive;
 mod client;
 mod members;
 mod migration;
+mod resume;
+mod tls;
 mod workload;

@@ -40,6 +40,7 @@ pub(crate) struct Feed {
     received: VecDeque<Transaction>,
     round: Option<Round>,
     rereads_leases: bool,
+    skips_auth: bool,
 }
 
 /// The state of the source that a round leads to.
@@ -74,7 +75,16 @@ impl Feed {
         let watch =
             timeout(WATCH_TIMEOUT, source.transfer.watch(all)).await.map_err(|_| watch_ended("no response"))??;
         let scratch = scratch.to_owned();
-        Ok(Feed { source, scratch, position, watch, received: VecDeque::new(), round: None, rereads_leases: false })
+        Ok(Feed {
+            source,
+            scratch,
+            position,
+            watch,
+            received: VecDeque::new(),
+            round: None,
+            rereads_leases: false,
+            skips_auth: false,
+        })
     }
 
     /// The position behind all delivered changes.
@@ -88,12 +98,20 @@ impl Feed {
         self.rereads_leases = true;
     }
 
+    /// Makes the next round leave changes of users to a later one. etcd writes each request for them to its log.
+    pub fn skip_auth(&mut self) {
+        self.skips_auth = true;
+    }
+
     /// The next batch of the present round, or the first one of a new round. The feed is unusable after an error or
     /// a cancelled call.
     pub async fn next(&mut self) -> Result<Vec<Change>> {
         let mut round = match self.round.take() {
             Some(round) => round,
-            None => Round::read(&self.source, self.position.oldest).await?,
+            None => {
+                let auth = std::mem::take(&mut self.skips_auth).then_some(self.position.auth);
+                Round::read(&self.source, self.position.oldest, auth).await?
+            }
         };
         let batch = if self.position.revision < round.revision {
             let batch = self.writes(&mut round).await?;
@@ -194,10 +212,13 @@ impl Feed {
 }
 
 impl Round {
-    async fn read(source: &Source, oldest: i64) -> Result<Round> {
+    async fn read(source: &Source, oldest: i64, auth: Option<AuthVersion>) -> Result<Round> {
         let listed_after = source.revision().await?;
         let leases = source.transfer.leases().await?.into_iter().collect();
-        let auth = source.auth_version().await?;
+        let auth = match auth {
+            Some(assumed) => assumed,
+            None => source.auth_version().await?,
+        };
         let revision = source.revision().await?;
         let oldest = source.oldest_revision(oldest, revision).await?;
         Ok(Round { listed_after, leases, auth, revision, oldest, time_ms: unix_ms(SystemTime::now()) })

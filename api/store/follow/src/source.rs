@@ -62,8 +62,12 @@ impl SourceOptions {
         Err(Error::Failed(failures.join("; ")))
     }
 
+    pub(crate) fn only(&self, endpoint: &str) -> RemoteOptions {
+        RemoteOptions { endpoints: vec![endpoint.to_owned()], ..self.remote.clone() }
+    }
+
     pub(crate) async fn connect_to(&self, endpoint: &str, cluster: Option<u64>) -> Result<Source> {
-        let remote = RemoteOptions { endpoints: vec![endpoint.to_owned()], ..self.remote.clone() };
+        let remote = self.only(endpoint);
         let credentials = self.credentials.as_ref().map(|(name, password)| (name.as_str(), password.as_str()));
         let (transfer, status) = match Transfer::connect(&remote, credentials).await {
             Err(error) if error.to_string().contains("authentication is not enabled") => {

@@ -5,10 +5,11 @@ use std::time::Duration;
 use kelson_common::file::sync_parent;
 use kelson_follow::SourceOptions;
 use kelson_follow::migration::{self, FOLDER, Migration};
-use kelson_raft::Config;
+use kelson_raft::{Config, Node};
 
 use crate::directory::DirectoryState;
 use crate::settings::MemberSettings;
+use crate::tls::{self, TlsSide};
 use crate::url::Url;
 use crate::{cluster, log, member_config};
 
@@ -16,8 +17,8 @@ use crate::{cluster, log, member_config};
 const JOIN_PAUSE: Duration = Duration::from_millis(250);
 
 /// The reason why `kelson store` refuses a copy.
-pub const UNFINISHED: &str = "this member is part of a migration, and etcd may still take writes: start it with \
-                              `kelson migrate --follow` until the cut-over is complete";
+const UNFINISHED: &str = "this member is part of a migration, and etcd may still take writes: start it with \
+                          `kelson migrate --follow` until the cut-over is complete";
 
 /// Imports etcd's snapshot if this member is the coordinator, or waits until that has added it. A member with data
 /// needs neither.
@@ -37,6 +38,9 @@ pub async fn prepare(
     if !is_empty && !folder.exists() {
         return Err(format!("{} has a store that does not follow an etcd: name a new --data-dir", path.display()));
     }
+    if is_empty {
+        check_clients(settings, source).await?;
+    }
     let created = std::fs::create_dir_all(&folder).and_then(|()| sync_parent(&folder));
     created.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
 
@@ -53,8 +57,68 @@ pub async fn prepare(
         member_config::raft_config(settings, DirectoryState::Member).await?
     };
     let quota = u64::try_from(member_config::quota_bytes(settings)).unwrap_or(u64::MAX);
-    let migration = Migration::new(source.clone(), identity.members, quota, &mut config);
+    let migration =
+        Migration::new(source.clone(), identity.members, quota, requires_certificates(settings), &mut config);
     Ok((config, migration.map_err(|error| error.to_string())?))
+}
+
+/// Checks a member with data, whose flags may have changed. After the cut-over any flags fit.
+///
+/// # Errors
+/// If the flags do not fit an unfinished migration.
+pub async fn check_restart(
+    settings: &MemberSettings,
+    node: &Node,
+    source: Option<&SourceOptions>,
+) -> Result<(), String> {
+    let is_unfinished = migration::is_unfinished(node);
+    match source {
+        None if is_unfinished => Err(UNFINISHED.into()),
+        Some(source) if is_unfinished || node.reader().applied().is_none() => check_clients(settings, source).await,
+        _ => Ok(()),
+    }
+}
+
+fn has_tls(settings: &MemberSettings) -> bool {
+    settings.listen_client_urls.iter().any(Url::is_secure)
+}
+
+fn requires_certificates(settings: &MemberSettings) -> bool {
+    settings.client_tls.client_cert_auth || (has_tls(settings) && !settings.client_tls.trusted_ca_file.is_empty())
+}
+
+/// Restrictions of clients must hold before the cut-over, and etcd's clients must be able to connect after it.
+async fn check_clients(settings: &MemberSettings, source: &SourceOptions) -> Result<(), String> {
+    check_restrictions(settings)?;
+    if requires_certificates(settings) {
+        migration::check_client_auth(source).await.map_err(|error| error.to_string())?;
+    }
+    if has_tls(settings)
+        && let Some(server) = tls::source(settings, TlsSide::Client)?
+    {
+        for url in settings.advertise_client_urls.iter().flatten().filter(|url| !url.is_unix()) {
+            let (host, _) = url.host_port()?;
+            migration::check_handshake(source, &*server, host).await.map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the restrictions that the relay can neither apply nor verify in etcd.
+fn check_restrictions(settings: &MemberSettings) -> Result<(), String> {
+    let restricts = |allowed: &[String]| !allowed.is_empty() && !allowed.iter().any(|entry| entry == "*");
+    let flags = [
+        ("--client-crl-file", !settings.client_tls.crl_file.is_empty()),
+        ("--client-cert-allowed-hostname", !settings.client_tls.allowed_hostname.is_empty()),
+        ("allowed-cn of client-transport-security", !settings.client_tls.allowed_cn.is_empty()),
+        ("--cipher-suites", has_tls(settings) && !settings.cipher_suites.is_empty()),
+        ("--tls-min-version", has_tls(settings) && settings.tls_min_version == "TLS1.3"),
+        ("--tls-max-version", has_tls(settings) && settings.tls_max_version == "TLS1.2"),
+        ("--cors", restricts(&settings.cors)),
+        ("--host-whitelist", restricts(&settings.host_whitelist)),
+    ];
+    let Some((flag, _)) = flags.into_iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
+    Err(format!("{flag} cannot restrict relayed clients: set it on etcd, and add it here after the cut-over"))
 }
 
 /// The relay does not add or remove TLS. A port for TLS must not lead to an etcd without it.

@@ -7,7 +7,7 @@ use kelson_common::duration::GoDuration;
 use kelson_common::tasks::Tasks;
 use kelson_etcd::{Listener, ServerOptions, Serves};
 use kelson_follow::SourceOptions;
-use kelson_follow::migration::{Migration, is_unfinished};
+use kelson_follow::migration::Migration;
 use kelson_raft::Node;
 use serde_json::Value as Json;
 
@@ -86,10 +86,12 @@ async fn start(settings: &mut MemberSettings, source: Option<&SourceOptions>) ->
     // A restart within this process must not discard the members again.
     settings.force_new_cluster = false;
     let node = Node::open(config).await.map_err(|error| error.to_string())?;
-    if migration.is_none() && is_unfinished(&node) {
+    if (source.is_none() || found != DirectoryState::Empty)
+        && let Err(refusal) = migration::check_restart(settings, &node, source).await
+    {
         // The refusal is the error to report.
         let _ = node.shutdown().await;
-        return Err(migration::UNFINISHED.into());
+        return Err(refusal);
     }
     Ok(StartedMember { node, listeners, addresses, options, migration })
 }

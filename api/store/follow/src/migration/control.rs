@@ -29,6 +29,7 @@ pub(super) enum Request {
 pub(super) struct CutOver {
     pub max_pause: Duration,
     pub keeps_etcd: bool,
+    pub is_etcd_gone: bool,
 }
 
 pub(super) type Response<T> = std::result::Result<T, String>;
@@ -77,12 +78,18 @@ pub async fn status(data_dir: &Path) -> Result<MigrationStatus> {
 }
 
 /// Has the coordinator in `data_dir` cut over. It gives up if etcd's writes are stopped for `max_pause` without a
-/// commit. With `keeps_etcd`, etcd keeps its members and its quorum.
+/// commit. With `keeps_etcd`, etcd keeps its members and its quorum. `is_etcd_gone` completes an interrupted cut-over
+/// without evidence that etcd has taken no writes since.
 ///
 /// # Errors
 /// The text says which side serves, if that is known.
-pub async fn cut_over(data_dir: &Path, max_pause: Duration, keeps_etcd: bool) -> Result<CutOverReport> {
-    call(data_dir, Request::CutOver(CutOver { max_pause, keeps_etcd })).await
+pub async fn cut_over(
+    data_dir: &Path,
+    max_pause: Duration,
+    keeps_etcd: bool,
+    is_etcd_gone: bool,
+) -> Result<CutOverReport> {
+    call(data_dir, Request::CutOver(CutOver { max_pause, keeps_etcd, is_etcd_gone })).await
 }
 
 async fn call<T: DeserializeOwned>(data_dir: &Path, request: Request) -> Result<T> {

@@ -9,9 +9,11 @@ use kelson_raft::{Change as MemberChange, Dial, Member, Node};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::control::{CutOver, CutOverReport, Response};
+use super::evidence::{self, Evidence};
 use super::journal::{Commit, Journal};
 use super::phase::{self, Phase};
 use super::replica::{Replica, settle};
@@ -26,8 +28,12 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// The fence follows the first round that is this short, or the last of this many.
 const SHORT_ROUND: Duration = Duration::from_millis(50);
 const MAX_CATCH_UP_ROUNDS: usize = 10;
-/// Time in which etcd must answer when a committed cut-over is resumed. It may have lost its quorum already.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after a start or a failure in which the request for a fence may still take effect.
+const LATE_FENCE: Duration = Duration::from_secs(15);
+/// Time between two requests for changes of users, outside of a cut-over.
+const AUTH_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for ending the pause when the member stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Responder = oneshot::Sender<Response<CutOverReport>>;
 pub(super) type CutOverRequest = (CutOver, Responder);
@@ -51,6 +57,8 @@ pub(super) struct Coordinator {
     pub quota_bytes: u64,
     pub data_dir: PathBuf,
     pub journal: Journal,
+    /// Whether etcd may have a fence of this run.
+    pub has_fenced: bool,
     pub progress: Arc<Mutex<Progress>>,
 }
 
@@ -64,11 +72,24 @@ struct Session {
 }
 
 impl Coordinator {
-    /// Runs until the members serve.
-    pub async fn run(mut self, mut requests: mpsc::Receiver<CutOverRequest>) {
+    /// Runs until the members serve, or until `stop`. That ends a pause without a commit.
+    pub async fn run(mut self, requests: mpsc::Receiver<CutOverRequest>, stop: CancellationToken) {
+        stop.run_until_cancelled(self.coordinate(requests)).await;
+        let source = self.progress.lock().source.clone();
+        let Some(source) = source.filter(|_| self.has_fenced && self.journal.commit.is_none()) else { return };
+        let ended = tokio::join!(
+            timeout(STOP_TIMEOUT, fence::remove(&source, self.journal.owner)),
+            timeout(STOP_TIMEOUT, Phase::Following.enter(&self.node))
+        );
+        if !matches!(ended, (Ok(Ok(())), Ok(Ok(())))) {
+            tracing::warn!("the pause of the cut-over may last: start this member again to end it");
+        }
+    }
+
+    async fn coordinate(&mut self, mut requests: mpsc::Receiver<CutOverRequest>) {
         loop {
             let ended = match self.journal.commit {
-                Some(commit) => self.resume(commit).await,
+                Some(commit) => self.resume(commit, false).await.map(drop),
                 None => self.follow(&mut requests).await,
             };
             let Err(error) = ended else { return };
@@ -77,8 +98,19 @@ impl Coordinator {
                 tracing::warn!("the migration is interrupted: {text}");
             }
             // A request must not wait for the end of a failure, and then take effect unattended.
-            if let Ok((_, response)) = requests.try_recv() {
-                let _ = response.send(Err(format!("no cut-over was begun: {text}")));
+            if let Ok((request, response)) = requests.try_recv() {
+                let answer = match self.journal.commit {
+                    Some(commit) if request.is_etcd_gone && !response.is_closed() => {
+                        self.resume(commit, true).await.map_err(|error| describe(&error))
+                    }
+                    Some(_) => Err(text),
+                    None => Err(format!("no cut-over was begun: {text}")),
+                };
+                let serves = answer.is_ok();
+                let _ = response.send(answer);
+                if serves {
+                    return;
+                }
             }
             sleep(ROUND_PAUSE).await;
         }
@@ -96,7 +128,15 @@ impl Coordinator {
         let feed = Feed::open(source.clone(), replica.position(self.journal.auth), &self.data_dir).await?;
         let mut session = Session { source, feed, replica, changed: None };
         let mut logged: Option<Instant> = None;
+        let begun = Instant::now();
+        let mut auth_due = begun;
+        let mut expects_late_fence = true;
         loop {
+            if Instant::now() < auth_due {
+                session.feed.skip_auth();
+            } else {
+                auth_due = Instant::now() + AUTH_INTERVAL;
+            }
             let before = self.node.reader().revision();
             let lag = self.round(&mut session).await?;
             if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
@@ -114,8 +154,12 @@ impl Coordinator {
                 let _ = response.send(answer);
                 return ended;
             }
-            // The requests of a failed cut-over can take effect late.
-            fence::remove(&session.source, self.journal.owner).await?;
+            // The requests of a failed cut-over can take effect late. Each check is an entry in etcd's log.
+            if expects_late_fence {
+                expects_late_fence = begun.elapsed() < LATE_FENCE;
+                fence::remove(&session.source, self.journal.owner).await?;
+                self.has_fenced &= expects_late_fence;
+            }
             Phase::Following.enter(&self.node).await?;
         }
     }
@@ -179,7 +223,10 @@ impl Coordinator {
         request: CutOver,
         command: &Responder,
     ) -> Result<CutOverReport> {
-        let CutOver { max_pause, keeps_etcd } = request;
+        let CutOver { max_pause, keeps_etcd, is_etcd_gone } = request;
+        if is_etcd_gone {
+            return Err(Error::Failed("no cut-over is interrupted: leave out --etcd-is-gone".into()));
+        }
         self.check_readiness()?;
         fence::expect_alarms(&session.source, None).await?;
         phase::persist(&self.node).await?;
@@ -203,7 +250,11 @@ impl Coordinator {
         let revision = timeout(max_pause, self.drain(session)).await.map_err(late)??;
         self.save(Journal { commit: Some(Commit { revision, keeps_etcd }), ..self.journal })?;
         tracing::info!(revision, "committed the cut-over");
-        let warning = self.complete(leader.map(Ok)).await?;
+        let retired = match leader {
+            Some(leader) => fence::retire(&leader).await,
+            None => Err(kept()),
+        };
+        let warning = self.complete(retired).await?;
         Ok(CutOverReport { revision, compared_keys, pause_seconds: paused.elapsed().as_secs_f64(), warning })
     }
 
@@ -241,6 +292,7 @@ impl Coordinator {
 
     /// Stops etcd's writes, and copies and compares the last ones. Returns etcd's last revision.
     async fn drain(&mut self, session: &mut Session) -> Result<i64> {
+        self.has_fenced = true;
         let fence = fence::raise(&session.source, self.journal.owner).await?;
         self.round(session).await?;
         Phase::Switching.enter(&self.node).await?;
@@ -266,39 +318,51 @@ impl Coordinator {
     }
 
     /// Continues a committed cut-over after a crash or a failure.
-    async fn resume(&mut self, commit: Commit) -> Result<()> {
+    async fn resume(&mut self, commit: Commit, is_etcd_gone: bool) -> Result<CutOverReport> {
+        let begun = Instant::now();
+        let Commit { revision, keeps_etcd } = commit;
+        let report = |warning| CutOverReport {
+            revision,
+            compared_keys: 0,
+            pause_seconds: begun.elapsed().as_secs_f64(),
+            warning,
+        };
         settle(&self.node).await?;
         if Phase::of(self.node.reader()) == Phase::Serving {
             self.progress.lock().error = None;
-            return Ok(());
-        }
-        // No member has served yet. If an operator has disarmed the alarm meanwhile, etcd has the newer data.
-        let Journal { cluster, owner, auth, .. } = self.journal;
-        let has_gone_on = async {
-            let source = self.options.connect(Some(cluster)).await?;
-            let has_changed = source.revision().await? != commit.revision || source.auth_version().await? != auth;
-            Result::Ok(has_changed || fence::list(&source, owner).await?.is_empty())
-        };
-        if let Ok(Ok(true)) = timeout(RESUME_TIMEOUT, has_gone_on).await {
-            self.save(Journal { commit: None, ..self.journal })?;
-            return Err(Error::Failed(
-                "etcd has gone on since the cut-over was interrupted: repeat the cut-over".into(),
-            ));
+            return Ok(report(None));
         }
 
+        // No member has served yet. If an operator has disarmed the alarm meanwhile, etcd has the newer data.
+        let evidence = match evidence::gather(&self.options, self.journal, revision).await {
+            Err(why) if !is_etcd_gone => {
+                return Err(Error::Failed(format!(
+                    "the committed cut-over waits, because etcd may have taken writes since: start etcd's members, \
+                     or run `kelson migrate cut-over --etcd-is-gone` if they are lost for good ({why})"
+                )));
+            }
+            evidence => evidence,
+        };
         // The commit may be written but not synced.
         self.save(self.journal)?;
-        let leader = if commit.keeps_etcd { None } else { Some(fence::leader(&self.options, cluster).await) };
-        self.complete(leader).await.map(drop)
+        let retired = match evidence {
+            Ok(Evidence::GoneOn) => {
+                self.save(Journal { commit: None, ..self.journal })?;
+                return Err(Error::Failed(
+                    "etcd has gone on since the cut-over was interrupted: repeat the cut-over".into(),
+                ));
+            }
+            Ok(Evidence::Retired) => Ok(()),
+            Ok(Evidence::Fenced(_)) if keeps_etcd => Err(kept()),
+            Ok(Evidence::Fenced(source)) if source.is_leader => fence::retire(&source).await,
+            Ok(Evidence::Fenced(_)) => Err(Error::Failed("its leader is not among the endpoints that answer".into())),
+            Err(why) => Err(why),
+        };
+        self.complete(retired).await.map(report)
     }
 
-    /// Ends etcd's quorum through its `leader`, and lets the members serve. Returns a warning if etcd may keep it.
-    async fn complete(&self, leader: Option<Result<Source>>) -> Result<Option<String>> {
-        let retired = match leader {
-            Some(Ok(leader)) => fence::retire(&leader).await,
-            Some(Err(error)) => Err(error),
-            None => Err(Error::Failed("--keep-etcd is set".into())),
-        };
+    /// Lets the members serve. Returns a warning unless etcd is `retired`.
+    async fn complete(&self, retired: Result<()>) -> Result<Option<String>> {
         let warning = retired.err().map(|why| format!("stop etcd now: it may answer reads with old data ({why})"));
         Phase::Serving.enter(&self.node).await?;
         if let Some(warning) = &warning {
@@ -320,10 +384,17 @@ impl Coordinator {
     }
 }
 
+fn kept() -> Error {
+    Error::Failed("--keep-etcd is set".into())
+}
+
 fn describe(error: &Error) -> String {
     match error {
         Error::Diverged(_) => {
-            format!("{error}: stop all new members, delete their data directories, and start them again")
+            format!(
+                "{error}: point the clients to etcd, then stop all new members, delete their data directories, \
+                 and start them again"
+            )
         }
         _ => error.to_string(),
     }

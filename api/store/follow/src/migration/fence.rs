@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use kelson_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use kelson_wire::pb::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, MemberAddRequest, MemberListRequest, MemberListResponse,
-    MemberRemoveRequest,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, Member, MemberAddRequest, MemberListRequest,
+    MemberListResponse, MemberRemoveRequest,
 };
+use kelson_wire::remote::Transfer;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, Result};
@@ -96,16 +97,27 @@ pub(super) async fn retire(leader: &Source) -> Result<()> {
     }
 }
 
-async fn change_members(leader: &Source) -> Result<()> {
+/// The members as one of them knows them. The call needs no quorum.
+pub(super) async fn members(transfer: &Transfer) -> Result<Vec<Member>> {
     let request = MemberListRequest { linearizable: false };
-    let listed: MemberListResponse = leader.transfer.unary("/etcdserverpb.Cluster/MemberList", request).await?;
-    if listed.members.iter().any(|member| member.peer_ur_ls == [ABSENT_MEMBER]) {
+    let listed: MemberListResponse = transfer.unary("/etcdserverpb.Cluster/MemberList", request).await?;
+    Ok(listed.members)
+}
+
+/// Whether each quorum of `members` needs the voter that never starts.
+pub(super) fn is_retired(members: &[Member]) -> bool {
+    members.len() == 2 && members.iter().any(|member| member.peer_ur_ls == [ABSENT_MEMBER])
+}
+
+async fn change_members(leader: &Source) -> Result<()> {
+    let members = members(&leader.transfer).await?;
+    if is_retired(&members) {
         return Ok(());
     }
 
     // etcd keeps a running member as long as a stopped one is left, so a refusal does not end the loop.
     let mut removed = Ok(());
-    for member in listed.members {
+    for member in members {
         if member.id != leader.member {
             let request = MemberRemoveRequest { id: member.id };
             removed = removed.and(leader.transfer.unary("/etcdserverpb.Cluster/MemberRemove", request).await);

@@ -12,6 +12,7 @@
 //! | 5. etcd loses its quorum, and the members serve | the cut-over is completed |
 //!
 //! - A member serves only after the commit, and the fence is removed only without one. So at most one side is writable.
+//! - An interrupted cut-over is completed only on evidence that etcd has not gone on, or on the operator's word.
 //! - At the commit, a quorum has every write that etcd has acknowledged, at the same revision.
 //! - Before the commit only the coordinator changes the copy: no lease expires, and nothing is compacted.
 //! - Steps 2 to 5 read no key that has not changed since step 1.
@@ -19,6 +20,7 @@
 mod compare;
 mod control;
 mod coordinator;
+mod evidence;
 mod fence;
 mod import;
 mod journal;
@@ -26,6 +28,7 @@ mod phase;
 mod relay;
 mod replica;
 mod serve;
+mod tls;
 mod users;
 
 pub use control::{CutOverReport, MigrationStatus, cut_over, status};
@@ -33,3 +36,4 @@ pub use import::import;
 pub use journal::FOLDER;
 pub use phase::is_unfinished;
 pub use serve::Migration;
+pub use tls::{check_client_auth, check_handshake};

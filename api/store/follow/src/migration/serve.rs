@@ -4,6 +4,7 @@ use std::future::pending;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,7 @@ use super::control::{self, CutOver, CutOverReport, MigrationStatus, Request, Res
 use super::coordinator::{Coordinator, CutOverRequest, Progress};
 use super::journal::Journal;
 use super::phase::{self, Phase};
-use super::relay::relay;
+use super::relay::{Upstream, relay};
 use crate::error::{Error, Result};
 use crate::source::SourceOptions;
 
@@ -46,6 +47,7 @@ impl Clock for LeaseClock {
 /// One run of a member that takes part in a migration.
 pub struct Migration {
     source: SourceOptions,
+    upstream: Arc<Upstream>,
     members: Vec<Member>,
     quota_bytes: u64,
     data_dir: PathBuf,
@@ -55,7 +57,8 @@ pub struct Migration {
 
 impl Migration {
     /// Prepares `config` for the migration. The first of `members` is the coordinator. A copy that exceeds
-    /// `quota_bytes` gets no cut-over.
+    /// `quota_bytes` gets no cut-over. With `requires_certificates`, clients are relayed only to members of etcd that
+    /// require them too.
     ///
     /// # Errors
     /// If `config` has no directory or cannot reach other members.
@@ -63,6 +66,7 @@ impl Migration {
         source: SourceOptions,
         members: Vec<Member>,
         quota_bytes: u64,
+        requires_certificates: bool,
         config: &mut Config,
     ) -> Result<Migration> {
         let (Data::Dir(data_dir), Some(dial)) = (config.data.clone(), config.dial.clone()) else {
@@ -70,7 +74,8 @@ impl Migration {
         };
         let clock = Arc::new(LeaseClock::default());
         config.clock = clock.clone();
-        Ok(Migration { source, members, quota_bytes, data_dir, dial, clock })
+        let upstream = Arc::new(Upstream::new(source.remote.clone(), requires_certificates));
+        Ok(Migration { source, upstream, members, quota_bytes, data_dir, dial, clock })
     }
 
     /// Takes the place of [`serve_all`].
@@ -91,6 +96,8 @@ impl Migration {
             let is_undecided = journal.is_some_and(|journal| journal.commit.is_none());
             let progress = Arc::new(Mutex::new(Progress { is_undecided, ..Progress::default() }));
             let (requests, received) = mpsc::channel(1);
+            let stop_coordinator = stop.child_token();
+            let (running, ended) = oneshot::channel::<()>();
             let coordinator = journal.map(|journal| {
                 let coordinator = Coordinator {
                     node: node.clone(),
@@ -100,20 +107,30 @@ impl Migration {
                     quota_bytes: self.quota_bytes,
                     data_dir: self.data_dir.clone(),
                     journal,
+                    has_fenced: false,
                     progress: progress.clone(),
                 };
-                AbortOnDropHandle::new(tokio::spawn(coordinator.run(received)))
+                let run = coordinator.run(received, stop_coordinator.clone());
+                AbortOnDropHandle::new(tokio::spawn(async move {
+                    run.await;
+                    drop(running);
+                }))
             });
 
             // A relayed connection has two sockets.
             let max_relayed = options.max_connections.div_ceil(2);
             let permits = Arc::new(Semaphore::new(max_relayed));
             let member = MigratingMember { migration: self, node, progress, requests, permits, max_relayed };
-            tokio::select! {
+            let mut clean_up = pin!(member.clean_up(coordinator));
+            let served = tokio::select! {
                 served = member.serve(listeners, options, stop) => served,
-                Err(error) = member.clean_up(coordinator) => Err(error),
+                Err(error) = &mut clean_up => Err(error),
                 () = member.answer_all(commands) => Ok(()),
-            }
+            };
+            // The coordinator may have a fence to remove.
+            stop_coordinator.cancel();
+            let _ = ended.await;
+            served
         })
     }
 }
@@ -181,7 +198,7 @@ impl MigratingMember {
         while self.phase() != Phase::Serving {
             let mut relays = Vec::new();
             for listener in listeners.iter().filter(|listener| listener.serves != Serves::Metrics) {
-                relays.push(relay(&listener.socket, &self.migration.source.remote, &self.permits));
+                relays.push(relay(&listener.socket, &self.migration.upstream, &self.permits));
             }
             tokio::select! {
                 biased;

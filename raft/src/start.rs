@@ -293,6 +293,7 @@ fn spawn_tasks(
     };
     let limits = RetentionLimits {
         flushes: config.kept_flushes,
+        flush_bytes: config.snapshot_bytes,
         retention: retention.clone(),
         bytes: config.kept_bytes,
         log: log.clone(),
@@ -434,11 +435,25 @@ async fn bootstrap_or_elect(raft: &Raft, config: &Config) -> Result<(), Error> {
 struct RetentionLimits {
     /// Number of flushes whose log is retained.
     flushes: usize,
+    /// Bytes of log after which the state is flushed.
+    flush_bytes: u64,
     /// Log after snapshots that are being sent ...
     retention: Arc<LogRetention>,
     /// ... as long as the log has at most this many bytes.
     bytes: u64,
     log: LogStore,
+}
+
+impl RetentionLimits {
+    /// Estimates the positions of the last flushes of earlier runs from the size of the log. Without them a member that
+    /// restarts often would never purge it.
+    fn earlier_flushes(&self, applied: u64) -> VecDeque<u64> {
+        let Ok(Some((first, _))) = self.log.disk().bounds() else { return VecDeque::new() };
+        let entries = applied.saturating_sub(first);
+        let count = (self.log.size() / self.flush_bytes).min(entries);
+        let dropped = count.saturating_sub(self.flushes as u64);
+        (dropped + 1..=count).map(|flush| first + entries * flush / count).collect()
+    }
 }
 
 /// Flushes the state when a threshold is reached and purges the log before it. A member that is alone purges everything
@@ -447,7 +462,10 @@ struct RetentionLimits {
 async fn flush_when_wanted(handles: Handles, wanted: Arc<Notify>, limits: RetentionLimits) {
     let Handles { raft, reader: state, sole_commits, .. } = &handles;
     let mut metrics = raft.metrics();
-    let mut flushes = VecDeque::new();
+    let mut flushes = limits.earlier_flushes(state.applied().map_or(0, |applied| applied.index));
+    if flushes.len() >= limits.flushes {
+        wanted.notify_one();
+    }
     loop {
         wanted.notified().await;
         // openraft drops a trigger while a flush runs, so every flush that starts is waited for: none starts without

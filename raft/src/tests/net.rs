@@ -4,6 +4,7 @@ mod distant;
 mod hung;
 mod lost;
 mod older;
+mod restarts;
 mod slow;
 mod transfers;
 mod versions;

@@ -64,7 +64,7 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 # With full RELRO, rustc calls other crates through the GOT. So it compiles for partial RELRO, and the linker makes it full.
 compile: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now
 compile: setup
-	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about 20 minutes on two cores)"
+	@echo "compiling kelson with the profile $(PROFILE) (a first build takes 15 to 20 minutes on two cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --locked --profile $(PROFILE))
 

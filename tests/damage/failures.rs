@@ -86,6 +86,8 @@ fn defragment_without_space(member: Member) {
     }
     assert_eq!(member.count(), Ok(KEYS));
 
+    // The member looks at its storage every 200 ms, and logs the end only of a failure that it has seen.
+    running.wait_for("the member is unhealthy", START);
     in_disk(r#"rm "$0/ballast""#);
     poll::until("the defragmentation succeeds", START, || member.defragment());
     let health = get(&member.client_address(), "/health").expect("a response");

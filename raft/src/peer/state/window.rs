@@ -10,7 +10,8 @@ use tokio::time::Instant;
 /// Bounds of the limit in bytes. The sender keeps unacknowledged pieces in memory.
 const MIN_BYTES: usize = if cfg!(feature = "sim") { 8 << 10 } else { 512 << 10 };
 const MAX_BYTES: usize = 32 << 20;
-/// Intended time of a piece in queues, or a quarter of the round trip if that is more.
+/// Intended time of a piece in queues, or a quarter of the round trip or the time of one piece on the link if one of
+/// these is more. With less than a piece the queue would run empty.
 const QUEUE_DELAY: Duration = Duration::from_millis(10);
 
 pub(super) struct Window {
@@ -49,7 +50,8 @@ impl Window {
 
         let took = now - sent;
         self.quickest = self.quickest.min(took);
-        let target = self.quickest + QUEUE_DELAY.max(self.quickest / 4);
+        let per_piece = took / (self.sent.len() as u32 + 1);
+        let target = self.quickest + QUEUE_DELAY.max(self.quickest / 4).max(per_piece);
         // All acknowledgements of a round trip together scale the limit by this factor.
         let factor = target.div_duration_f64(took).min(2.0);
         let limit = (self.limit + (bytes as f64 * factor) as usize).saturating_sub(bytes);
@@ -59,11 +61,18 @@ impl Window {
 }
 
 #[cfg(test)]
-proptest::proptest! {
-    #![proptest_config(proptest::prelude::ProptestConfig::with_cases(32))]
+mod tests {
+    use super::*;
 
+    /// On the slowest of these links one piece takes longer than [`QUEUE_DELAY`].
     #[test]
-    fn the_window_fills_a_link_but_not_its_queue(mib_per_second in 20..250_u32, millis in 0..100_u64) {
+    fn the_window_fills_a_link_but_not_its_queue() {
+        for mib_per_second in [20, 22, 25, 60, 125, 249] {
+            (0..30).chain([50, 99]).for_each(|millis| transfer(mib_per_second, millis));
+        }
+    }
+
+    fn transfer(mib_per_second: u32, millis: u64) {
         let round_trip = Duration::from_millis(millis);
         let per_piece = Duration::from_secs(1) / (4 * mib_per_second);
         let mut window = Window::new();
@@ -76,7 +85,7 @@ proptest::proptest! {
                 window.acknowledge(now);
             }
             if piece > 2000 {
-                assert!(link_free >= now, "the link is idle");
+                assert!(link_free >= now, "a link of {mib_per_second} MiB/s and {millis} ms is idle");
                 assert!(link_free - now <= QUEUE_DELAY.max(round_trip / 4) + 3 * per_piece);
             }
             window.record(256 << 10, now);

@@ -75,6 +75,7 @@ impl Engine {
                 None => self.compaction = None,
             }
         }
+        self.shared.record_blocks.evict(self.dropped.iter().take(step.records).copied());
         for at in self.dropped.drain(..self.dropped.len().min(step.records)) {
             self.batch.delete(Space::Revisions, &Revision::to_bytes(at));
         }

@@ -2,8 +2,8 @@
 //!
 //! Reading records from the backend one by one costs more than sending them. A block has the records of a fixed number
 //! of consecutive revisions in one allocation, and each record is a slice of it. Published records never change, so a
-//! block of published revisions stays valid. A compaction may drop some of its records, but no read asks for them
-//! afterwards.
+//! block of published revisions stays valid. A compaction evicts the blocks of the records that it drops. A read may
+//! cache such a block once more, but no later read asks for these records.
 
 use std::sync::Arc;
 
@@ -96,7 +96,10 @@ impl BlockTable {
     /// read repeatedly, each block would be evicted just before its next use.
     fn evict_random(&mut self) {
         self.random_state = self.random_state.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(0x1405_7B7E_F767_814F);
-        let position = (self.random_state >> 33) as usize % self.blocks.len();
+        self.remove((self.random_state >> 33) as usize % self.blocks.len());
+    }
+
+    fn remove(&mut self, position: usize) {
         let block = self.blocks.swap_remove(position);
         self.used -= block.cost();
         self.positions.remove(&block.number);
@@ -151,6 +154,16 @@ impl RecordBlocks {
             }
         }
         Ok(Some(block))
+    }
+
+    /// Evicts the blocks with any of these writes.
+    pub fn evict(&self, revisions: impl Iterator<Item = Revision>) {
+        let mut table = self.table.lock();
+        for at in revisions {
+            if let Some(&position) = table.positions.get(&RecordBlock::number(at)) {
+                table.remove(position);
+            }
+        }
     }
 
     /// Size in bytes, including overhead.

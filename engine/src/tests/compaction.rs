@@ -124,3 +124,18 @@ fn a_read_overtaken_by_a_compaction_is_never_partial() {
         assert!(readers.join().unwrap() > 0);
     });
 }
+
+#[test]
+fn lists_and_compactions_of_the_same_keys_do_not_grow_the_cache_of_blocks() {
+    let mut store = Store::with(EngineOptions { cache_bytes: 0, ..EngineOptions::default() });
+    let mut round = || {
+        let revisions = (0..320).map(|number| store.put(&format!("{number:04}"), "value"));
+        let revision = revisions.max().unwrap();
+        store.now();
+        store.compact_fully(revision);
+        store.engine.shared.record_blocks.used()
+    };
+    let first = round();
+    assert!(first > 0);
+    (0..5).for_each(|_| assert!(round() <= first));
+}

@@ -237,6 +237,10 @@ impl<'a> Input<'a> {
         Input { bytes, at: 0 }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.at == self.bytes.len()
+    }
+
     /// Checks that the whole input was read.
     pub(crate) fn end(&self) -> Result<(), Error> {
         if self.at == self.bytes.len() { Ok(()) } else { Err(Error::Malformed("bytes behind the end")) }
@@ -268,6 +272,7 @@ impl<'a> Input<'a> {
         Ok(byte)
     }
 
+    #[inline]
     pub(crate) fn unsigned(&mut self) -> Result<u64, Error> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
@@ -287,12 +292,17 @@ impl<'a> Input<'a> {
         Ok(self.unsigned()? as i64)
     }
 
-    pub(crate) fn blob(&mut self) -> Result<Bytes, Error> {
+    /// Like [`Input::blob`], but borrows the bytes.
+    pub(crate) fn slice(&mut self) -> Result<&'a [u8], Error> {
         let length = usize::try_from(self.unsigned()?).map_err(|_| CUT)?;
-        let end = self.at.checked_add(length).filter(|&end| end <= self.bytes.len()).ok_or(CUT)?;
-        let blob = self.bytes.slice(self.at..end);
-        self.at = end;
-        Ok(blob)
+        let slice = self.bytes[self.at..].get(..length).ok_or(CUT)?;
+        self.at += length;
+        Ok(slice)
+    }
+
+    pub(crate) fn blob(&mut self) -> Result<Bytes, Error> {
+        let length = self.slice()?.len();
+        Ok(self.bytes.slice(self.at - length..self.at))
     }
 
     pub(crate) fn flags<const N: usize>(&mut self) -> Result<[bool; N], Error> {

@@ -44,8 +44,15 @@ fn number(number: usize) -> Number {
 }
 
 /// Length of the common prefix of two keys.
-pub(super) fn common_prefix(one: &[u8], other: &[u8]) -> usize {
-    zip(one, other).take_while(|(one, other)| one == other).count()
+pub(crate) fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+    let mut equal = 0;
+    for (one, other) in zip(one.as_chunks().0, other.as_chunks().0) {
+        match u64::from_le_bytes(*one) ^ u64::from_le_bytes(*other) {
+            0 => equal += size_of::<u64>(),
+            difference => return equal + difference.trailing_zeros() as usize / 8,
+        }
+    }
+    equal + zip(&one[equal..], &other[equal..]).take_while(|(one, other)| one == other).count()
 }
 
 impl<'a> Parts<'a> {
@@ -102,7 +109,7 @@ impl Keys {
     }
 
     /// Creates keys from a sorted list.
-    fn from_sorted(keys: &[Vec<u8>]) -> Keys {
+    pub fn from_sorted(keys: &[Vec<u8>]) -> Keys {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Keys::default() };
         let prefix = &first[..common_prefix(first, last)];
         Keys::from_suffixes(prefix, keys.iter().map(|key| &key[prefix.len()..]))

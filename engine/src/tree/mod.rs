@@ -9,6 +9,7 @@
 //! Each branch has a summary for every subtree: the number of live keys, the amount of garbage and the newest revision.
 //! Counting a range is logarithmic except in subtrees with later writes, and compaction skips subtrees without garbage.
 
+mod builder;
 mod keys;
 mod node;
 mod nodes;
@@ -23,6 +24,8 @@ use std::ops::Deref;
 use crate::Revision;
 use crate::command::key::KeyRange;
 use crate::history::{Change, Entry, Written};
+pub(crate) use builder::{LeafBuilder, Subtree};
+pub(crate) use keys::common_prefix;
 use node::Node;
 use nodes::{Link, Nodes, StateGuard};
 pub(crate) use summary::Summary;

@@ -12,7 +12,7 @@ use crate::sync::{AtomicI64, AtomicValues, fence};
 /// Maximum number of keys of a leaf and of children of a branch. It is small in tests, so that trees are deep.
 pub(super) const FANOUT: usize = if cfg!(test) { 6 } else { 32 };
 /// A node with more bytes of keys is split early, so that copies of nodes with long keys stay small.
-const MAX_KEY_BYTES: usize = 32 << 10;
+pub(super) const MAX_KEY_BYTES: usize = 32 << 10;
 
 pub(super) enum Node {
     Leaf(Leaf),
@@ -105,7 +105,7 @@ fn counts(live: u64, garbage: u64) -> [i64; 2] {
 }
 
 impl Child {
-    fn of(node: Link) -> Child {
+    pub fn of(node: Link) -> Child {
         Child::with(node, node.summary())
     }
 
@@ -248,7 +248,7 @@ impl Node {
 }
 
 /// The shortest key that is greater than `left` and not greater than `right`.
-fn separator(left: &[u8], mut right: Vec<u8>) -> Vec<u8> {
+pub(super) fn separator(left: &[u8], mut right: Vec<u8>) -> Vec<u8> {
     right.truncate(common_prefix(left, &right) + 1);
     right
 }

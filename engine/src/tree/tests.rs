@@ -163,6 +163,14 @@ fn shape(node: &Node) -> usize {
     }
 }
 
+impl Tree {
+    /// Panics like [`shape`].
+    pub fn check_shape(&self) {
+        shape(&self.root);
+        same(self.summary(), self.root.summary());
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -1,5 +1,8 @@
 //! Opens a store: rebuilds the index, the leases and the position from the backend.
 
+mod index;
+mod run;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -11,9 +14,7 @@ use crate::backend::size::StoreSize;
 use crate::backend::{Backend, Batch, Space, remedy};
 use crate::compaction::Compaction;
 use crate::engine::{Engine, EngineOptions};
-use crate::history::Change;
 use crate::lease::LeaseTable;
-use crate::record::Record;
 use crate::record::blocks::RecordBlocks;
 use crate::record::cache::Cache;
 use crate::snapshot::{SharedState, Snapshot};
@@ -23,7 +24,7 @@ use crate::tree::{Span, Tree};
 use crate::watch::event_batch::BatchCache;
 use crate::watch::event_ring::RingWriter;
 use crate::watch::watcher_registry::WatcherRegistry;
-use crate::{Error, Revision, auth, lease};
+use crate::{Error, auth, lease};
 
 impl Engine {
     /// Opens the state in `backend` with the default limits. Reads the key of each record to build the index.
@@ -160,17 +161,8 @@ fn write_format(backend: &dyn Backend) -> Result<(), Error> {
 }
 
 fn load_index(backend: &dyn Backend, state: State) -> Result<Tree, Error> {
-    let mut tree = Tree::default();
-    let mut last = 1;
-    backend.scan_records(&[], None, &mut |key, stored| {
-        let at = Revision::from_bytes(key).ok_or_else(|| damaged("unreadable revision"))?;
-        let record = Record::decode(stored.head())?;
-        let Record { create, version, lease, .. } = record;
-        let length = (record.value.len() + stored.unread_bytes()) as u32;
-        tree.write(record.key, Change::Load { at, create, version, lease, length });
-        last = at.main;
-        Ok(true)
-    })?;
+    let tree = index::load(backend, state, index::thread_count(backend.size_bytes()))?;
+    let last = tree.summary().newest.max(1);
     // This store never drops the newest write, but a state imported from etcd may have lost it to a compaction.
     let compacted_away = last < state.revision && state.compacted == state.revision;
     if last != state.revision && !compacted_away {

@@ -4,6 +4,7 @@ mod crash_points;
 mod failures;
 mod image;
 mod member;
+mod migrations;
 mod refusals;
 mod segments;
 mod trace;

@@ -57,7 +57,7 @@ fn assert_kept(path: &str, before: &Value, now: &Value, changing: &[&str]) {
 }
 
 /// Unpacks an archive of a release.
-fn unpack(release: &str, name: &str) -> TempDir {
+pub fn unpack(release: &str, name: &str) -> TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let packed = file(release, &format!("{name}.tar.gz"));
     succeeds(Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(folder.path()).output().expect("tar starts"));

@@ -25,17 +25,17 @@ const FORCE: &[&str] = &["--force-new-cluster"];
 
 /// Writes keys in order, and counts the acknowledged ones.
 #[derive(Default)]
-struct Writes(Arc<AtomicUsize>);
+pub struct Writes(pub Arc<AtomicUsize>);
 
 impl Writes {
-    fn put(&self, member: &Member, count: usize) {
+    pub fn put(&self, member: &Member, count: usize) {
         for _ in 0..count {
             member.put(self.0.load(Ordering::SeqCst));
             self.0.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    fn trace(&self, member: &Member, flags: &[&str]) -> Traced {
+    pub fn trace(&self, member: &Member, flags: &[&str]) -> Traced {
         Traced::start(member.store(flags), &member.data(), self.0.clone())
     }
 }
@@ -57,7 +57,12 @@ fn choose(points: &[CrashPoint], kinds: &[&str]) -> BTreeSet<usize> {
 }
 
 /// Puts the images of the chosen points into the member's directory, and calls `check` with the acknowledged writes.
-fn check_points(member: &Member, points: &[CrashPoint], kinds: &[&str], check: impl Fn(usize) -> Result<(), String>) {
+pub fn check_points(
+    member: &Member,
+    points: &[CrashPoint],
+    kinds: &[&str],
+    check: impl Fn(usize) -> Result<(), String>,
+) {
     let chosen = choose(points, kinds);
     let fault = |at: &usize| {
         let CrashPoint { after, is_power_failure, image, acknowledged } = &points[*at];
@@ -71,7 +76,7 @@ fn check_points(member: &Member, points: &[CrashPoint], kinds: &[&str], check: i
 }
 
 /// Checks that a member starts with the acknowledged writes, and takes another one.
-fn has_writes(member: &Member, flags: &[&str], acknowledged: usize) -> Result<(), String> {
+pub fn has_writes(member: &Member, flags: &[&str], acknowledged: usize) -> Result<(), String> {
     let _running = member.start(flags)?;
     let count = member.count()?;
     if count < acknowledged {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub struct Entry {
 }
 
 impl Image {
-    /// Reads a tree that does not change meanwhile.
+    /// Reads a tree that does not change meanwhile, without its sockets.
     pub fn of(root: &Path) -> Image {
         Image::default().reread(root)
     }
@@ -32,6 +32,9 @@ impl Image {
                 let file = file.expect("an entry");
                 let path = dir.join(file.file_name());
                 let metadata = file.metadata().expect("metadata");
+                if metadata.file_type().is_socket() {
+                    continue;
+                }
                 let content = metadata.is_file().then(|| {
                     let bytes = fs::read(file.path()).expect("a file");
                     let known = self.0.get(&path).and_then(|entry| entry.content.clone());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kelson_wire::pb::etcdserverpb::kv_client::KvClient;
 use kelson_wire::pb::etcdserverpb::maintenance_client::MaintenanceClient;
-use kelson_wire::pb::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest, RangeRequest};
+use kelson_wire::pb::etcdserverpb::{CompactionRequest, DefragmentRequest, HashKvRequest, PutRequest, RangeRequest};
 use rand::{RngCore, SeedableRng};
 use tempfile::TempDir;
 use tonic::Status;
@@ -58,6 +58,10 @@ impl Member {
         member
     }
 
+    pub fn named(self, name: &str) -> Member {
+        Member { cluster: self.cluster.replace(&self.name, name), name: name.to_owned(), ..self }
+    }
+
     /// Lets the member keep its values in segments, as a large store does.
     pub fn with_segments(self) -> Member {
         Member { has_segments: true, ..self }
@@ -96,8 +100,13 @@ impl Member {
 
     /// Builds the command that serves the member.
     pub fn store(&self, flags: &[&str]) -> Command {
+        self.serve(&["store"], flags)
+    }
+
+    /// Like [`Member::store`], for any command that takes the flags of the store.
+    pub fn serve(&self, arguments: &[&str], flags: &[&str]) -> Command {
         let clients = format!("http://{}", self.client_address());
-        let mut command = self.command(&["store"]);
+        let mut command = self.command(arguments);
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         command.args(["--listen-peer-urls", &format!("http://{}", self.peer_address())]).args(flags);
         command
@@ -135,9 +144,9 @@ impl Member {
         poll::until("a put", START, once).into_inner().header.expect("a header").revision
     }
 
-    /// Reads all keys linearizably, and returns their number. They must be the first ones, with their values.
+    /// Reads the numbered keys linearizably, and returns their number. They must be the first ones, with their values.
     pub fn count(&self) -> Result<usize, String> {
-        let all = RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
+        let all = RangeRequest { key: "key".into(), range_end: "kez".into(), ..Default::default() };
         let range =
             self.call(async |channel| KvClient::new(channel).max_decoding_message_size(1 << 30).range(all).await);
         let kvs = range.map_err(|status| status.message().to_owned())?.into_inner().kvs;
@@ -146,6 +155,13 @@ impl Member {
             kv.key != key(*number) || kv.value.len() < VALUE || kv.value != value(*number, kv.value.len())
         };
         (0..kvs.len()).find(wrong).map_or(Ok(kvs.len()), |number| Err(format!("{} is missing or wrong", key(number))))
+    }
+
+    /// Hash of the history up to `revision`.
+    pub fn hash(&self, revision: i64) -> Result<u32, Status> {
+        let hashed =
+            self.call(async |channel| MaintenanceClient::new(channel).hash_kv(HashKvRequest { revision }).await);
+        Ok(hashed?.into_inner().hash)
     }
 
     pub fn compact(&self, revision: i64) -> Result<(), Status> {

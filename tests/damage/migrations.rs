@@ -69,7 +69,7 @@ fn a_crash_during_the_import_following_or_cut_over_from_etcd_loses_nothing() {
     writes.put(&member, IN_ETCD / 2);
     poll::until("the cut-over", START, || cut_over(&member));
     writes.put(&member, 2);
-    let points = traced.stop();
+    let mut points = traced.stop();
 
     let completes = |acknowledged: usize| {
         let mut running = Program::start("follower", &mut follow());
@@ -79,6 +79,7 @@ fn a_crash_during_the_import_following_or_cut_over_from_etcd_loses_nothing() {
         if count >= acknowledged.max(IN_ETCD) { Ok(()) } else { Err(format!("only {count} writes are there")) }
     };
     // Each check ends with a fenced etcd. Only crashes after etcd's last write can leave it so.
+    points.sort_by_key(|point| point.acknowledged);
     let (unfenced, fenced) = points.split_at(points.partition_point(|point| point.acknowledged < IN_ETCD));
     check_points(&member, fenced, &["rename migration/", "unlink migration/journal.json"], completes);
     check_points(&member, unfenced, &["create unfinished", "rename migration/", "unlink unfinished"], |acknowledged| {

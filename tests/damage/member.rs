@@ -28,6 +28,8 @@ pub struct Member {
     /// Value of `--initial-cluster`.
     cluster: String,
     has_segments: bool,
+    /// Keys that were last written up to this revision are not those of the test.
+    base_revision: i64,
 }
 
 fn key(number: usize) -> String {
@@ -49,7 +51,14 @@ impl Member {
         let cluster = peers.collect::<Vec<_>>().join(",");
         std::array::from_fn(|at| {
             let folder = tempfile::tempdir().expect("a temporary folder");
-            Member { folder, name: format!("m{at}"), ports: ports[at], cluster: cluster.clone(), has_segments: false }
+            Member {
+                folder,
+                name: format!("m{at}"),
+                ports: ports[at],
+                cluster: cluster.clone(),
+                has_segments: false,
+                base_revision: 0,
+            }
         })
     }
 
@@ -58,8 +67,9 @@ impl Member {
         member
     }
 
-    pub fn named(self, name: &str) -> Member {
-        Member { cluster: self.cluster.replace(&self.name, name), name: name.to_owned(), ..self }
+    /// The member of an existing store, which has this name and last revision.
+    pub fn of_store(self, name: &str, base_revision: i64) -> Member {
+        Member { cluster: self.cluster.replace(&self.name, name), name: name.to_owned(), base_revision, ..self }
     }
 
     /// Lets the member keep its values in segments, as a large store does.
@@ -144,12 +154,13 @@ impl Member {
         poll::until("a put", START, once).into_inner().header.expect("a header").revision
     }
 
-    /// Reads the numbered keys linearizably, and returns their number. They must be the first ones, with their values.
+    /// Reads all keys linearizably, and returns their number. They must be the first ones, with their values.
     pub fn count(&self) -> Result<usize, String> {
-        let all = RangeRequest { key: "key".into(), range_end: "kez".into(), ..Default::default() };
+        let all = RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
         let range =
             self.call(async |channel| KvClient::new(channel).max_decoding_message_size(1 << 30).range(all).await);
-        let kvs = range.map_err(|status| status.message().to_owned())?.into_inner().kvs;
+        let mut kvs = range.map_err(|status| status.message().to_owned())?.into_inner().kvs;
+        kvs.retain(|kv| kv.mod_revision > self.base_revision);
         let wrong = |number: &usize| {
             let kv = &kvs[*number];
             kv.key != key(*number) || kv.value.len() < VALUE || kv.value != value(*number, kv.value.len())

@@ -16,7 +16,7 @@ fn a_crash_while_a_released_store_gets_its_first_segment_loses_nothing() {
     const REVISION: i64 = 36;
     const HASH: u32 = 2_985_306_174;
 
-    let member = Member::alone().named("alone").with_segments();
+    let member = Member::alone().of_store("alone", REVISION).with_segments();
     Image::of(&released::unpack("c0788007", "one").path().join("alone")).write_to(&member.data());
     let writes = Writes::default();
     let traced = writes.trace(&member, &["--snapshot-count=4"]);

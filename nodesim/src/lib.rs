@@ -31,6 +31,7 @@ mod plan;
 mod pod;
 mod pod_update;
 mod shell;
+mod simulation;
 mod sources;
 mod surplus;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub use driver::simulator::{Simulator, run};
 pub use error::Error;
 pub use inline_volume::{InlineDriver, InlineVolume, VolumeFiles};
 pub use logs::collector::{LogCollector, LogLine, LogSource};
+pub use simulation::simulation_config_map;
 pub use surplus::delete_surplus_nodes;
 pub use vm::class::{NodeClass, NodeTaint, VmOptions};
 pub use vm::provider::{Provider, ProviderError, Vm, VmRequest};

@@ -6,7 +6,7 @@
 //! | requests | `arm` (routes in `arm/router.rs`); `apimodel` turns a file into a request |
 //! | background work | `run` starts it: `region/driver.rs` for operations, `upgrade`, `autoscaler`, `load_balancer` |
 //! | records | `region` |
-//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing` |
+//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing`, `test_cluster` |
 //! | services around clusters | `login`, `logs`, `vault` |
 //! | sizes and prices | `catalogue`, with the files of `data/` |
 
@@ -31,6 +31,7 @@ mod resource;
 mod run;
 mod secrets;
 pub mod template;
+pub mod test_cluster;
 pub mod text;
 pub mod upgrade;
 mod vault;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kelson_objects::authentication::TokenReviewSpec;
 use kelson_objects::authorization::{ResourceAttributes, SubjectAccessReviewSpec};
@@ -55,7 +57,9 @@ pub fn unknown() -> ArmError {
 /// Whether a path has the key of a cluster's admission webhook.
 pub fn is_admission(region: &Region, path: &str) -> bool {
     match path.split('/').collect::<Vec<_>>()[..] {
-        ["", "kubernetes", uid, "admission", key] => region.login.is_cluster_key(ClusterKey::Admission, uid, key),
+        ["", "kubernetes", uid, "admission", key] | ["", "kubernetes", uid, "admission", key, "placement"] => {
+            region.login.is_cluster_key(ClusterKey::Admission, uid, key)
+        }
         _ => false,
     }
 }
@@ -74,14 +78,19 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
             region.wake(&cluster.key()).await?;
             kubernetes()?.client.get_path(&format!("/{}", path.join("/")), &[]).await.map_err(failed)?
         }
-        (&Method::POST, ["admission", _]) if is_admission(region, &request.path()) => {
+        (&Method::POST, ["admission", _, rest @ ..]) if is_admission(region, &request.path()) => {
             let review = Review::from(request.json()?);
             let request = review.request();
             let response = if request.kind().kind() == "Node" {
                 admit_node(region, &cluster, request)?
             } else {
                 let pod = Pod::of(request.object());
-                let patch = workload_identity::patch(region, &kubernetes()?, request.namespace(), pod).await?;
+                let patch = if rest.is_empty() {
+                    workload_identity::patch(region, &kubernetes()?, request.namespace(), pod).await?
+                } else {
+                    let placement = cluster.test_profile().and_then(|profile| profile.placement).ok_or_else(unknown)?;
+                    STANDARD.encode(placement.patch(request.namespace(), pod).to_string())
+                };
                 json!({"uid": request.uid(), "allowed": true, "patchType": "JSONPatch", "patch": patch})
             };
             json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
@@ -99,7 +108,7 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
     Ok(Reply::ok(document))
 }
 
-/// The review of a change of a Node. Nodes that are no VMs of the cluster can change in any way.
+/// The review of a change of a Node. Nodes that are no VMs of the cluster, or that a user has named, can change freely.
 fn admit_node(region: &Region, cluster: &Cluster, request: &AdmissionRequest) -> ArmResult<Value> {
     let decode = |field: &str, node: &Value| {
         let invalid = |error| ArmError::bad("InvalidRequestContent", format!("request.{field} is no Node: {error}."));
@@ -108,7 +117,8 @@ fn admit_node(region: &Region, cluster: &Cluster, request: &AdmissionRequest) ->
     let old = decode("oldObject", request.old_object())?;
     let new = decode("object", request.object())?;
 
-    let spec = region.vm(cluster, &old.metadata.name).and_then(|vm| region.node_spec(cluster, &vm));
+    let vm = region.vm(cluster, &old.metadata.name).filter(|vm| !cluster.has_named_nodes(&vm.pool));
+    let spec = vm.and_then(|vm| region.node_spec(cluster, &vm));
     let refusal = spec.and_then(|spec| node_guard::refusal(&old, &new, cluster.pool(&spec.pool)?, &spec.labels));
     Ok(match refusal {
         Some(message) => json!({"uid": request.uid(), "allowed": false, "status": {"code": 403, "message": message}}),

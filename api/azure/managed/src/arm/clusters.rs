@@ -9,12 +9,13 @@ use super::changes::{self, abort, check_running, throttle};
 use super::credentials::{self, ADMIN, USER};
 use super::request::{Reply, Request, boxed, no_such_path};
 use super::{generic, groups, pools, run_command};
-use crate::cluster::version::{self, Version};
+use crate::cluster::version;
 use crate::cluster::{Cluster, Rotations};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationKind, Region};
 use crate::resource::documents::container_service::CLUSTERS;
 use crate::resource::documents::{Properties, Resource};
+use crate::test_cluster::{PROFILE_FIELD, TestProfile};
 use crate::upgrade::removed_apis;
 
 /// All clusters, or those of one group.
@@ -83,17 +84,22 @@ fn lacks_asked_name(request: &Request, cluster: &Cluster) -> bool {
     request.query("server-fqdn").is_some_and(|kind| kind.eq_ignore_ascii_case("public")) && !cluster.has_public_name()
 }
 
-async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) -> ArmResult<Reply> {
+async fn put(region: &Arc<Region>, request: &Request, key: &str, mut body: Value) -> ArmResult<Reply> {
     let group = groups::existing(region, key.split('/').next().unwrap_or_default())?;
     throttle(region, key)?;
     let before = region.clusters.get(key);
     let caller = &request.caller;
+    let profile = take_profile(region, request, &mut body)?;
     let change = |record: &mut Option<Cluster>| {
         request.check_etag(record.as_ref().map(Cluster::etag).as_deref())?;
         check_running(record.as_ref())?;
         let request = region.cluster_request(&group.name, request.segment(7), &group.location, &body);
-        let mut cluster = Cluster::merged(record.as_ref(), &request)?;
+        if profile.is_some() && record.is_some() {
+            return Err(ArmError::conflict("ResourceExists", format!("The cluster {} already exists.", request.name)));
+        }
+        let mut cluster = Cluster::merged_with(record.as_ref(), &request, profile.as_ref())?;
         region.authorize_cluster(caller, &cluster, record.as_ref(), &body)?;
+        check_profile(region, &cluster, record.as_ref())?;
         region.check_provisioning(&cluster, record.as_ref())?;
         region.check_quota(key, &cluster)?;
         region.place_pools(&mut cluster, record.as_ref())?;
@@ -112,6 +118,30 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, body: Value) ->
     let (cluster, operation) = region.begin(key, kind, change).await?;
     let reply = Reply::json(if before.is_none() { 201 } else { 200 }, cluster.document());
     Ok(reply.started(region, &cluster.location, &operation))
+}
+
+/// The profile that a request for a test cluster names.
+fn take_profile(region: &Region, request: &Request, body: &mut Value) -> ArmResult<Option<TestProfile>> {
+    let Some(name) = body.as_object_mut().and_then(|body| body.remove(PROFILE_FIELD)) else { return Ok(None) };
+    if !request.caller.is_owner {
+        return Err(ArmError::new(403, "AuthorizationFailed", "Only the owner of the region creates test clusters."));
+    }
+    let taken = region.test_host()?.take_profile(name.as_str().unwrap_or_default());
+    taken.map(Some).map_err(|error| ArmError::parameter(PROFILE_FIELD, error.0))
+}
+
+/// Refuses a version with which a test cluster would not start: it may have locked a gate, or lack a kubelet.
+fn check_profile(region: &Region, cluster: &Cluster, before: Option<&Cluster>) -> ArmResult<()> {
+    let has_new_version = before.is_none_or(|before| before.target_version != cluster.target_version);
+    let Some(profile) = cluster.test_profile().filter(|_| has_new_version) else { return Ok(()) };
+    let host = region.test_host()?;
+    let version = cluster.control_plane();
+
+    let mut checked = host.check_control_plane(&profile, version);
+    if before.is_some_and(Cluster::has_real_vms) {
+        checked = checked.and_then(|()| host.check_real_nodes(&profile, version, 0));
+    }
+    checked.map_err(|error| ArmError::parameter("kubernetesVersion", format!("In version {version}: {error}")))
 }
 
 /// What a changed document is about, for the state that clients see meanwhile.
@@ -136,7 +166,7 @@ fn kind_of(before: &Cluster, body: &Value) -> OperationKind {
 async fn check_removed_apis(region: &Region, before: &Cluster, body: &Value) -> ArmResult<()> {
     let properties = Value::of_resource(body);
     // A version that is not on offer is refused later, with what is.
-    let Ok(next) = Version::resolve(properties["kubernetesVersion"].as_str().unwrap_or_default()) else {
+    let Ok(next) = before.resolve_version(properties["kubernetesVersion"].as_str().unwrap_or_default()) else {
         return Ok(());
     };
     let mut cluster = before.clone();

@@ -158,6 +158,17 @@ fn kube_proxy(version: &str) -> SystemObject {
     object(Gvr::DAEMON_SETS, "kube-proxy", true, json!({"metadata": {"labels": labels}, "spec": spec}))
 }
 
+/// Sends all new pods of a mixed test cluster to `url`. `ca_bundle` is base64.
+pub fn placement_webhook(url: &str, ca_bundle: &str) -> SystemObject {
+    let webhook = json!({
+        "name": "placement.kelson.dev",
+        "clientConfig": {"url": url, "caBundle": ca_bundle},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}],
+        "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30,
+    });
+    object(WEBHOOKS, "kelson-placement", true, json!({"webhooks": [webhook]}))
+}
+
 /// Sends new pods with the label of workload identity to `url`. `ca_bundle` is base64.
 pub fn workload_identity_webhook(url: &str, ca_bundle: &str) -> SystemObject {
     let webhook = json!({

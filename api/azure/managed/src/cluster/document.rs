@@ -8,6 +8,7 @@ use super::version::Version;
 use crate::guid::guid;
 use crate::pool::{NodeVm, Pool, PoolRecord};
 use crate::resource::documents::container_service::CLUSTERS;
+use crate::test_cluster::PROFILE_FIELD;
 
 /// Most pools, as the service says it.
 const MAX_AGENT_POOLS: u32 = 100;
@@ -64,6 +65,7 @@ impl Cluster {
         self.show_private_names(&mut properties);
 
         let mut envelope = self.envelope.clone();
+        envelope.remove(PROFILE_FIELD);
         if let Some(principal) = self.principal() {
             let tenant = if self.tenant.is_empty() { guid("tenant") } else { self.tenant.clone() };
             envelope.identity_mut().set_principal_id(principal);

@@ -11,6 +11,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::pool;
 use crate::property::{self, Section, overlay};
 use crate::secrets;
+use crate::test_cluster::TestProfile;
 
 /// Longest name of a node resource group.
 const MAX_NODE_GROUP: usize = 80;
@@ -34,6 +35,15 @@ impl Cluster {
     /// # Errors
     /// The public code of the first rule that does not hold.
     pub fn merged(before: Option<&Cluster>, request: &ClusterRequest<'_>) -> ArmResult<Cluster> {
+        Cluster::merged_with(before, request, None)
+    }
+
+    /// [`Cluster::merged`], where a profile makes a new cluster a test cluster.
+    pub(crate) fn merged_with(
+        before: Option<&Cluster>,
+        request: &ClusterRequest<'_>,
+        profile: Option<&TestProfile>,
+    ) -> ArmResult<Cluster> {
         let invalid = || ArmError::bad("InvalidRequestContent", "The request content is not a JSON object.");
         let mut body = request.body.as_object().cloned().ok_or_else(invalid)?;
         let stored = |fields: fn(&Cluster) -> &Map<String, Value>| json!(before.map(fields));
@@ -50,7 +60,7 @@ impl Cluster {
         let location = location.as_ref().and_then(Value::as_str).filter(|text| !text.is_empty()).map(normalize_region);
         let mut cluster = match before {
             Some(before) => before.clone(),
-            None => Cluster::new(request, location.as_deref().unwrap_or(request.location))?,
+            None => Cluster::new(request, location.as_deref().unwrap_or(request.location), profile)?,
         };
         if before.is_none() && body.sku().name() == "Automatic" {
             cluster.envelope.sku_mut().set_tier("Standard");
@@ -119,9 +129,9 @@ impl Cluster {
         Err(ArmError::parameter("nodeResourceGroup", message))
     }
 
-    fn new(request: &ClusterRequest<'_>, location: &str) -> ArmResult<Cluster> {
+    fn new(request: &ClusterRequest<'_>, location: &str, profile: Option<&TestProfile>) -> ArmResult<Cluster> {
         let name = request.name;
-        if !pool::is_label_name(name) || name.contains('.') {
+        if !pool::is_label_name(name) || (name.contains('.') && profile.is_none()) {
             let message = format!(
                 "The name {name:?} is invalid: 1 to 63 letters, digits, '-' and '_', with a letter or digit at both ends."
             );
@@ -129,7 +139,7 @@ impl Cluster {
         }
         request.catalogue.check_location(location, "Microsoft.ContainerService/managedClusters")?;
         let properties = json!({
-            "dnsPrefix": name,
+            "dnsPrefix": name.replace('.', "-"),
             "enableRBAC": true,
             "disableLocalAccounts": false,
             "oidcIssuerProfile": {"enabled": false},
@@ -145,7 +155,7 @@ impl Cluster {
             },
             "autoUpgradeProfile": {"nodeOSUpgradeChannel": "NodeImage"},
         });
-        Ok(Cluster {
+        let mut cluster = Cluster {
             subscription: request.subscription.into(),
             group: request.group.into(),
             name: name.into(),
@@ -155,7 +165,11 @@ impl Cluster {
             provisioning_state: "Creating".into(),
             created: request.now,
             ..Cluster::default()
-        })
+        };
+        if let Some(profile) = profile {
+            cluster.set_test_profile(profile);
+        }
+        Ok(cluster)
     }
 
     fn take_envelope(&mut self, body: Map<String, Value>, location: Option<&str>) -> ArmResult<()> {
@@ -183,12 +197,14 @@ impl Cluster {
             Some(_) => return Err(ArmError::parameter("kubernetesVersion", "kubernetesVersion must be a text.")),
         };
         match before {
-            None => self.target_version = Version::resolve(asked)?.to_string(),
+            None => self.target_version = self.resolve_version(asked)?.to_string(),
             Some(before) => {
                 let current = before.control_plane();
                 if !current.satisfies(asked) {
-                    let next = Version::resolve(asked)?;
-                    current.check_upgrade(next)?;
+                    let next = self.resolve_version(asked)?;
+                    if !current.can_upgrade_to(next) {
+                        current.check_upgrade(next)?;
+                    }
                     self.target_version = next.to_string();
                 }
             }

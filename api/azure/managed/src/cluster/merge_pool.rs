@@ -8,7 +8,7 @@ use super::version::Version;
 use super::{Cluster, restrictions};
 use crate::catalogue::{Catalogue, default_max_pods};
 use crate::error::{ArmError, ArmResult};
-use crate::pool::{self, Pool, PoolRecord, Surroundings, UpgradeSettings};
+use crate::pool::{self, NameRules, Pool, PoolRecord, Surroundings, UpgradeSettings};
 use crate::property::{self, Section};
 
 /// Most pools of a cluster.
@@ -53,7 +53,8 @@ impl Cluster {
             default_max_pods: default_max_pods(network.network_plugin(), network.network_plugin_mode()),
             control_plane: self.control_plane(),
         };
-        pool::complete(&mut pool, &around)?;
+        let names = if self.is_for_tests() { NameRules::Kubernetes } else { NameRules::Azure };
+        pool::complete_with(&mut pool, &around, names)?;
         pool::check_new_settings(&pool, earlier)?;
         if self.is_autoprovisioned() && pool.is_stopped() && !earlier.is_some_and(Pool::is_stopped) {
             let message = "The pools of a cluster with node autoprovisioning cannot be stopped. Scale them instead.";

@@ -26,6 +26,7 @@ pub(crate) mod real_vms;
 mod restrictions;
 pub(crate) mod safeguards;
 pub(crate) mod secrets_store;
+mod test_profile;
 pub mod version;
 
 use serde::{Deserialize, Serialize};

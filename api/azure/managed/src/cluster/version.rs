@@ -12,6 +12,9 @@ pub struct Version(pub u32, pub u32, pub u32);
 pub const VERSIONS: &[Version] =
     &[Version(1, 34, 1), Version(1, 34, 4), Version(1, 35, 0), Version(1, 35, 3), Version(1, 36, 0), Version(1, 36, 3)];
 
+/// The minor version that only test clusters can run, with the patch that it stands for.
+const OLDEST_FOR_TESTS: Version = Version(1, 33, 0);
+
 /// Minor version of clusters that name none.
 pub const DEFAULT_MINOR: u32 = 35;
 
@@ -54,6 +57,23 @@ impl Version {
         })
     }
 
+    /// [`Version::resolve`] for a test cluster: any patch of a minor version that the API server can emulate.
+    ///
+    /// # Errors
+    /// `K8sVersionNotSupported` with the range of these versions.
+    pub fn resolve_for_tests(text: &str) -> ArmResult<Version> {
+        let oldest = OLDEST_FOR_TESTS.1;
+        let newest = VERSIONS[VERSIONS.len() - 1].1;
+        let is_emulated = |version: &Version| version.0 == 1 && (oldest..=newest).contains(&version.1);
+        let named = Version::parse(text).filter(is_emulated).unwrap_or(OLDEST_FOR_TESTS);
+
+        Version::resolve(text).ok().or(named.satisfies(text).then_some(named)).ok_or_else(|| {
+            let message =
+                format!("Version {text} is not supported. Choose 1.{oldest} to 1.{newest}, with any patch version.");
+            ArmError::bad("K8sVersionNotSupported", message)
+        })
+    }
+
     /// Whether a request for `text` is met by this version already: `1.34` by each of its patches.
     pub fn satisfies(self, text: &str) -> bool {
         text.is_empty() || text == self.to_string() || text == format!("{}.{}", self.0, self.1)
@@ -61,7 +81,11 @@ impl Version {
 
     /// Versions that a control plane can go to from here: later patches, and the next minor version.
     pub fn upgrades(self) -> impl Iterator<Item = Version> {
-        VERSIONS.iter().copied().filter(move |next| *next > self && next.1 <= self.1 + 1)
+        VERSIONS.iter().copied().filter(move |next| self.can_upgrade_to(*next))
+    }
+
+    pub(crate) fn can_upgrade_to(self, next: Version) -> bool {
+        next > self && next.1 <= self.1 + 1
     }
 
     /// Whether an upgrade of a control plane to `next` is allowed.
@@ -111,6 +135,16 @@ pub fn document() -> serde_json::Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_test_cluster_runs_any_patch_of_the_emulated_versions() {
+        for (asked, found) in [("1.33", "1.33.0"), ("1.33.12", "1.33.12"), ("1.36.1", "1.36.1"), ("1.34", "1.34.4")] {
+            assert_eq!(Version::resolve_for_tests(asked).unwrap().to_string(), found);
+        }
+        for unknown in ["1.32.9", "1.37.0", "2.34.0", "1.34.07", "1.34.x", "latest"] {
+            assert!(Version::resolve_for_tests(unknown).unwrap_err().message.contains("1.33 to 1.36"), "{unknown}");
+        }
+    }
 
     #[test]
     fn one_minor_at_a_time_and_never_down() {

@@ -20,7 +20,7 @@ pub use node::{NodePhase, NodeSpec, NodeVm, SimulatedVm, SizeSpec, latest_image,
 pub use real::{
     GATEWAY, NODE_SUBNET, NodeRegistration, POLICY_LABEL, PUBLIC_RANGE, PoolMachine, REAL_LABEL, RealVm, RealVmPlan,
 };
-pub(crate) use rules::is_label_name;
+pub(crate) use rules::{NameRules, complete_with, is_label_name};
 pub use rules::{Surroundings, check_all, check_change, complete, share_of, target_version};
 pub use taint::{NodeTaint, parse_taint};
 

@@ -10,6 +10,7 @@ use super::{Pool, PoolRecord};
 use crate::catalogue::{NodeOptions, Os, VmSize};
 use crate::cluster::Cluster;
 use crate::cluster::version::{self, Version};
+use crate::test_cluster::{PLACEMENT_LABEL, node_kind};
 
 /// Where a VM is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -219,6 +220,9 @@ pub fn node_spec(vm: &NodeVm, record: &PoolRecord, size: &VmSize, cluster: &Clus
     }
     if record.is_real {
         labels.insert(REAL_LABEL.into(), "real".into());
+    }
+    if cluster.test_profile().is_some_and(|profile| profile.placement.is_some()) {
+        labels.entry(PLACEMENT_LABEL.into()).or_insert_with(|| node_kind(record.is_real).into());
     }
     if size.gpus > 0 {
         labels.extend(["accelerator", "kubernetes.azure.com/accelerator"].map(|key| (key.into(), "nvidia".into())));

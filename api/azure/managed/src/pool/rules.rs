@@ -11,6 +11,16 @@ const MAX_NODES: u32 = 1000;
 /// Label and taint keys that belong to the system.
 const RESERVED: [&str; 2] = ["kubernetes.azure.com", "kubernetes.io"];
 
+/// Longest name of a pool with [`NameRules::Kubernetes`]: the names of its nodes then have 63 characters.
+const MAX_NAME: usize = 39;
+
+/// Whose rules hold for the name of a pool, and for the keys of its labels and taints.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NameRules {
+    Azure,
+    Kubernetes,
+}
+
 /// What a pool's rules depend on beside the pool.
 pub struct Surroundings<'a> {
     pub catalogue: &'a Catalogue,
@@ -26,8 +36,16 @@ pub struct Surroundings<'a> {
 /// # Errors
 /// The public code of the first rule that does not hold.
 pub fn complete(pool: &mut Pool, around: &Surroundings<'_>) -> ArmResult<()> {
+    complete_with(pool, around, NameRules::Azure)
+}
+
+/// [`complete`] with other rules for names.
+pub(crate) fn complete_with(pool: &mut Pool, around: &Surroundings<'_>, names: NameRules) -> ArmResult<()> {
     choose(&mut pool.os_type, "osType", &["Linux", "Windows"])?;
-    check_name(pool)?;
+    match names {
+        NameRules::Azure => check_name(pool)?,
+        NameRules::Kubernetes => check_dns_name(&pool.name)?,
+    }
     choose(&mut pool.mode, "mode", &["User", "System"])?;
     choose(&mut pool.scale_set_priority, "scaleSetPriority", &["Regular", "Spot"])?;
     choose(&mut pool.r#type, "type", &["VirtualMachineScaleSets", "VirtualMachines"])?;
@@ -56,7 +74,7 @@ pub fn complete(pool: &mut Pool, around: &Surroundings<'_>) -> ArmResult<()> {
             return Err(ArmError::parameter(name, message));
         }
     }
-    check_labels(pool)?;
+    check_labels(pool, names)?;
     check_count(pool)?;
     if pool.is_system() { check_system(pool, size) } else { Ok(()) }
 }
@@ -78,6 +96,16 @@ fn choose(value: &mut String, name: &str, allowed: &[&str]) -> ArmResult<()> {
     })?;
     *value = (*found).into();
     Ok(())
+}
+
+fn check_dns_name(name: &str) -> ArmResult<()> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
+    if is_plain && is_label_name(name) && name.len() <= MAX_NAME {
+        return Ok(());
+    }
+    let message =
+        format!("The pool name {name:?} is invalid: use up to {MAX_NAME} lowercase letters, digits and inner hyphens.");
+    Err(ArmError::parameter("agentPoolProfile.name", message))
 }
 
 fn check_name(pool: &Pool) -> ArmResult<()> {
@@ -168,7 +196,7 @@ fn complete_spot(pool: &mut Pool) -> ArmResult<()> {
     Ok(())
 }
 
-fn check_labels(pool: &Pool) -> ArmResult<()> {
+fn check_labels(pool: &Pool, names: NameRules) -> ArmResult<()> {
     let taints = pool.node_taints.iter().map(|taint| Ok((parse_taint(taint)?.key, "nodeTaints")));
     let labels = pool.node_labels.keys().map(|key| Ok((key.clone(), "nodeLabels")));
     for entry in labels.chain(taints) {
@@ -177,7 +205,9 @@ fn check_labels(pool: &Pool) -> ArmResult<()> {
         let is_reserved = RESERVED.iter().any(|reserved| {
             domain == *reserved || domain.strip_suffix(reserved).is_some_and(|rest| rest.ends_with('.'))
         });
-        if is_reserved && !(pool.is_spot() && key == SPOT_KEY) {
+        // The region and the kubelet would overwrite other labels of these domains.
+        let is_free = names == NameRules::Kubernetes && (field == "nodeTaints" || is_free_system_label(&key));
+        if is_reserved && !is_free && !(pool.is_spot() && key == SPOT_KEY) {
             let message = format!("{key:?} is reserved: keys under {} belong to the system.", RESERVED.join(" and "));
             return Err(ArmError::parameter(field, message));
         }
@@ -188,6 +218,12 @@ fn check_labels(pool: &Pool) -> ArmResult<()> {
     let invalid = pool.node_labels.iter().find(|(_, value)| !value.is_empty() && !is_label_name(value));
     let Some((key, value)) = invalid else { return Ok(()) };
     Err(ArmError::parameter("nodeLabels", format!("{value:?} is not a valid value of label {key:?}.")))
+}
+
+/// Whether a label of a reserved domain is one that nodes do not get by themselves.
+fn is_free_system_label(key: &str) -> bool {
+    let own = ["/hostname", "/os", "/arch", "/instance-type"];
+    !key.contains(RESERVED[0]) && !own.iter().any(|name| key.ends_with(name))
 }
 
 pub(super) fn is_label_key(key: &str) -> bool {
@@ -294,6 +330,8 @@ pub fn target_version(pool: &Pool, current: Option<Version>, control_plane: Vers
     let target = match current {
         Some(current) if current.satisfies(asked) => current,
         None if control_plane.satisfies(asked) => control_plane,
+        // The version of a test cluster need not be on offer.
+        _ if Version::parse(asked) == Some(control_plane) => control_plane,
         _ => Version::resolve(asked)
             .map_err(|error| ArmError { code: "AgentPoolK8sVersionNotSupported".into(), ..error })?,
     };

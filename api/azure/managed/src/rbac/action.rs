@@ -22,7 +22,7 @@ impl<'a> Action<'a> {
 }
 
 /// `*` stands for any text, slashes included.
-pub(super) fn matches(pattern: &str, action: &str) -> bool {
+pub(crate) fn matches(pattern: &str, action: &str) -> bool {
     let Some((first, others)) = pattern.split_once('*') else { return pattern == action };
     let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
     let rest = action.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));

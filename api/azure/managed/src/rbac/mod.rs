@@ -12,9 +12,9 @@ use crate::guid::guid;
 use crate::resource::documents::authorization::RoleDefinitionProperties;
 use crate::resource::documents::container_service::CLUSTERS;
 use crate::resource::documents::{Properties, Resource};
-use action::matches;
 
 pub use action::Action;
+pub(crate) use action::matches;
 pub use condition::Condition;
 pub use roles::{built_in_roles, role_without_permissions};
 

@@ -12,6 +12,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::Region;
+use super::extension_hosts::TestClusterHost;
 use super::host::{ControlPlane, HostError, ReviewService};
 use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS};
 use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
@@ -34,6 +35,10 @@ impl Region {
     /// Changes a cluster's record, if it is still there.
     pub(crate) async fn change_cluster(&self, key: &str, change: impl FnOnce(&mut Cluster)) -> ArmResult<()> {
         self.clusters.update(key, change).await
+    }
+
+    pub(crate) fn test_host(&self) -> ArmResult<&dyn TestClusterHost> {
+        self.host.test_host().ok_or_else(|| ArmError::bad("OperationNotAllowed", "This region has no test clusters."))
     }
 
     /// Whether a cluster has Entra ID login in effect. An earlier release stored the setting without any.
@@ -85,6 +90,9 @@ impl Region {
                 );
             }
             self.host.set_authorized_ranges(&cluster.uid, ranges).map_err(host_failed)?;
+            if let Some(profile) = cluster.test_profile() {
+                self.test_host()?.set_profile(&cluster.uid, profile);
+            }
             let credentials = self.host.start(&wanted).await.map_err(|error| {
                 ArmError::internal(format!("The control plane of {} does not start: {error}", cluster.name))
             })?;
@@ -167,10 +175,15 @@ impl Region {
         }
     }
 
-    /// Registers the admission webhooks: that for Nodes, and that of workload identity while it is on. Their URL
-    /// follows the region's address.
+    /// Registers the admission webhooks: that for Nodes, that of a placement, and that of workload identity while it is
+    /// on. Their URL follows the region's address.
     pub(crate) async fn install_webhook(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
         self.install_node_guard(cluster, kubernetes).await?;
+        if cluster.test_profile().is_some_and(|profile| profile.placement.is_some()) {
+            let url = format!("{}/placement", self.admission_url(cluster));
+            let authority = STANDARD.encode(self.host.region_authority().map_err(host_failed)?);
+            install(&kubernetes.client, &addons::placement_webhook(&url, &authority)).await.map_err(failed)?;
+        }
         if cluster.has_workload_identity() {
             let url = self.admission_url(cluster);
             let authority = STANDARD.encode(self.host.region_authority().map_err(host_failed)?);

@@ -1,9 +1,11 @@
-//! What the region needs of the machine for backups, restores and forks, and for clusters that sleep.
+//! What the region needs of the machine for backups, restores and forks, sleep, and test clusters.
 
 use std::time::Duration;
 
 use super::host::{ControlPlane, HostError};
 use crate::backup::{Backup, BackupPolicy, Seed, UploadPart};
+use crate::cluster::version::Version;
+use crate::test_cluster::TestProfile;
 
 /// Keeps the backups of control planes, and gives control planes other data. Clusters are named by their uid.
 #[async_trait::async_trait]
@@ -56,4 +58,22 @@ pub trait SleepHost: Send + Sync {
 
     /// Returns when a client has connected to a sleeping cluster since the last return.
     async fn client_waits(&self);
+}
+
+/// Runs test clusters. Each error names the setting, or what the machine lacks.
+pub trait TestClusterHost: Send + Sync {
+    /// Reads and deletes the file with a profile that a client on this machine has written.
+    fn take_profile(&self, file_name: &str) -> Result<TestProfile, HostError>;
+
+    /// Checks that a control plane of this version takes the gates and flags of a profile.
+    fn check_control_plane(&self, profile: &TestProfile, version: Version) -> Result<(), HostError>;
+
+    /// Checks that it can run `count` real VMs in all, and has the programs for those of a profile.
+    fn check_real_nodes(&self, profile: &TestProfile, version: Version, count: usize) -> Result<(), HostError>;
+
+    /// Gives a cluster its profile. The region calls it before each start.
+    fn set_profile(&self, uid: &str, profile: TestProfile);
+
+    /// Why a real node cannot become Ready, if one of its programs keeps ending.
+    fn node_failure(&self, uid: &str, node: &str) -> Option<String>;
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use kelson_wire::kube::Kubeconfig;
 use serde::{Deserialize, Serialize};
 
-use super::extension_hosts::{BackupHost, SleepHost};
+use super::extension_hosts::{BackupHost, SleepHost, TestClusterHost};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{AuthorizedRanges, Rotations};
 use crate::pool::{NodeSpec, RealVmPlan, SimulatedVm};
@@ -144,6 +144,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// Its sleeping clusters, if it can wake them.
     fn sleep_host(&self) -> Option<&dyn SleepHost> {
+        None
+    }
+
+    /// Its test clusters, if it runs any.
+    fn test_host(&self) -> Option<&dyn TestClusterHost> {
         None
     }
 

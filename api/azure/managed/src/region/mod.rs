@@ -59,7 +59,7 @@ pub use async_trait::async_trait;
 pub(crate) use authorization::GROUPS;
 pub use clock::now;
 pub(crate) use control_plane::host_failed;
-pub use extension_hosts::{BackupHost, PortUse, SleepHost};
+pub use extension_hosts::{BackupHost, PortUse, SleepHost, TestClusterHost};
 pub use group::Group;
 pub use host::{ControlPlane, Host, HostError, ReviewService};
 pub use operation::{Operation, OperationKind, OperationStatus, Target};
@@ -227,7 +227,16 @@ impl Region {
         while cluster.uid.is_empty() || taken(&cluster.uid) {
             cluster.uid = format!("{:08}", uuid::Uuid::new_v4().as_u128() % 100_000_000);
         }
-        cluster.port = self.host.free_port().map_err(host_failed)?;
+        let Some(port) = cluster.test_profile().and_then(|profile| profile.api_server_port) else {
+            cluster.port = self.host.free_port().map_err(host_failed)?;
+            return Ok(());
+        };
+
+        if let Some((_, other)) = self.clusters.list("").iter().find(|(_, other)| other.port == port.get()) {
+            let message = format!("The cluster {} has the port {port}. Choose another apiServerPort.", other.name);
+            return Err(ArmError::conflict("AllocationFailed", message));
+        }
+        cluster.port = port.get();
         Ok(())
     }
 

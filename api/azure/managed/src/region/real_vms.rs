@@ -8,6 +8,7 @@ use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::real::{KIND_TAG, invalid_tag, parse_kind, parse_machine};
 use crate::pool::{self, NodeRegistration, NodeSpec, Pool, PoolMachine, PoolRecord, RealVm, RealVmPlan};
+use crate::test_cluster::TestProfile;
 
 /// Most other machines in one cluster.
 const MAX_MACHINES: usize = 100;
@@ -74,7 +75,11 @@ impl Region {
         let others = self.clusters.list("").into_iter().filter(|(key, _)| *key != cluster.key());
         let count = most_real_vms(cluster) + others.map(|(_, other)| most_real_vms(&other)).sum::<usize>();
         let refused = |why| ArmError::conflict("AllocationFailed", format!("Allocation of real VMs failed: {why}"));
-        self.host.check_real_vms(count).map_err(refused)
+        match cluster.test_profile().filter(TestProfile::has_real_nodes) {
+            Some(profile) => self.test_host()?.check_real_nodes(&profile, cluster.control_plane(), count),
+            None => self.host.check_real_vms(count),
+        }
+        .map_err(refused)
     }
 
     fn is_real(&self, pool: &Pool, earlier: Option<&PoolRecord>) -> ArmResult<bool> {

@@ -123,7 +123,10 @@ impl Region {
         if count == 0 {
             return Ok(());
         }
-        let mut existing = self.vms_of(&self.cluster(key)?, pool);
+        let cluster = self.cluster(key)?;
+        let known = self.vms(&cluster).into_iter().chain(self.deallocated_vms(&cluster)).map(|vm| vm.name);
+        let mut chosen = cluster.chosen_node_names(pool, count, known.collect()).into_iter();
+        let mut existing = self.vms_of(&cluster, pool);
         existing.retain(|vm| surge || !vm.surge);
         let taken = self.clusters.change(key, |cluster| {
             let cluster = cluster.as_mut().ok_or_else(|| ArmError::internal("the cluster is gone"))?;
@@ -134,7 +137,7 @@ impl Region {
             record.next_node += u32::try_from(count).unwrap_or(u32::MAX);
             let places = (first..record.next_node).zip(zones::next_zones(&record.pool, &existing, count));
             let vms = places.map(|(number, zone)| {
-                let name = pool::node_name(&record.pool, &uid, number);
+                let name = chosen.next().unwrap_or_else(|| pool::node_name(&record.pool, &uid, number));
                 NodeVm { surge, ..NodeVm::new(name, record, zone, now()) }
             });
             Ok(Vec::from_iter(vms))
@@ -159,6 +162,11 @@ impl Region {
             let vms = self.vms(&cluster);
             let is_late = |vm: &&NodeVm| !nodes.get(&vm.name).is_some_and(has_booted);
             let Some(late) = vms.iter().filter(|vm| work.covers(&vm.pool)).find(is_late) else { return Ok(()) };
+            let test_host = self.host.test_host().filter(|_| cluster.is_for_tests());
+            if let Some(reason) = test_host.and_then(|host| host.node_failure(&cluster.uid, &late.name)) {
+                let message = format!("Node {} does not start: {reason}", late.name);
+                return Err(ArmError::conflict("VMExtensionProvisioningError", message));
+            }
             if Instant::now() > deadline {
                 let message = format!("Node {} was not Ready within {} s.", late.name, BOOT_TIMEOUT.as_secs());
                 return Err(ArmError::conflict("VMExtensionProvisioningTimeout", message));

@@ -16,6 +16,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::pool::PoolOwner;
 use crate::region::{Group, OperationKind, Region};
+use crate::test_cluster::{PLACEMENT_LABEL, PROFILE_FIELD, TestProfile, node_kind};
 
 const CLUSTERS: &str = "microsoft.containerservice/managedclusters";
 
@@ -69,10 +70,10 @@ impl<'a> NewCluster<'a> {
     }
 
     /// The record that a `PUT` with this body would give. No channel upgrades it: a copy changes only on request.
-    fn record(&self, region: &Region, mut body: Value) -> ArmResult<Cluster> {
+    fn record(&self, region: &Region, mut body: Value, profile: Option<&TestProfile>) -> ArmResult<Cluster> {
         body["properties"]["autoUpgradeProfile"] = json!({"upgradeChannel": "none", "nodeOSUpgradeChannel": "None"});
         let request = region.cluster_request(&self.group.name, self.name, &self.group.location, &body);
-        Cluster::merged(None, &request)
+        Cluster::merged_with(None, &request, profile)
     }
 
     /// Uploads of other clusters have other ids, whatever their names are.
@@ -119,7 +120,8 @@ pub async fn fork(region: &Arc<Region>, request: &Request, source: &Cluster) -> 
 
     let size = source.live_pools().find(|record| record.pool.is_system()).map(|record| &record.pool.vm_size);
     let pools = json!([{"name": "system", "vmSize": size}]);
-    let blank = new.record(region, json!({"location": source.location, "properties": {"agentPoolProfiles": pools}}))?;
+    let body = json!({"location": source.location, "properties": {"agentPoolProfiles": pools}});
+    let blank = new.record(region, body, source.test_profile().map(TestProfile::for_fork).as_ref())?;
     let fork = copy(source, blank);
     region.authorize_cluster(&request.caller, &fork, None, &Value::Null)?;
     new.create(region, fork, Seed::Fork { key: source.key(), uid: source.uid.clone(), point }).await
@@ -131,6 +133,7 @@ fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     let is_copied = |(name, _): &(String, Value)| {
         !["nodeResourceGroup", "dnsPrefix", "autoUpgradeProfile", "supportPlan", "azureMonitorProfile", "sku"]
             .contains(&name.as_str())
+            && name != PROFILE_FIELD
     };
     fork.properties.extend(source.properties.clone().into_iter().filter(is_copied));
     fork.envelope.extend(source.envelope.clone().into_iter().filter(is_copied));
@@ -150,7 +153,12 @@ fn copy(source: &Cluster, mut fork: Cluster) -> Cluster {
     fork.asked_version.clone_from(&source.asked_version);
     fork.target_version.clone_from(&source.target_version);
     fork.pools = source.live_pools().cloned().collect();
+    let has_placement = fork.test_profile().is_some_and(|profile| profile.placement.is_some());
     for record in &mut fork.pools {
+        if has_placement && record.is_real {
+            // The pool becomes a simulated one, and keeps its pods.
+            record.pool.node_labels.insert(PLACEMENT_LABEL.into(), node_kind(true).into());
+        }
         record.operation = None;
         record.lost_machines.clear();
         record.pool.provisioning_state = OperationKind::Create.state().into();
@@ -187,7 +195,7 @@ pub async fn import(region: &Arc<Region>, request: &Request) -> ArmResult<Reply>
     let properties = json!({
         "kubernetesVersion": kubernetes_version, "networkProfile": network, "agentPoolProfiles": [{"name": "system"}],
     });
-    let mut cluster = new.record(region, json!({"location": location, "properties": properties}))?;
+    let mut cluster = new.record(region, json!({"location": location, "properties": properties}), None)?;
     cluster.extensions.is_imported = true;
     new.create(region, cluster, Seed::Upload(id)).await
 }

@@ -24,6 +24,8 @@ const STOP: Duration = Duration::from_secs(15);
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 /// A program that ran for so long starts again after the first pause.
 const STABLE: Duration = Duration::from_secs(60);
+/// Pause from which a program counts as failed: it has ended three times in a row.
+const FAILED: Duration = Duration::from_secs(4);
 /// Size from which a log file is moved aside, in bytes, and the time between two looks at it.
 const MAX_LOG: u64 = 64 << 20;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -79,6 +81,11 @@ impl Daemon {
             let reason = last_error(&self.log);
             tracing::warn!("{name} ended with {}{reason}; it is started again", describe(status));
             pause = if started.elapsed() > STABLE { BACKOFF.0 } else { (pause * 2).min(BACKOFF.1) };
+            if pause >= FAILED {
+                // The warning above has the same text.
+                let _ =
+                    std::fs::write(failure_file(&self.log), format!("{name} ends with {}{reason}", describe(status)));
+            }
             if stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                 return Ok(());
             }
@@ -107,6 +114,11 @@ impl Daemon {
         let _ = STARTER.send(Box::new(start));
         child.await?.with_context(|| format!("cannot start {}", self.program.display()))
     }
+}
+
+/// The file with the reason for which the program of a log keeps ending.
+pub fn failure_file(log: &Path) -> PathBuf {
+    log.with_extension("failure")
 }
 
 /// Moves the text of a long log to a second file. The program appends, so it goes on at the beginning.

@@ -25,6 +25,7 @@ mod mounts;
 mod network;
 mod node;
 pub mod objects;
+mod overrides;
 pub mod password;
 mod pause;
 mod policy;
@@ -36,6 +37,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 pub mod tunnel;
+mod view;
 mod volumes;
 mod worker;
 
@@ -44,6 +46,7 @@ pub use files::{NodeLayout, NodeSettings, Taint};
 pub use leave::leave;
 pub use machine::{NodeMachine, is_node_name};
 pub use node::RealNode;
+pub use overrides::ProgramOverrides;
 pub use policy::AGENT_ROLE;
 pub use programs::NodePrograms;
 pub use worker::Worker;

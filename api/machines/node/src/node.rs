@@ -21,6 +21,7 @@ use crate::files::{self, NodeLayout, NodeSettings};
 use crate::follower::Follower;
 use crate::machine::NodeMachine;
 use crate::membership::{self, Enrolment, Membership};
+use crate::overrides::ProgramOverrides;
 use crate::password::{Claimant, Refused};
 use crate::programs::NodePrograms;
 use crate::rejoin::{self, Admission};
@@ -68,6 +69,19 @@ impl RealNode {
     /// # Errors
     /// A file cannot be written, a program cannot be started, or the API server refuses the credentials.
     pub async fn run(self, stop: CancellationToken, ready: oneshot::Sender<()>) -> Result<()> {
+        self.run_with(ProgramOverrides::default(), stop, ready).await
+    }
+
+    /// [`RealNode::run`] with further settings of the programs.
+    ///
+    /// # Errors
+    /// As [`RealNode::run`].
+    pub async fn run_with(
+        self,
+        overrides: ProgramOverrides,
+        stop: CancellationToken,
+        ready: oneshot::Sender<()>,
+    ) -> Result<()> {
         let options = &self.bootstrap.options;
         let has_other_credentials =
             options.token_file.is_some() || options.plugin.is_some() || !options.impersonation.is_empty();
@@ -75,14 +89,19 @@ impl RealNode {
             !has_other_credentials && !options.insecure_skip_tls_verify && options.tls_server_name.is_empty(),
             "a node joins with a server, its CA and a token only; make such a kubeconfig with `kelson node token`"
         );
-        self.join(stop, ready).await
+        self.join(overrides, stop, ready).await
     }
 
     /// All that can refuse the node comes before the first change of the machine.
     ///
     /// Boxed, so that only this crate compiles it.
     #[inline(never)]
-    pub(crate) fn join(self, stop: CancellationToken, ready: oneshot::Sender<()>) -> BoxFuture<'static, Result<()>> {
+    pub(crate) fn join(
+        self,
+        overrides: ProgramOverrides,
+        stop: CancellationToken,
+        ready: oneshot::Sender<()>,
+    ) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let layout = &self.layout;
             let certificates = KubeletCertificates::new(layout, &self.machine.name);
@@ -121,7 +140,8 @@ impl RealNode {
                 start_loop(&mut tasks.balancer, "balancer", balancer::serve(listener, follower.servers.subscribe()));
                 follower
             });
-            let ended = stop.run_until_cancelled(self.serve(follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
+            let ended =
+                stop.run_until_cancelled(self.serve(&overrides, follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
             let stopped = tasks.session.stop().await.map_err(Into::into);
             let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };
             let rest = tasks.runtime.stop().await.and(tasks.balancer.stop().await);
@@ -154,7 +174,7 @@ impl RealNode {
         settings
     }
 
-    fn session(&self, info: Option<&ClusterInfo>) -> Session<'_> {
+    fn session<'a>(&'a self, overrides: &'a ProgramOverrides, info: Option<&ClusterInfo>) -> Session<'a> {
         let bootstrap = match info {
             Some(info) => Kubeconfig {
                 server: format!("https://{SERVER_NAME}:{}", self.settings.balancer_port),
@@ -165,12 +185,14 @@ impl RealNode {
             None => self.bootstrap.clone(),
         };
         let RealNode { programs, machine, layout, .. } = self;
-        Session { programs, machine, layout, settings: self.settings_in(info), bootstrap, has_password: info.is_some() }
+        let settings = self.settings_in(info);
+        Session { programs, machine, layout, settings, overrides, bootstrap, has_password: info.is_some() }
     }
 
     /// Runs one session after the other, until a program fails for good.
     async fn serve(
         &self,
+        overrides: &ProgramOverrides,
         mut follower: Option<Follower>,
         tasks: &mut NodeTasks,
         ready: oneshot::Sender<()>,
@@ -185,7 +207,7 @@ impl RealNode {
         loop {
             take(&mut tasks.session).stop().await?;
             let info = follower.as_ref().map(|follower| follower.membership.info.clone());
-            let session = self.session(info.as_ref());
+            let session = self.session(overrides, info.as_ref());
             if admission.take_if(|admission| *admission == Admission::JoinsAgain).is_some() {
                 tracing::warn!("the node's certificate has ended; it joins again with its token");
                 session.discard_credentials()?;

@@ -55,8 +55,7 @@ impl NodePrograms {
     /// Names each missing program, and where to get it.
     pub fn find(given: &[PathBuf]) -> Result<NodePrograms> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let packaged = std::env::current_exe().ok().and_then(|own| own.parent()?.join(PACKAGED).canonicalize().ok());
-        let given: Vec<PathBuf> = given.iter().cloned().chain(packaged).collect();
+        let given: Vec<PathBuf> = given.iter().cloned().chain(NodePrograms::packaged_folder()).collect();
         let system = std::env::split_paths(&path).chain(SYSTEM_FOLDERS.map(PathBuf::from));
         let folders: Vec<PathBuf> = given.iter().cloned().chain(system).collect();
         let usual = NETWORK_FOLDERS.iter().map(PathBuf::from);
@@ -86,13 +85,18 @@ impl NodePrograms {
         }
     }
 
+    /// The folder in which the packages have installed programs beside this one.
+    pub fn packaged_folder() -> Option<PathBuf> {
+        std::env::current_exe().ok()?.parent()?.join(PACKAGED).canonicalize().ok()
+    }
+
     #[cfg(test)]
     pub(crate) fn none() -> NodePrograms {
         NodePrograms { folders: Vec::new(), network: PathBuf::new() }
     }
 
     /// Path of a program.
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         // A network plugin has the name of iproute2's `bridge`.
         let is_usable = |folder: &&PathBuf| name != "bridge" || !folder.join("host-local").exists();
         locate(self.folders.iter().filter(is_usable), name).unwrap_or_else(|| name.into())

@@ -20,6 +20,8 @@ const END: Duration = Duration::from_secs(30);
 
 /// Keeps the kubelet from deleting an image that no pod uses: a registry may not have it.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
+/// Label of an image with the archive that it came from.
+const ARCHIVE: &str = "kelson.dev/archive";
 
 /// The containerd of a node.
 pub struct ContainerRuntime {
@@ -33,7 +35,7 @@ impl ContainerRuntime {
     }
 
     /// Runs `ctr` in the namespace of Kubernetes, and returns its output.
-    async fn call(&self, arguments: &[&str]) -> Result<String> {
+    pub async fn call(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.ctr);
         command.args(["--address", &self.socket, "--namespace", "k8s.io"]).args(arguments);
         command.env_clear().envs(crate::environment::inherited()).stdin(Stdio::null()).kill_on_drop(true);
@@ -71,6 +73,15 @@ impl ContainerRuntime {
     pub async fn import(&self, archive: &Path) -> Result<()> {
         let file = archive.display().to_string();
         self.call(&["images", "import", "--label", PINNED, &file]).await.map(drop)
+    }
+
+    /// [`Self::import`] that returns the names of the images. It finds them by a label with the value `id`.
+    pub async fn import_as(&self, archive: &Path, id: &str) -> Result<Vec<String>> {
+        let file = archive.display().to_string();
+        self.call(&["images", "import", "--label", PINNED, "--label", &format!("{ARCHIVE}={id}"), &file]).await?;
+
+        let names = self.call(&["images", "list", "--quiet", &format!("labels.\"{ARCHIVE}\"=={id}")]).await?;
+        Ok(names.lines().filter(|name| !name.starts_with("sha256:")).map(String::from).collect())
     }
 
     /// Whether an image of this name is present.

@@ -20,6 +20,7 @@ use crate::features::PodNetwork;
 use crate::files::{self, NodeLayout, NodeSettings};
 use crate::machine::NodeMachine;
 use crate::objects::{EXTERNAL_ADDRESS, NodeView, REAL_LABEL, VOLUME_DIR, VXLAN_PORT};
+use crate::overrides::ProgramOverrides;
 use crate::password::Claimant;
 use crate::programs::NodePrograms;
 use crate::{credentials, membership, network, policy, volumes};
@@ -34,6 +35,7 @@ pub struct Session<'a> {
     pub machine: &'a NodeMachine,
     pub layout: &'a NodeLayout,
     pub settings: NodeSettings,
+    pub overrides: &'a ProgramOverrides,
     /// The server and CA that the programs use, and the bootstrap token.
     pub bootstrap: Kubeconfig,
     /// Whether the cluster is of `kelson server`, where the node's password gets the first certificate.
@@ -111,7 +113,10 @@ impl Session<'_> {
         self.write_kubeconfig("kube-proxy", &json!({"tokenFile": layout.proxy_token()}))?;
         layout.write("ca.crt", &String::from_utf8_lossy(&self.bootstrap.certificate_authority))?;
         layout.write("kubelet.json", &files::kubelet(layout, self.machine, &self.settings).to_string())?;
-        let proxy = files::kube_proxy(layout, self.machine, self.settings.features.network);
+        let mut proxy = files::kube_proxy(layout, self.machine, self.settings.features.network);
+        for (field, value) in &self.overrides.kube_proxy {
+            proxy[field] = value.clone();
+        }
         layout.write("kube-proxy.json", &proxy.to_string())
     }
 
@@ -200,7 +205,8 @@ impl Session<'_> {
             ("node-ip", self.machine.address.to_string()),
             ("node-labels", labels.join(",")),
         ];
-        own.map(|(flag, value)| format!("--{flag}={value}")).to_vec()
+        let further = self.overrides.kubelet_flags.iter().map(|flag| format!("--{flag}"));
+        own.map(|(flag, value)| format!("--{flag}={value}")).into_iter().chain(further).collect()
     }
 
     /// Waits until the Node is Ready, and says every 30 s why it is not. A Node that waits for the user's network

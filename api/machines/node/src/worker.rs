@@ -14,6 +14,7 @@ use crate::files::{NodeLayout, NodeSettings};
 use crate::machine::NodeMachine;
 use crate::membership::Membership;
 use crate::node::RealNode;
+use crate::overrides::ProgramOverrides;
 use crate::programs::NodePrograms;
 
 /// A machine that has passed its checks, and has not joined yet.
@@ -87,7 +88,7 @@ impl Worker {
         let mut bootstrap =
             Kubeconfig { server: url, certificate_authority, token: token.credential, ..Default::default() };
         bootstrap.options.tls_server_name = SERVER_NAME.into();
-        self.with_kubeconfig(bootstrap).join(stop, ready).await
+        self.with_kubeconfig(bootstrap).join(ProgramOverrides::default(), stop, ready).await
     }
 }
 

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use kelson_managed::logs::collector::rotated;
 
+/// The files of the node in the root of a VM.
+pub const NODE_FOLDER: &str = "/var/lib/kelson/node";
 /// Size from which a log file makes room for a new one, in bytes.
 const MAX_LOG: u64 = 16 << 20;
 
@@ -46,6 +48,11 @@ impl ClusterFolder {
     /// The content of each volume.
     pub fn disks(&self) -> PathBuf {
         self.vms().join("disks")
+    }
+
+    /// The archives of the images that were loaded.
+    pub fn archives(&self) -> PathBuf {
+        self.vms().join("images")
     }
 
     /// Lists the control groups. It exists while the machine may have anything of this cluster.

@@ -6,17 +6,22 @@
 //! | the region | [`Supervisors`] | starts a supervisor for each cluster with real pools, and repeats its plan to it |
 //! | a supervisor | [`supervise`] | router, load balancers and sandboxes of a cluster; outlasts a killed region |
 //! | a VM | [`boot`] | makes its root file system, and runs the node with its disk driver and its log reader |
+//! | a command | [`RealNodes`] | loads images into the VMs, and reads their logs |
 //! | another machine | [`join`] | a tunnel into the subnet of the VMs, and a node |
 //!
 //! Errors are messages for the machine's administrator; no caller inspects them.
 
+mod archives;
 mod cgroup;
 mod cloud_controller;
 mod folder;
 mod guest;
 mod join;
 mod machines;
+mod mirrors;
 mod network;
+mod nodes;
+mod profile;
 mod registration;
 mod remains;
 mod requirements;
@@ -29,6 +34,8 @@ mod syscall;
 pub use guest::boot;
 pub use join::join;
 pub use network::proxy::egress_selector;
+pub use nodes::{LoadedImages, RealNodes};
+pub use profile::{check_profile, check_sockets};
 pub use settings::VmImage;
 pub use supervisor::supervise;
 pub use supervisors::Supervisors;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
+use kelson_managed::test_cluster::TestProfile;
 use kelson_node::NodePrograms;
 
 use crate::settings::VmImage;
@@ -51,8 +52,16 @@ impl VmImage {
         Ok(())
     }
 
+    /// This image with the programs of a test cluster before its own.
+    #[must_use]
+    pub fn with_profile(&self, profile: &TestProfile) -> VmImage {
+        let program_folders = [&profile.program_dirs[..], &self.program_folders].concat();
+        VmImage { program_folders, archives: self.archives.clone() }
+    }
+
     /// The image for a Kubernetes version, with all folders that its VMs search.
-    pub(crate) fn for_version(&self, version: &str) -> VmImage {
+    #[must_use]
+    pub fn for_version(&self, version: &str) -> VmImage {
         let minor = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
         let own =
             [version, minor].into_iter().flat_map(|name| self.program_folders.iter().map(move |one| one.join(name)));

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use crate::cgroup::{ClusterGroups, Entrance};
 use crate::folder::{ClusterFolder, open_log};
 use crate::network::namespace::NetworkNamespace;
+use crate::nodes::BootRecord;
 use crate::settings::{BootSettings, READY};
 use crate::syscall;
 
@@ -66,6 +67,8 @@ impl Sandbox {
         timeout(BOOT, booted).await.context("it hangs")??;
         ensure!(!answer.is_empty(), "it has ended; see {}", folder.node_log().display());
         ensure!(answer.trim() == READY, "{}", answer.trim());
+        let process = child.id().context("it has ended")?;
+        BootRecord { process, program_folders: settings.image.program_folders.clone() }.write(&settings.root)?;
         Ok(Sandbox { child, input, logs: tokio::spawn(copy_logs(output, folder.container_log())) })
     }
 

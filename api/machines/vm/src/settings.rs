@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use kelson_managed::pool::{RealVm, RealVmPlan};
+use kelson_managed::test_cluster::{PoolProfile, TestProfile};
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Hierarchy;
@@ -27,6 +28,9 @@ pub struct SupervisorSettings {
     pub image: VmImage,
     /// The administrator's kubeconfig, with the internal port of the cluster.
     pub kubeconfig: PathBuf,
+    /// The default for other clusters than test clusters.
+    #[serde(default)]
+    pub profile: TestProfile,
 }
 
 /// What a node needs to join its cluster.
@@ -51,4 +55,17 @@ pub struct BootSettings {
     pub root: PathBuf,
     pub disks: PathBuf,
     pub hierarchies: Vec<Hierarchy>,
+    pub profile: TestProfile,
+}
+
+impl BootSettings {
+    /// The settings of the VM's pool.
+    pub fn pool(&self) -> PoolProfile {
+        self.profile.pools.get(pool_of(&self.vm)).cloned().unwrap_or_default()
+    }
+}
+
+/// The name of a VM's pool.
+pub fn pool_of(vm: &RealVm) -> &str {
+    vm.node.labels.get("kubernetes.azure.com/agentpool").map_or("", String::as_str)
 }

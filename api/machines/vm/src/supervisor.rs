@@ -19,15 +19,17 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::archives::Archives;
 use crate::cgroup::{self, ClusterGroups, Limits};
 use crate::folder::{ClusterFolder, remove_folder};
 use crate::machines::{Machines, unless_absent};
 use crate::network::namespace::NetworkNamespace;
+use crate::network::ports::{self, MappedPorts};
 use crate::network::proxy;
 use crate::network::router::{Applied, FIRST_MACHINE_SLOT, Router, node_address};
 use crate::sandbox::Sandbox;
-use crate::settings::{BootSettings, Bootstrap, READY, SupervisorSettings};
-use crate::{cloud_controller, remains};
+use crate::settings::{BootSettings, Bootstrap, READY, SupervisorSettings, pool_of};
+use crate::{cloud_controller, mirrors, remains};
 
 /// Time without a plan until the port of the API server counts as closed: another program may get it.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -107,6 +109,8 @@ struct Vm {
     slot: u16,
     /// `None` if it did not boot.
     sandbox: Option<Sandbox>,
+    /// Its ports for the registry mirrors on the machine.
+    mirrors: Vec<AbortOnDropHandle<()>>,
 }
 
 /// The connection to the API server. Its port changes with each start of the region.
@@ -127,6 +131,7 @@ struct Supervisor {
     /// Addresses are taken in turn, so that a new VM does not get connections of one that has just gone.
     next_slot: u16,
     machines: Machines,
+    ports: MappedPorts,
     _proxies: [AbortOnDropHandle<()>; 2],
 }
 
@@ -151,6 +156,7 @@ impl Supervisor {
             connection: None,
             vms: BTreeMap::new(),
             next_slot: FIRST_SLOT,
+            ports: MappedPorts::default(),
             _proxies: [inward, AbortOnDropHandle::new(outward)],
         })
     }
@@ -187,7 +193,21 @@ impl Supervisor {
                 booted.with_context(|| format!("the VM {} does not boot", vm.node.name))?;
             }
         }
-        self.machines.apply(&plan.machines, &client, &bootstrap).await
+        self.machines.apply(&plan.machines, &client, &bootstrap).await?;
+        self.map_ports(settings).await
+    }
+
+    /// Leads the mapped ports of each pool to its first node. One port that is taken does not hold up the others.
+    async fn map_ports(&mut self, settings: &SupervisorSettings) -> Result<()> {
+        let mut result = Ok(());
+        for (name, pool) in &settings.profile.pools {
+            let first = settings.plan.vms.iter().find(|vm| pool_of(vm) == name);
+            let node = first.and_then(|vm| self.vms.get(&vm.node.name)).map(|vm| node_address(vm.slot));
+            for mapping in &pool.ports {
+                result = result.and(self.ports.direct(mapping, node, &self.router).await);
+            }
+        }
+        result
     }
 
     /// A client with these credentials. New ones start the cloud controller again.
@@ -216,6 +236,11 @@ impl Supervisor {
         bootstrap: Bootstrap,
     ) -> Result<()> {
         let name = &vm.node.name;
+        // No image is loaded until the VM can be reached for that.
+        let archives = Archives::lock(&self.folder.archives()).await?;
+        let mut image = settings.image.for_version(&vm.version);
+        image.archives.extend(archives.of_node(name));
+
         let mut slots = (self.next_slot..FIRST_MACHINE_SLOT).chain(FIRST_SLOT..self.next_slot);
         let slot = slots.find(|slot| self.vms.values().all(|other| other.slot != *slot));
         let slot = slot.context("the subnet is full")?;
@@ -223,19 +248,24 @@ impl Supervisor {
         let token = create_node_token(client, TOKEN_LIFE, name).await?;
         mark_booting(client, name).await?;
         // From here on the next plan removes whatever a failure leaves.
-        let record = Vm { created: vm.created, authority: bootstrap.authority.clone(), slot, sandbox: None };
+        let authority = bootstrap.authority.clone();
+        let record = Vm { created: vm.created, authority, slot, sandbox: None, mirrors: Vec::new() };
         let record = self.vms.entry(name.clone()).or_insert(record);
         let boot = BootSettings {
             vm: vm.clone(),
             bootstrap: Bootstrap { token, address: node_address(slot), ..bootstrap },
-            image: settings.image.for_version(&vm.version),
+            image,
             root: self.folder.roots().join(name),
             disks: self.folder.disks(),
             hierarchies: self.groups.hierarchies.clone(),
+            profile: settings.profile.clone(),
         };
         std::fs::create_dir_all(&boot.root).with_context(|| format!("cannot create {}", boot.root.display()))?;
         let network = NetworkNamespace::create()?;
         self.router.connect(&network, slot).await?;
+        for address in mirrors::on_machine(&settings.profile.registry_mirrors) {
+            record.mirrors.push(ports::share_loopback(&network, address)?);
+        }
         let entrance = self.groups.create(name, Limits { vcpus: vm.vcpus, memory_mib: vm.memory_mib, slot })?;
         record.sandbox = Some(Sandbox::start(&boot, &network, &self.groups, &entrance, &self.folder).await?);
         Ok(())

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use kelson_managed::pool::RealVmPlan;
+use kelson_managed::test_cluster::TestProfile;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -63,12 +64,26 @@ impl Supervisors {
     /// # Errors
     /// With the reason for which a VM does not boot.
     pub async fn apply(&self, folder: &Path, kubeconfig: &Path, plan: RealVmPlan) -> Result<()> {
+        self.apply_with(folder, kubeconfig, plan, TestProfile::default()).await
+    }
+
+    /// [`Supervisors::apply`] for a test cluster.
+    ///
+    /// # Errors
+    /// Also if a mapped port is taken.
+    pub async fn apply_with(
+        &self,
+        folder: &Path,
+        kubeconfig: &Path,
+        plan: RealVmPlan,
+        profile: TestProfile,
+    ) -> Result<()> {
+        let image = self.image.with_profile(&profile);
         if plan.vms.iter().any(|vm| vm.node.enforces_policies()) {
             self.image.check_policies()?;
         }
         let folder = ClusterFolder(std::path::absolute(folder)?);
-        let settings =
-            SupervisorSettings { plan, image: self.image.clone(), kubeconfig: std::path::absolute(kubeconfig)? };
+        let settings = SupervisorSettings { plan, image, kubeconfig: std::path::absolute(kubeconfig)?, profile };
         let line = serde_json::to_string(&settings)? + "\n";
         let supervised = || {
             let settings = LastSettings::default();
@@ -79,7 +94,8 @@ impl Supervisors {
         let mut last = last.lock().await;
         if last.is_none() && !is_running(&folder)? {
             // The region may have been started without root or without its programs this time.
-            self.image.check(0)?;
+            let version = settings.plan.vms.first().map_or("", |vm| &vm.version);
+            settings.image.for_version(version).check(0)?;
         }
         deliver(&folder, last.insert(line)).await
     }

@@ -10,20 +10,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kelson_managed::pool::RealVm;
-use kelson_node::RealNode;
-use serde_json::{Value, json};
+use kelson_node::{ProgramOverrides, RealNode};
+use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::folder::NODE_FOLDER;
 use crate::registration;
 use crate::settings::{BootSettings, READY};
 use container_logs::ContainerLogs;
-use root::NODE_FOLDER;
 
 /// Time between two reads of the containers' logs.
 const COLLECT: Duration = Duration::from_millis(500);
 /// Memory that the kubelet keeps free by evicting pods, in MiB.
 const EVICTION_MIB: u64 = 100;
+/// The field of the feature gates in the configurations of kubelet and kube-proxy.
+const GATES: &str = "featureGates";
 
 /// `kelson vm boot`: runs a VM in the namespaces that its supervisor has made, until its standard input ends. Its
 /// output is `ready` or the reason for a failed boot, and then the lines of its containers.
@@ -46,7 +48,7 @@ pub async fn boot() -> Result<()> {
     let name = settings.vm.node.name.clone();
     std::thread::spawn(move || pass_logs_on(name, &switch));
     tokio::spawn(driver);
-    let ran = node.run(CancellationToken::new(), oneshot::channel().0).await;
+    let ran = node.run_with(overrides(&settings), CancellationToken::new(), oneshot::channel().0).await;
     ran.with_context(|| format!("the VM {}", settings.vm.node.name))
 }
 
@@ -58,7 +60,28 @@ fn prepare(settings: &BootSettings) -> Result<(RealNode, impl Future<Output = ()
     node.settings.frees_disk = false;
     node.settings.kubelet.insert("kubeReserved".into(), reserved(vm));
     node.settings.kubelet.insert("providerID".into(), vm.provider_id.clone().into());
+    node.settings.kubelet.extend(kubelet_config(settings));
     Ok((node, disks::serve(vm, &Path::new(NODE_FOLDER).join("kubelet"))?))
+}
+
+/// The user's fields of the kubelet's configuration. A gate of the pool has priority over that of the cluster.
+fn kubelet_config(settings: &BootSettings) -> Map<String, Value> {
+    let mut config = settings.pool().kubelet_config;
+    if let Value::Object(gates) = config.entry(GATES).or_insert_with(|| json!({})) {
+        for (gate, is_on) in &settings.profile.feature_gates {
+            gates.entry(gate).or_insert(Value::Bool(*is_on));
+        }
+    }
+    config
+}
+
+fn overrides(settings: &BootSettings) -> ProgramOverrides {
+    let profile = &settings.profile;
+    let mut overrides = ProgramOverrides::default();
+    overrides.kubelet_flags = settings.pool().kubelet_flags.pairs();
+    overrides.kube_proxy.insert(GATES.into(), json!(profile.feature_gates));
+    overrides.kube_proxy.extend(profile.kube_proxy_mode.map(|mode| ("mode".into(), json!(mode))));
+    overrides
 }
 
 /// What the kubelet must reserve for the allocatable resources of the size.

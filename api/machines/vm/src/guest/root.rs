@@ -2,23 +2,24 @@
 //! in it, so that a `hostPath` volume shows neither the region's keys nor other clusters. That prevents accidents, not
 //! attacks: such a volume reaches containerd's socket and `/proc/sys`, and so gives root on the machine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use kelson_common::sort;
 use kelson_managed::pool::RealVm;
 
 use super::disks::DISK_FOLDER;
 use crate::cgroup::{UNIFIED, parse_processors};
+use crate::folder::NODE_FOLDER;
+use crate::mirrors::{self, REGISTRY_FOLDER};
 use crate::settings::{BootSettings, VmImage};
 use crate::syscall::{bind, mount, switch_root};
 
-/// The node's files.
-pub const NODE_FOLDER: &str = "/var/lib/kelson/node";
 /// What a VM gets of the machine, where that has it.
-const SHARED: [&str; 18] = [
+const SHARED: [&str; 17] = [
     "/usr",
     "/bin",
     "/sbin",
@@ -27,7 +28,6 @@ const SHARED: [&str; 18] = [
     "/opt/cni/bin",
     "/etc/alternatives",
     "/etc/ca-certificates",
-    "/etc/containerd/certs.d",
     "/etc/iproute2",
     "/etc/ld.so.cache",
     "/etc/localtime",
@@ -111,6 +111,13 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     mount_devices(&root)?;
     mount_kernel(&root, settings)?;
     show_size(&root, &settings.vm)?;
+    configure_registries(&root, &settings.profile.registry_mirrors)?;
+    let mut mounts = settings.pool().mounts;
+    // A folder comes before the mounts in it.
+    sort::by(&mut mounts, |one, other| one.node_path.cmp(&other.node_path));
+    for mount in mounts {
+        bind(&mount.host_path, &root.at(&mount.node_path), mount.read_only)?;
+    }
     switch_root(root.0).context("cannot switch to the root of the VM")?;
     std::fs::write("/proc/sys/kernel/hostname", &settings.vm.node.name).context("cannot set the host name")?;
     Ok(VmImage { program_folders, archives })
@@ -133,6 +140,22 @@ fn share_programs(root: &Root<'_>, folders: &[PathBuf]) -> Result<Vec<PathBuf>> 
         bind(path, &root.at(path), true)?;
     }
     Ok(searched)
+}
+
+/// Gives containerd the cluster's mirrors, and the machine's settings for all other registries.
+fn configure_registries(root: &Root<'_>, registries: &BTreeMap<String, Vec<String>>) -> Result<()> {
+    let folder = Path::new(REGISTRY_FOLDER);
+    if registries.is_empty() && folder.exists() {
+        return bind(folder, &root.at(folder), true);
+    }
+
+    for (registry, urls) in registries {
+        root.write(&format!("{REGISTRY_FOLDER}/{registry}/hosts.toml"), &mirrors::hosts_file(urls))?;
+    }
+    let others = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    others
+        .filter(|path| path.exists() && !root.at(path).exists())
+        .try_for_each(|path| bind(&path, &root.at(&path), true))
 }
 
 fn write_settings(root: &Root<'_>, settings: &BootSettings) -> Result<()> {

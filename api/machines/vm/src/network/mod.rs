@@ -9,6 +9,7 @@
 pub mod load_balancer;
 pub mod machine_rules;
 pub mod namespace;
+pub mod ports;
 pub mod proxy;
 pub mod router;
 mod router_rules;

@@ -1,0 +1,55 @@
+//! A user's settings for the programs of a node.
+
+use anyhow::{Result, bail};
+use serde_json::{Map, Value};
+
+/// The kubelet's flags and fields without which the node does not join, or that other settings stand for.
+const OWNED: [&str; 24] = [
+    "bootstrap-kubeconfig",
+    "cert-dir",
+    "cgroup-driver",
+    "client-ca-file",
+    "config",
+    "container-runtime-endpoint",
+    "hostname-override",
+    "kubeconfig",
+    "node-ip",
+    "node-labels",
+    "register-node",
+    "register-with-taints",
+    "root-dir",
+    "rotate-server-certificates",
+    "apiVersion",
+    "authentication",
+    "cgroupDriver",
+    "clusterDomain",
+    "containerRuntimeEndpoint",
+    "kind",
+    "podLogsDir",
+    "registerNode",
+    "registerWithTaints",
+    "serverTLSBootstrap",
+];
+
+/// What [`NodeSettings`](crate::NodeSettings) has no field for.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ProgramOverrides {
+    /// Further flags of the kubelet, each as `NAME=VALUE`.
+    pub kubelet_flags: Vec<String>,
+    /// Fields that replace those of kube-proxy's configuration.
+    pub kube_proxy: Map<String, Value>,
+}
+
+impl ProgramOverrides {
+    /// Checks the name of a flag of the kubelet, or of a field of its configuration.
+    ///
+    /// # Errors
+    /// If the node sets it.
+    pub fn check_kubelet_setting(name: &str) -> Result<()> {
+        if OWNED.contains(&name) {
+            bail!("Kelson decides {name} itself: remove it");
+        }
+        Ok(())
+    }
+}

@@ -15,7 +15,7 @@ use super::backup_commands::BackupCommand;
 use super::create::{Create, Creation, tier_parser};
 use super::data_dir::DataDir;
 use super::documents::{Invoice, Resource};
-use super::{names, simulate, tables};
+use super::{images, log_export, names, simulate, tables};
 use crate::output::{self, OutputFormat, print};
 use crate::progress::during;
 
@@ -54,6 +54,16 @@ enum Command {
     List,
     /// One cluster as the Resource Manager API describes it.
     Show(Named),
+    /// Load images into the real nodes of a cluster: from archives, Docker or containerd.
+    Load(images::Load),
+    /// Write the logs of the control plane, the nodes and the containers into a folder.
+    ExportLogs {
+        #[command(flatten)]
+        cluster: Named,
+        /// The folder; it is created if it does not exist.
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
     /// Change the number of nodes of a pool.
     Scale {
         #[command(flatten)]
@@ -241,6 +251,11 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
             }
             clusters.add_context(&name, file).await?;
             (name, format!("is the current context in {}", file.display()))
+        }
+        Command::Load(flags) => return flags.run(clusters, format).await,
+        Command::ExportLogs { cluster: Named { name }, folder } => {
+            during("export", log_export::export(clusters, &name, &folder)).await?;
+            (name, format!("has its logs in {}", folder.display()))
         }
         Command::Delete(flags) => return delete(clusters, flags, format).await,
         Command::Backup(command) => return command.run(clusters, format).await,

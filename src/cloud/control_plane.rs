@@ -24,11 +24,13 @@ use kelson_managed::cluster::{PROVISIONERS, Rotations};
 use kelson_managed::logs::collector::Demand;
 use kelson_managed::pool::GATEWAY;
 use kelson_managed::region::ReviewService;
+use kelson_managed::test_cluster::TestProfile;
 use kelson_raft::Node;
 use kelson_wire::kube::Client;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use super::component_flags::FlaggedSettings;
 use super::member_backups::MemberBackups;
 use super::{orphans, rotation, store_member};
 use crate::certificates::Certificates;
@@ -90,6 +92,8 @@ pub struct Settings {
     pub reviews: Option<ReviewService>,
     /// A change starts the member again, so that it reads the new keys.
     pub rotations: Rotations,
+    /// The default for other clusters than test clusters.
+    pub profile: TestProfile,
 }
 
 impl Settings {
@@ -200,7 +204,8 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, settings.own()?.api));
     let certificates = Certificates::open(&settings.folder.join("pki"), address)?.with_services(settings.services);
     let (service_network, service_prefix) = settings.services;
-    let mut config = kelson_kube::Config {
+    let flagged = FlaggedSettings::read(&settings.profile, version.1)?;
+    let mut config = flagged.api_server(kelson_kube::Config {
         service_network,
         service_prefix,
         version: (version.0, version.1, version.2),
@@ -208,7 +213,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         audit: Some(audit(settings)),
         kubelets_started: Some(NodeStart::ended(&settings.folder)),
         ..components::gateway_config(&certificates, address)?
-    };
+    });
     let advertised = advertised(settings.real_pod_cidr.is_some());
     config.advertise.set_ip(advertised);
     config.egress_selector =
@@ -231,7 +236,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     };
     let controllers = client("system:kube-controller-manager").with_field_manager("kube-controller-manager");
     let elected = election(&controllers, "kube-controller-manager");
-    let mut configured = components::controllers_config(&certificates)?;
+    let mut configured = flagged.controllers(components::controllers_config(&certificates)?);
     if let Some(pods) = &settings.real_pod_cidr {
         configured.cluster_cidrs = vec![pods.clone()];
     }
@@ -240,12 +245,20 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     parts.clients.start("controllers", lead(elected, token.clone(), run));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
     let elected = election(&scheduler, "kube-scheduler");
-    let run = move |token| components::run_scheduler(scheduler.clone(), token);
+    let configured = flagged.scheduler();
+    let run = move |token| schedule(scheduler.clone(), configured.clone(), token);
     parts.clients.start("scheduler", lead(elected, token.clone(), run));
     let folder = settings.folder.clone();
     let id = settings.id.clone();
     let logs = logs::collect(client("kelson:logs"), folder, id, Demand::always(), token);
     parts.clients.start("logs", logs);
+    Ok(())
+}
+
+/// Runs the scheduler. Its metrics are not served.
+async fn schedule(client: Client, config: kelson_scheduler::Config, stop: CancellationToken) -> Result<(), Error> {
+    let metrics = kelson_scheduler::Metrics::of(config.profiles.iter().map(|profile| &*profile.core.name));
+    kelson_scheduler::run(client, config, metrics, stop).await;
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! `kelson cluster create`: a cluster that is ready for tests, from flags or a file.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -8,12 +9,16 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use kelson_client::kubeconfig::{self, SearchPath};
 use kelson_client::manifest::{self, Manifest};
-use kelson_client::region::{ClusterFile, Clusters, PoolEntry, Tier, node_count};
-use serde_json::Value;
+use kelson_client::region::{ClusterConfig, Clusters, Tier, node_count, plain_version};
+use kelson_managed::cluster::version::Version;
+use kelson_managed::test_cluster::TestProfile;
+use serde_json::{Value, json};
 
-use super::names;
+use super::component_flags::FlaggedSettings;
+use super::images::{self, ImageSource};
+use super::{names, node_programs};
 use crate::progress::{self, Progress};
-use crate::shutdown;
+use crate::{listen, shutdown};
 
 /// Time between two counts of the nodes of a new cluster, and the time that each node adds: a count lists all of them.
 const COUNT_INTERVAL: Duration = Duration::from_millis(500);
@@ -33,13 +38,22 @@ pub struct Create {
     /// Region whose VM sizes and prices apply [default: westus2].
     #[arg(long, short = 'l', value_name = "NAME")]
     location: Option<String>,
-    /// Number of nodes of the first pool [default: 3].
+    /// Number of nodes of the first pool [default: 3, or 1 with --real].
     #[arg(long, visible_alias = "nodes", value_name = "N")]
     node_count: Option<u32>,
+    /// The nodes of the first pool run real containers. That needs root.
+    #[arg(long)]
+    real: bool,
+    /// Folders with the programs of real nodes, searched before those of $KELSON_PROGRAM_DIR and $PATH.
+    #[arg(long, value_name = "DIR")]
+    program_dir: Vec<PathBuf>,
+    /// Archive with images for the real nodes, as `docker save` writes them.
+    #[arg(long, value_name = "FILE")]
+    image: Vec<PathBuf>,
     /// VM size of the first pool [default: chosen by the region].
     #[arg(long, value_name = "SIZE")]
     node_vm_size: Option<String>,
-    /// Kubernetes version, such as 1.35 or 1.35.0 [default: chosen by the region].
+    /// Kubernetes version from 1.33 to 1.36, such as 1.35 or v1.35.2 [default: 1.35, or that of a real kubelet].
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<String>,
     /// The control plane has one member in the free tier, and three in the others [default: free].
@@ -51,7 +65,7 @@ pub struct Create {
     /// Change no kubeconfig.
     #[arg(long, conflicts_with = "kubeconfig")]
     no_context: bool,
-    /// Keep the cluster if it refuses a manifest.
+    /// Keep the cluster if it refuses an image or a manifest.
     #[arg(long)]
     retain: bool,
 }
@@ -60,6 +74,8 @@ pub struct Create {
 pub struct Creation {
     name: String,
     document: Value,
+    profile: TestProfile,
+    images: Vec<PathBuf>,
     manifests: Vec<Manifest>,
     kubeconfig: Option<PathBuf>,
     replaces_context: bool,
@@ -72,40 +88,97 @@ pub fn tier_parser() -> impl TypedValueParser<Value = Tier> {
     PossibleValuesParser::new(Tier::NAMES).try_map(|name| name.parse::<Tier>())
 }
 
+impl Create {
+    /// The cluster file with the flags over it.
+    fn config(&self) -> Result<ClusterConfig> {
+        let mut config = match &self.config {
+            Some(path) => ClusterConfig::read(path)?,
+            None => ClusterConfig::from_value(json!({}), Path::new(""))?,
+        };
+        let file = &mut config.file;
+        file.location = self.location.clone().or(file.location.take());
+        file.kubernetes_version = self.kubernetes_version.clone().or(file.kubernetes_version.take());
+        file.tier = self.tier.or(file.tier);
+        file.manifests.extend_from_slice(&self.filename);
+
+        let first = &mut file.pools[0];
+        first.nodes = self.node_count.or(first.nodes);
+        first.vm_size = self.node_vm_size.clone().or(first.vm_size.take());
+        config.profile.pools.entry(first.name.clone().unwrap_or_default()).or_default().real |= self.real;
+
+        for folder in self.program_dir.iter().rev() {
+            config.profile.program_dirs.insert(0, std::path::absolute(folder)?);
+        }
+        config.setup.images.extend_from_slice(&self.image);
+        Ok(config)
+    }
+}
+
+/// The settings of the simulation, and the objects of the files.
+fn read_manifests(config: &ClusterConfig) -> Result<Vec<Manifest>> {
+    let mut manifests = Vec::new();
+    if let Some(section) = &config.setup.simulation {
+        let object = kelson_nodesim::simulation_config_map(section).map_err(anyhow::Error::msg)?;
+        manifests.push(Manifest { file: "simulation".into(), object });
+    }
+    for path in &config.file.manifests {
+        let read = manifest::read(path)?;
+        ensure!(!read.is_empty(), "{} has no objects", path.display());
+        manifests.extend(read);
+    }
+    Ok(manifests)
+}
+
 impl Creation {
     /// Reads the files that the flags name.
     pub fn read(flags: Create) -> Result<Creation> {
-        let begun = Instant::now();
-        let mut file = flags.config.as_deref().map(ClusterFile::read).transpose()?.unwrap_or_default();
-        file.location = flags.location.or(file.location);
-        file.kubernetes_version = flags.kubernetes_version.or(file.kubernetes_version);
-        file.tier = flags.tier.or(file.tier);
-        if file.pools.is_empty() {
-            file.pools.push(PoolEntry::default());
-        }
-        let first = &mut file.pools[0];
-        first.nodes = flags.node_count.or(first.nodes);
-        first.vm_size = flags.node_vm_size.or(first.vm_size.take());
-        let mut manifests = Vec::new();
-        for path in file.manifests.iter().chain(&flags.filename) {
-            let read = manifest::read(path)?;
-            ensure!(!read.is_empty(), "{} has no objects", path.display());
-            manifests.extend(read);
-        }
+        let mut creation = Creation::new(&flags.name, flags.config()?, flags.retain)?;
         let search = SearchPath::new(flags.kubeconfig.as_deref());
-        let kubeconfig = search.destination().filter(|_| !flags.no_context).map(PathBuf::from);
-        let mut replaces_context = false;
-        if kubeconfig.is_some() {
+        creation.kubeconfig = search.destination().filter(|_| !flags.no_context).map(PathBuf::from);
+        if creation.kubeconfig.is_some() {
             // An entry hides those of the same name in later files.
             for searched in search.files() {
-                replaces_context |= kubeconfig::check_name(searched, &flags.name)?;
+                creation.replaces_context |= kubeconfig::check_name(searched, &flags.name)?;
             }
         } else if !flags.no_context {
             tracing::warn!("no context is added, because neither HOME nor KUBECONFIG names a place");
         }
-        let document = file.document()?;
-        let is_retained = flags.retain;
-        Ok(Creation { name: flags.name, document, manifests, kubeconfig, replaces_context, is_retained, begun })
+        Ok(creation)
+    }
+
+    /// A cluster without a context. `is_retained`: it stays if it refuses an image or a manifest.
+    pub fn new(name: &str, mut config: ClusterConfig, is_retained: bool) -> Result<Creation> {
+        let begun = Instant::now();
+        // Mistakes in the file come before what the machine lacks.
+        config.document()?;
+        kelson_vm::check_profile(&config.profile)?;
+        let manifests = read_manifests(&config)?;
+        for archive in &config.setup.images {
+            ensure!(archive.is_file(), "the archive of images {} does not exist", archive.display());
+        }
+
+        let asked = config.file.kubernetes_version.as_deref().map_or("", plain_version);
+        let mut version = Version::resolve_for_tests(asked)?;
+        if config.profile.has_real_nodes() {
+            version = node_programs::choose(&mut config.profile, asked)?;
+            config.file.kubernetes_version = Some(version.to_string());
+        }
+        let idle = FlaggedSettings::read(&config.profile, version.1)?.idle_gates();
+        if !idle.is_empty() {
+            eprintln!("warning: only the kubelet and kube-proxy of real nodes follow these gates: {}", idle.join(", "));
+        }
+
+        Ok(Creation {
+            name: name.into(),
+            document: config.document()?,
+            profile: config.profile,
+            images: config.setup.images,
+            manifests,
+            kubeconfig: None,
+            replaces_context: false,
+            is_retained,
+            begun,
+        })
     }
 
     /// Creates the cluster. Returns what to say about it.
@@ -120,10 +193,11 @@ impl Creation {
         let name = &self.name;
         let nodes = node_count(&self.document);
         ensure!(clusters.find(name).await?.is_none(), "the cluster {name} already exists");
+        self.check_sockets(clusters).await?;
         eprintln!("starting the control plane and {}", progress::count(nodes, "node"));
         let mut progress = Progress::new("nodes", nodes);
         let created = tokio::select! {
-            created = clusters.create(name, &self.document) => created,
+            created = clusters.create_for_tests(name, &self.document, &self.profile) => created,
             never = count_nodes(clusters, name, nodes, &mut progress) => match never {},
         };
         progress.finish();
@@ -142,8 +216,22 @@ impl Creation {
         Ok(ready_line(name, self.begun, self.kubeconfig.as_deref()))
     }
 
+    /// The region would retry a port that is taken for half a minute.
+    async fn check_sockets(&self, clusters: &Clusters<'_>) -> Result<()> {
+        let api = self.profile.api_server_port.map(|port| (Ipv4Addr::LOCALHOST, port.get()).into());
+        let _held = api.map(|address| listen::on(address, "apiServerPort")).transpose()?;
+        if self.profile.has_real_nodes() {
+            kelson_vm::check_sockets(&self.profile, &clusters.session.folder.join("clusters")).await?;
+        }
+        Ok(())
+    }
+
     /// The context comes last, so that a failure leaves the kubeconfig as it is.
     async fn prepare(&self, clusters: &Clusters<'_>) -> Result<()> {
+        for archive in &self.images {
+            let loaded = images::load(clusters, &self.name, &ImageSource::Archive(archive.clone()), &[]).await;
+            eprintln!("loaded {}", loaded.with_context(|| archive.display().to_string())?.images.join(", "));
+        }
         if !self.manifests.is_empty() {
             eprintln!("applying {}", progress::count(self.manifests.len() as u64, "object"));
         }

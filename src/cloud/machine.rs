@@ -2,6 +2,7 @@
 
 mod backups;
 mod sleep;
+mod test_clusters;
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -19,7 +20,8 @@ use kelson_host::node_start::NodeStart;
 use kelson_host::ports::Ports;
 use kelson_managed::cluster::AuthorizedRanges;
 use kelson_managed::pool::{NodeSpec, RealVmPlan, SimulatedVm};
-use kelson_managed::region::{BackupHost, ControlPlane, Host, HostError, SleepHost, async_trait};
+use kelson_managed::region::{BackupHost, ControlPlane, Host, HostError, SleepHost, TestClusterHost, async_trait};
+use kelson_managed::test_cluster::TestProfile;
 use kelson_vm::{Supervisors, VmImage};
 use kelson_wire::kube::{Kubeconfig, timestamp};
 use parking_lot::Mutex;
@@ -45,6 +47,8 @@ pub struct Machine {
     clusters: Mutex<HashMap<String, Arc<Running>>>,
     /// By uid. They outlast the processes of a cluster, so that its port never opens without them.
     ranges: Mutex<HashMap<String, watch::Sender<AuthorizedRanges>>>,
+    /// Those of the test clusters, by uid.
+    profiles: Mutex<HashMap<String, TestProfile>>,
     /// Notified of each connection to a sleeping cluster.
     waiting: Arc<tokio::sync::Notify>,
     ports: Ports,
@@ -92,6 +96,7 @@ impl Machine {
             connected_networks,
             clusters: Mutex::default(),
             ranges: Mutex::default(),
+            profiles: Mutex::default(),
             waiting: Arc::default(),
             ports,
         }
@@ -103,6 +108,10 @@ impl Machine {
 
     fn ranges(&self, uid: &str) -> watch::Sender<AuthorizedRanges> {
         self.ranges.lock().entry(uid.into()).or_default().clone()
+    }
+
+    fn profile(&self, uid: &str) -> TestProfile {
+        self.profiles.lock().get(uid).cloned().unwrap_or_default()
     }
 
     fn known_credentials(&self, uid: &str) -> Option<Credentials> {
@@ -124,6 +133,7 @@ async fn start(
     folder: &Path,
     running: &Running,
     wanted: &ControlPlane,
+    profile: &TestProfile,
     ports: &Ports,
     ranges: watch::Receiver<AuthorizedRanges>,
 ) -> Result<Credentials> {
@@ -150,7 +160,7 @@ async fn start(
     *running.clients.lock() = Arc::downgrade(members.balancer().clients());
     processes.control_plane = None;
     // Those that run go on after a failure.
-    let credentials = members.run(wanted, || ports.take()).await?;
+    let credentials = members.run(wanted, profile, || ports.take()).await?;
     processes.control_plane = Some(wanted.clone());
     *running.credentials.lock() = Some(credentials.clone());
     running.has_slept.store(false, std::sync::atomic::Ordering::Relaxed);
@@ -193,7 +203,8 @@ impl Host for Machine {
         let running = self.cluster(&control_plane.uid);
         let folder = self.folder(&control_plane.uid);
         let ranges = self.ranges(&control_plane.uid).subscribe();
-        Ok(start(&folder, &running, control_plane, &self.ports, ranges).await.map_err(failed)?.internal)
+        let profile = self.profile(&control_plane.uid);
+        Ok(start(&folder, &running, control_plane, &profile, &self.ports, ranges).await.map_err(failed)?.internal)
     }
 
     fn credentials(&self, uid: &str) -> Option<Kubeconfig> {
@@ -234,6 +245,10 @@ impl Host for Machine {
         Some(self)
     }
 
+    fn test_host(&self) -> Option<&dyn TestClusterHost> {
+        Some(self)
+    }
+
     fn log_folder(&self, uid: &str) -> Option<PathBuf> {
         Some(self.folder(uid).join("logs"))
     }
@@ -270,7 +285,8 @@ impl Host for Machine {
         let folder = self.folder(uid);
         let Some(plan) = plan else { return self.real_vms.stop(&folder).await.map_err(failed) };
         self.known_credentials(uid).ok_or_else(|| HostError("the control plane was stopped meanwhile".into()))?;
-        self.real_vms.apply(&folder, &folder.join(INTERNAL_KUBECONFIG), plan).await.map_err(failed)
+        let kubeconfig = folder.join(INTERNAL_KUBECONFIG);
+        self.real_vms.apply_with(&folder, &kubeconfig, plan, self.profile(uid)).await.map_err(failed)
     }
 
     async fn set_nodes(&self, uid: &str, nodes: Vec<NodeSpec>) -> Result<(), HostError> {
@@ -314,6 +330,7 @@ impl Host for Machine {
     async fn delete(&self, uid: &str) -> Result<(), HostError> {
         self.stop(uid).await;
         self.ranges.lock().remove(uid);
+        self.profiles.lock().remove(uid);
         let folder = self.folder(uid);
         // The folder lists what is left of real VMs.
         self.real_vms.stop(&folder).await.map_err(failed)?;

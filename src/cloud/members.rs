@@ -12,6 +12,7 @@ use kelson_host::member_list::{Member, MemberList};
 use kelson_managed::cluster::AuthorizedRanges;
 use kelson_managed::cluster::network::range;
 use kelson_managed::region::{self, ControlPlane};
+use kelson_managed::test_cluster::TestProfile;
 use kelson_wire::kube::Kubeconfig;
 use tokio::sync::watch;
 
@@ -76,6 +77,7 @@ impl Members {
     pub async fn run(
         &mut self,
         wanted: &ControlPlane,
+        profile: &TestProfile,
         free_port: impl FnMut() -> Result<u16> + Send,
     ) -> Result<Credentials> {
         let folder = self.folder.clone();
@@ -106,6 +108,7 @@ impl Members {
             issuer: wanted.issuer.clone(),
             reviews: wanted.reviews.clone(),
             rotations: wanted.rotations,
+            profile: profile.clone(),
         };
         let wanted_settings: Vec<Settings> = kept.iter().map(settings).collect();
         let surplus_settings: Vec<Settings> = surplus.iter().map(settings).collect();

@@ -2,16 +2,20 @@
 
 mod backup_commands;
 mod commands;
+mod component_flags;
 mod control_plane;
-mod create;
+pub mod create;
 mod data_dir;
 mod documents;
 mod environment;
+pub mod images;
 mod input;
+pub mod log_export;
 mod machine;
 mod member_backups;
 mod members;
 mod names;
+mod node_programs;
 mod nodes;
 mod orphans;
 mod rotation;
@@ -35,6 +39,7 @@ use kelson_common::umask;
 use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_kube::pki::Authority;
 use kelson_managed::region::{Host, Region, RegionConfig};
+use kelson_managed::test_cluster::PROFILE_FOLDER;
 use kelson_raft::{Config, Data, Node};
 
 use crate::folder::Folder;
@@ -138,6 +143,7 @@ async fn serve(options: Cloud) -> Result<()> {
     let mut tasks = Tasks::default();
     let node = Node::open(Config::new("default", Data::Dir(folder.join("region")))).await?;
     register_region(folder, options.on_demand)?;
+    std::fs::create_dir_all(folder.join(PROFILE_FOLDER)).context("the folder for the profiles of test clusters")?;
     let limits = ServerOptions::default();
     let store = Arc::new(LocalStore::new(node.clone(), limits.max_request_bytes).with_quota(limits.quota_bytes));
     let machine = Arc::new(Machine::new(folder.join("clusters"), vm_image, is_real, options.connected_network));

@@ -1,4 +1,4 @@
-//! Flags of a component that runs inside `kelson server`.
+//! Flags of a component that runs inside `kelson server` or a test cluster.
 
 use anyhow::{Result, bail};
 
@@ -16,7 +16,7 @@ pub fn parse(program: Program, flags: &[String], is_owned: impl Fn(&str) -> bool
     };
     for flag in program.flags().filter(|flag| values.is_set(flag.name)) {
         if is_owned(flag.name) {
-            bail!("`kelson server` decides {} itself: remove it", flag.name);
+            bail!("Kelson decides {} itself: remove it", flag.name);
         } else if flag.effect != FlagEffect::Same {
             bail!("{} has no effect here: remove it", flag.name);
         }

@@ -1,4 +1,4 @@
-//! The file of `kelson cluster create --config`: pools, version and manifests of a cluster.
+//! The part of a cluster file that any managed cluster can have: pools, version and manifests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -85,6 +85,18 @@ impl FromStr for Tier {
     }
 }
 
+/// An empty file is an empty map.
+pub(super) fn parse_yaml(content: &[u8]) -> Result<Value> {
+    let converted = yaml::to_json(content)?;
+    ensure!(converted.duplicates.is_empty(), "{}", converted.duplicates.join(", "));
+    Ok(if converted.value.is_null() { json!({}) } else { converted.value })
+}
+
+/// A version as the region takes it: kubectl prints versions with a leading `v`.
+pub fn plain_version(version: &str) -> &str {
+    version.strip_prefix('v').filter(|rest| !rest.is_empty()).unwrap_or(version)
+}
+
 impl ClusterFile {
     /// Reads a file, or standard input for `-`. Paths of manifests are relative to its folder.
     ///
@@ -99,9 +111,10 @@ impl ClusterFile {
     }
 
     fn parse(content: &[u8]) -> Result<ClusterFile> {
-        let converted = yaml::to_json(content)?;
-        ensure!(converted.duplicates.is_empty(), "{}", converted.duplicates.join(", "));
-        let document = if converted.value.is_null() { json!({}) } else { converted.value };
+        ClusterFile::from_document(parse_yaml(content)?)
+    }
+
+    pub(super) fn from_document(document: Value) -> Result<ClusterFile> {
         let file = UncheckedFile::of(&document);
         // 1.40 would be read as 1.4.
         ensure!(!file.kubernetes_version().is_number(), "kubernetesVersion must be in quotes");
@@ -132,7 +145,7 @@ impl ClusterFile {
             "identity": {"type": "SystemAssigned"},
             "sku": self.tier.unwrap_or_default().sku(),
             "properties": {
-                "kubernetesVersion": self.kubernetes_version.as_deref().unwrap_or_default(),
+                "kubernetesVersion": self.kubernetes_version.as_deref().map_or("", plain_version),
                 "agentPoolProfiles": profiles.collect::<Result<Vec<_>>>()?,
             },
         }))
@@ -140,10 +153,15 @@ impl ClusterFile {
 }
 
 impl PoolEntry {
+    /// Its name at this place of the list.
+    pub(super) fn name_at(&self, at: usize) -> String {
+        self.name.clone().unwrap_or_else(|| format!("nodepool{}", at + 1))
+    }
+
     fn profile(&self, at: usize, location: &str) -> Result<AgentPoolProfile> {
         let zones = self.zones.iter().map(|zone| zone.as_str().map_or_else(|| zone.to_string(), String::from));
         let mut profile = AgentPoolProfile::from(json!({
-            "name": self.name.clone().unwrap_or_else(|| format!("nodepool{}", at + 1)),
+            "name": self.name_at(at),
             "mode": if at == 0 { "System" } else { "User" },
             "count": self.nodes.unwrap_or(DEFAULT_NODES),
             "vmSize": self.size(location)?,

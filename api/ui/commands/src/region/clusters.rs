@@ -7,19 +7,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use kelson_common::text::closest;
+use kelson_managed::test_cluster::{PROFILE_FIELD, PROFILE_FOLDER, PoolProfile, TestProfile};
 use kelson_objects::Object;
 use kelson_objects::azure::CredentialResults;
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::cluster_file::Tier;
-use super::documents::ManagedCluster;
+use super::cluster_file::{Tier, plain_version};
+use super::documents::{ManagedCluster, NamedList};
 use super::session::RegionSession;
 use crate::kubeconfig::{self, RemovedContexts, SearchPath};
 use crate::manifest::{self, Manifest};
@@ -85,6 +86,27 @@ impl Clusters<'_> {
         self.session.client.call(Method::PUT, &self.path(name), Some(document)).await.map(drop)
     }
 
+    /// [`Clusters::create`] for a test cluster.
+    pub async fn create_for_tests(&self, name: &str, document: &Value, profile: &TestProfile) -> Result<()> {
+        let folder = self.session.folder.join(PROFILE_FOLDER);
+        if !folder.exists() {
+            let mut rest = profile.clone();
+            rest.pools.retain(|_, pool| *pool != PoolProfile::default());
+            ensure!(
+                rest == TestProfile::default(),
+                "the region is of an earlier release; end it with `kelson cloud --stop`"
+            );
+            return self.create(name, document).await;
+        }
+
+        let named = || format!("cannot write to {}", folder.display());
+        let mut file = tempfile::Builder::new().prefix("").rand_bytes(32).tempfile_in(&folder).with_context(named)?;
+        file.write_all(&serde_json::to_vec(profile)?).with_context(named)?;
+        let mut document = document.clone();
+        document[PROFILE_FIELD] = file.path().file_name().unwrap_or_default().to_string_lossy().into();
+        self.create(name, &document).await
+    }
+
     /// Creates the resource group if there is none, and refuses the name of an existing cluster.
     pub(super) async fn prepare_creation(&self, name: &str, location: &Value) -> Result<()> {
         let client = &self.session.client;
@@ -121,6 +143,7 @@ impl Clusters<'_> {
 
     /// Upgrades the control plane, and the pools if `with_pools`.
     pub async fn upgrade(&self, name: &str, version: &str, with_pools: bool, is_forced: bool) -> Result<()> {
+        let version = plain_version(version);
         let mut cluster = self.document(name).await?;
         let properties = cluster.properties_mut();
         properties.set_kubernetes_version(version);
@@ -148,11 +171,32 @@ impl Clusters<'_> {
         Ok(())
     }
 
-    /// Adds the cluster's context to a kubeconfig, and makes it the current one. A private cluster gives a warning.
-    pub async fn add_context(&self, name: &str, file: &Path) -> Result<()> {
+    /// The text of a kubeconfig with the cluster's context.
+    pub async fn kubeconfig(&self, name: &str) -> Result<String> {
         let answer = self.act(name, "listClusterUserCredential", None).await?;
         let config =
             CredentialResults::of(&answer).kubeconfigs()[0].value().context("the region returned no kubeconfig")?;
+        Ok(String::from_utf8(STANDARD.decode(config)?)?)
+    }
+
+    /// The sorted names of the VMs of all pools.
+    pub async fn node_names(&self, name: &str) -> Result<Vec<String>> {
+        let mut names = BTreeSet::new();
+        for pool in pool_names(&self.document(name).await?) {
+            let machines = self.call(Method::GET, name, &format!("agentPools/{pool}/machines"), None).await?;
+            names.extend(NamedList::of(&machines).value().iter().map(|machine| machine.name().to_owned()));
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    /// The folder with the data and the logs of a cluster.
+    pub async fn data_folder(&self, name: &str) -> Result<PathBuf> {
+        self.folder(&self.document(name).await?)
+    }
+
+    /// Adds the cluster's context to a kubeconfig, and makes it the current one. A private cluster gives a warning.
+    pub async fn add_context(&self, name: &str, file: &Path) -> Result<()> {
+        let config = self.kubeconfig(name).await?;
         let cluster = self.document(name).await?;
         let properties = cluster.properties();
         if properties.private_fqdn().is_some() || properties.public_network_access() == "Disabled" {
@@ -167,7 +211,7 @@ impl Clusters<'_> {
             let mut list = std::fs::OpenOptions::new().create(true).append(true).open(folder.join(CONTEXT_FILES))?;
             list.write_all(&[absolute.as_os_str().as_bytes(), b"\0"].concat())?;
         }
-        kubeconfig::add(file, &String::from_utf8(STANDARD.decode(config)?)?)?.keep();
+        kubeconfig::add(file, &config)?.keep();
         Ok(())
     }
 
@@ -204,16 +248,20 @@ impl Clusters<'_> {
 }
 
 impl ClusterAccess {
+    pub fn client(&self) -> Client {
+        Client::new(self.0.clone(), "kelson")
+    }
+
     /// The number of registered nodes.
     pub async fn node_count(&self) -> Result<u64> {
         let params = ListParams::default();
-        let nodes = Client::new(self.0.clone(), "kelson").list::<IgnoredAny>(&Gvr::NODES, "", &params).await?;
+        let nodes = self.client().list::<IgnoredAny>(&Gvr::NODES, "", &params).await?;
         Ok(nodes.items.len() as u64)
     }
 
     /// Waits until the namespace `default` takes pods, and applies manifests.
     pub async fn prepare(&self, manifests: &[Manifest]) -> Result<()> {
-        let client = Client::new(self.0.clone(), "kelson");
+        let client = self.client();
         let ready = tokio::time::timeout(NAMESPACE_TIMEOUT, wait_for_default_namespace(&client)).await;
         ready.context("the namespace default has no ServiceAccount")?;
         manifest::apply(self.0.clone(), manifests).await

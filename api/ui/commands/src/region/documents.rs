@@ -21,3 +21,13 @@ pub(super) struct ResourceList {
 pub(super) struct UploadResult {
     stored: bool,
 }
+
+#[json_object]
+pub(super) struct NamedList {
+    value: List<NamedResource>,
+}
+
+#[json_object]
+pub(super) struct NamedResource {
+    name: String,
+}

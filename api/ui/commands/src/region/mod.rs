@@ -3,6 +3,7 @@
 mod az_extension;
 mod backups;
 mod client;
+mod cluster_config;
 mod cluster_file;
 mod clusters;
 mod documents;
@@ -14,7 +15,8 @@ mod simulation;
 
 pub use az_extension::install_az_extension;
 pub use client::{CONNECTION, Connection, RegionClient};
-pub use cluster_file::{ClusterFile, PoolEntry, Tier};
+pub use cluster_config::{ClusterConfig, ClusterSetup};
+pub use cluster_file::{ClusterFile, PoolEntry, Tier, plain_version};
 pub use clusters::{ClusterAccess, Clusters, group_of, node_count, wait_for_default_namespace};
 pub use import::{Import, Imported};
 pub use secrets_store::{MountedSecrets, mount_secrets};

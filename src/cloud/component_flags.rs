@@ -1,0 +1,145 @@
+//! The settings that the gates and flags of a test cluster give to its API server, controllers and scheduler.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use anyhow::{Context, Result, bail};
+use kelson_kube::{AuthenticationConfig, Feature, FeatureGates};
+use kelson_managed::test_cluster::{ComponentFlags, TestProfile};
+
+use crate::flags::embedded::is_among;
+use crate::{apiserver, standalone};
+
+/// Flags for what the region decides, beside those that a server decides.
+const OWNED: &[&str] = &["egress-selector-config-file", "emulated-version", "storage-media-type", "tls-"];
+/// Gates that take effect only in the controllers.
+const CONTROLLER_GATES: [&str; 2] = ["PodDeletionCost", "SeparateTaintEvictionController"];
+
+/// What the flags ask for. A component without any has `None`.
+pub struct FlaggedSettings {
+    api_server: Option<kelson_kube::Config>,
+    controllers: Option<kelson_controllers::Config>,
+    scheduler: Option<kelson_scheduler::Config>,
+}
+
+/// The flags of a component after `shared` ones; `None` if there are none.
+fn all_flags(shared: Vec<String>, own: &ComponentFlags) -> Option<Vec<String>> {
+    Some([shared, own.pairs()].concat()).filter(|all| !all.is_empty())
+}
+
+fn gate_flag(name: &str, is_on: bool) -> String {
+    format!("feature-gates={name}={is_on}")
+}
+
+impl FlaggedSettings {
+    /// Reads the flags for Kubernetes 1.`minor`, and the files that they name.
+    pub fn read(profile: &TestProfile, minor: u32) -> Result<FlaggedSettings> {
+        let gates = FeatureGates::new(minor, &profile.feature_gates).context("featureGates")?;
+        let api_server = read_api_server(profile, minor)?;
+
+        // The controllers know neither `AllAlpha` nor `AllBeta`.
+        let changed = gates.changed().map(|gate| gate_flag(gate.name(), gates.enabled(gate)));
+        let flags = all_flags(changed.collect(), &profile.controller_manager_flags);
+        let controllers = flags.as_deref().map(standalone::controllers_config).transpose();
+
+        let flags = all_flags(Vec::new(), &profile.scheduler_flags);
+        let scheduler = flags.as_deref().map(standalone::scheduler_config).transpose();
+        Ok(FlaggedSettings {
+            api_server,
+            controllers: controllers.context("controllerManagerFlags")?,
+            scheduler: scheduler.context("schedulerFlags")?,
+        })
+    }
+
+    /// The changed gates that no component of the control plane reads.
+    pub fn idle_gates(&self) -> Vec<&'static str> {
+        let changed = self.api_server.iter().flat_map(|config| config.features.changed());
+        let idle = changed.filter(|gate| !gate.takes_effect()).map(Feature::name);
+        idle.filter(|name| !CONTROLLER_GATES.contains(name)).collect()
+    }
+
+    /// The API server's settings with the keys, addresses and version of `own`.
+    pub fn api_server(&self, own: kelson_kube::Config) -> kelson_kube::Config {
+        let Some(flagged) = self.api_server.clone() else { return own };
+        let asked = flagged.features;
+        kelson_kube::Config {
+            advertise: own.advertise,
+            service_network: own.service_network,
+            service_prefix: own.service_prefix,
+            version: own.version,
+            features: asked.changed().fold(own.features, |gates, gate| gates.with(gate, asked.enabled(gate))),
+            audit: flagged.audit.or(own.audit),
+            kubelets_started: own.kubelets_started,
+            kubelet_client: own.kubelet_client,
+            proxy_client: own.proxy_client,
+            client_ca: own.client_ca,
+            authentication: AuthenticationConfig {
+                bootstrap_tokens: own.authentication.bootstrap_tokens,
+                signing_key: own.authentication.signing_key,
+                request_header: own.authentication.request_header,
+                ..flagged.authentication
+            },
+            ..flagged
+        }
+    }
+
+    /// The controllers' settings with the keys and ranges of `own`.
+    pub fn controllers(&self, own: kelson_controllers::Config) -> kelson_controllers::Config {
+        let Some(flagged) = self.controllers.clone() else { return own };
+        // The first entry for a controller decides.
+        let further = own.controllers.into_iter().filter(|entry| entry != "*");
+        kelson_controllers::Config {
+            controllers: flagged.controllers.into_iter().chain(further).collect(),
+            root_ca_pem: own.root_ca_pem,
+            cluster_signing: own.cluster_signing,
+            service_account_key: own.service_account_key,
+            approve_kubelet_serving: own.approve_kubelet_serving,
+            simulated_storage: own.simulated_storage,
+            allocate_node_cidrs: own.allocate_node_cidrs,
+            cluster_cidrs: own.cluster_cidrs,
+            ..flagged
+        }
+    }
+
+    pub fn scheduler(&self) -> kelson_scheduler::Config {
+        self.scheduler.clone().unwrap_or_default()
+    }
+}
+
+fn read_api_server(profile: &TestProfile, minor: u32) -> Result<Option<kelson_kube::Config>> {
+    if let Some(name) = profile.api_server_flags.names().find(|name| is_among(name, OWNED)) {
+        bail!("apiServerFlags: Kelson decides {name} itself: remove it");
+    }
+    let gates = profile.feature_gates.iter().map(|(name, is_on)| gate_flag(name, *is_on));
+    let apis = profile.runtime_config.pairs().into_iter().map(|pair| format!("runtime-config={pair}"));
+    let Some(mut flags) = all_flags(gates.chain(apis).collect(), &profile.api_server_flags) else { return Ok(None) };
+    flags.push(format!("emulated-version=1.{minor}"));
+
+    let settings = apiserver::api_settings(&flags, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let config = settings.context("apiServerFlags or runtimeConfig")?.config;
+    if let Some(api) = config.runtime_config.unavailable().next() {
+        bail!("runtimeConfig: Kelson serves nothing of {api}: remove it");
+    }
+    if config.audit.as_ref().is_some_and(|audit| audit.log_path.is_relative() && audit.log_path.file_name().is_some()) {
+        bail!("apiServerFlags: audit-log-path must be an absolute path");
+    }
+    Ok(Some(config))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::certificates::Certificates;
+    use crate::components;
+
+    #[test]
+    fn a_flag_with_its_default_leaves_the_api_server_as_it_is() {
+        let folder = tempfile::tempdir().unwrap();
+        let address = "127.0.0.1:6443".parse().unwrap();
+        let own = components::gateway_config(&Certificates::open(folder.path(), address).unwrap(), address).unwrap();
+        let profile = serde_json::from_value(json!({"apiServerFlags": {"event-ttl": "1h"}})).unwrap();
+        let flagged = FlaggedSettings::read(&profile, FeatureGates::NEWEST_MINOR).unwrap();
+        assert_eq!(format!("{:#?}", flagged.api_server(own.clone())), format!("{own:#?}"));
+    }
+}

@@ -1,0 +1,158 @@
+//! `kelson cluster load`: images from archives, Docker and containerd for the real nodes of a cluster.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum};
+use kelson_client::region::Clusters;
+use kelson_vm::{LoadedImages, RealNodes};
+use serde_json::json;
+use tokio::process::Command;
+
+use super::names;
+use crate::output::{self, OutputFormat};
+use crate::progress::during;
+
+#[derive(Args)]
+pub struct Load {
+    /// Name of the cluster.
+    #[arg(value_parser = names::parse)]
+    name: String,
+    /// Archives as `docker save` writes them, - for standard input; with --from, names of images.
+    #[arg(value_name = "SOURCE", required = true)]
+    sources: Vec<String>,
+    /// Where the images are.
+    #[arg(long, default_value = "archive")]
+    from: SourceKind,
+    /// Socket of the containerd with the images [default: that of ctr].
+    #[arg(long, value_name = "SOCKET")]
+    containerd_address: Option<PathBuf>,
+    /// Namespace of the images in that containerd [default: that of ctr].
+    #[arg(long, value_name = "NAME")]
+    containerd_namespace: Option<String>,
+    /// Only into these nodes [default: all real nodes, also later ones].
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    node: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum SourceKind {
+    Archive,
+    Docker,
+    Containerd,
+}
+
+/// What one archive is made of.
+pub enum ImageSource {
+    /// A file, or standard input for `-`.
+    Archive(PathBuf),
+    Docker(Vec<String>),
+    Containerd {
+        images: Vec<String>,
+        address: Option<PathBuf>,
+        namespace: Option<String>,
+    },
+}
+
+impl Load {
+    pub async fn run(self, clusters: &Clusters<'_>, format: OutputFormat) -> Result<()> {
+        let Load { name, sources, from, containerd_address: address, containerd_namespace: namespace, node } = self;
+        let names_containerd = address.is_some() || namespace.is_some();
+        ensure!(!names_containerd || from == SourceKind::Containerd, "the flags for containerd need --from containerd");
+        let sources = match from {
+            SourceKind::Archive => sources.into_iter().map(|file| ImageSource::Archive(file.into())).collect(),
+            SourceKind::Docker => vec![ImageSource::Docker(sources)],
+            SourceKind::Containerd => vec![ImageSource::Containerd { images: sources, address, namespace }],
+        };
+
+        let mut table = output::table(["IMAGE", "NODES"]);
+        let mut documents = Vec::new();
+        for source in &sources {
+            let loaded = load(clusters, &name, source, &node).await?;
+            for image in loaded.images {
+                documents.push(json!({"image": image, "nodes": loaded.nodes}));
+                table.add_row([image, loaded.nodes.join(", ")]);
+            }
+        }
+        output::print(&documents.into(), table, format)
+    }
+}
+
+/// Loads images into these real nodes of a cluster, or into all of them if `only` is empty.
+pub async fn load(clusters: &Clusters<'_>, name: &str, source: &ImageSource, only: &[String]) -> Result<LoadedImages> {
+    let nodes = RealNodes::of(&clusters.data_folder(name).await?);
+    let loading = Box::pin(nodes.load(only, async |file: &Path| source.save(file, &nodes).await));
+    during("load", loading).await
+}
+
+impl ImageSource {
+    async fn save(&self, file: &Path, nodes: &RealNodes) -> Result<()> {
+        let mut target = File::create_new(file).with_context(|| format!("cannot write {}", file.display()))?;
+        match self {
+            ImageSource::Archive(path) => {
+                let copied = if path == Path::new("-") {
+                    std::io::copy(&mut std::io::stdin(), &mut target)
+                } else {
+                    let hint = || format!("cannot read {} (the name of an image needs --from)", path.display());
+                    std::io::copy(&mut File::open(path).with_context(hint)?, &mut target)
+                };
+                copied.map(drop).with_context(|| format!("cannot copy {} to {}", path.display(), file.display()))
+            }
+            ImageSource::Docker(images) => {
+                // Docker saves all tags of a name without one.
+                let tagged = images.iter().map(|image| with_tag(image));
+                export(Command::new("docker").args(["save", "--"]).args(tagged), target).await
+            }
+            ImageSource::Containerd { images, address, namespace } => {
+                let node = nodes.names().pop().unwrap_or_default();
+                let mut ctr = Command::new(nodes.programs(&node)?.path("ctr"));
+                ctr.envs(address.iter().map(|address| ("CONTAINERD_ADDRESS", address)));
+                ctr.envs(namespace.iter().map(|namespace| ("CONTAINERD_NAMESPACE", namespace)));
+                ctr.args(["images", "export", "--local", "/dev/stdout"]);
+                export(ctr.args(images.iter().map(|image| full_name(image))), target).await
+            }
+        }
+    }
+}
+
+/// Runs a program that prints an archive.
+async fn export(command: &mut Command, target: File) -> Result<()> {
+    let program = command.as_std().get_program().display().to_string();
+    let child = command.stdin(Stdio::null()).stdout(target).stderr(Stdio::piped()).kill_on_drop(true).spawn();
+    let child = child.with_context(|| format!("cannot start {program}; install it, or load an archive"))?;
+    let output = child.wait_with_output().await?;
+    ensure!(output.status.success(), "{program} exports no image: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
+}
+
+fn with_tag(image: &str) -> String {
+    let has_tag = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
+    if has_tag { image.into() } else { format!("{image}:latest") }
+}
+
+/// The name of an image with its registry and its tag, as containerd stores it.
+fn full_name(image: &str) -> String {
+    let is_registry = |first: &str| first.contains(['.', ':']) || first == "localhost";
+    let (registry, path) =
+        image.split_once('/').filter(|(first, _)| is_registry(first)).unwrap_or(("docker.io", image));
+    let library = if registry == "docker.io" && !path.contains('/') { "library/" } else { "" };
+    with_tag(&format!("{registry}/{library}{path}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn short_names_get_the_registry_and_the_tag_that_a_kubelet_assumes() {
+        for (short, full) in [
+            ("app", "docker.io/library/app:latest"),
+            ("docker.io/app:1", "docker.io/library/app:1"),
+            ("team/app:1", "docker.io/team/app:1"),
+            ("localhost:5000/app", "localhost:5000/app:latest"),
+            ("example.test/app@sha256:0", "example.test/app@sha256:0"),
+        ] {
+            assert_eq!(super::full_name(short), full);
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result, bail};
+use kelson_common::strconv::parse_bool;
 use kelson_kube::{AuthenticationConfig, Feature, FeatureGates};
 use kelson_managed::test_cluster::{ComponentFlags, TestProfile};
 
@@ -11,6 +12,8 @@ use crate::{apiserver, standalone};
 
 /// Flags for what the region decides, beside those that a server decides.
 const OWNED: &[&str] = &["egress-selector-config-file", "emulated-version", "storage-media-type", "tls-"];
+/// The beginning of the flag for gates.
+const GATES: &str = "feature-gates=";
 /// Gates that take effect only in the controllers.
 const CONTROLLER_GATES: [&str; 2] = ["PodDeletionCost", "SeparateTaintEvictionController"];
 
@@ -26,10 +29,6 @@ fn all_flags(shared: Vec<String>, own: &ComponentFlags) -> Option<Vec<String>> {
     Some([shared, own.pairs()].concat()).filter(|all| !all.is_empty())
 }
 
-fn gate_flag(name: &str, is_on: bool) -> String {
-    format!("feature-gates={name}={is_on}")
-}
-
 impl FlaggedSettings {
     /// Reads the flags for Kubernetes 1.`minor`, and the files that they name.
     pub fn read(profile: &TestProfile, minor: u32) -> Result<FlaggedSettings> {
@@ -37,7 +36,7 @@ impl FlaggedSettings {
         let api_server = read_api_server(profile, minor)?;
 
         // The controllers know neither `AllAlpha` nor `AllBeta`.
-        let changed = gates.changed().map(|gate| gate_flag(gate.name(), gates.enabled(gate)));
+        let changed = gates.changed().map(|gate| format!("{GATES}{}={}", gate.name(), gates.enabled(gate)));
         let flags = all_flags(changed.collect(), &profile.controller_manager_flags);
         let controllers = flags.as_deref().map(standalone::controllers_config).transpose();
 
@@ -109,16 +108,25 @@ fn read_api_server(profile: &TestProfile, minor: u32) -> Result<Option<kelson_ku
     if let Some(name) = profile.api_server_flags.names().find(|name| is_among(name, OWNED)) {
         bail!("apiServerFlags: Kelson decides {name} itself: remove it");
     }
-    let gates = profile.feature_gates.iter().map(|(name, is_on)| gate_flag(name, *is_on));
     let apis = profile.runtime_config.pairs().into_iter().map(|pair| format!("runtime-config={pair}"));
-    let Some(mut flags) = all_flags(gates.chain(apis).collect(), &profile.api_server_flags) else { return Ok(None) };
+    let flags: Vec<String> = apis.chain(profile.api_server_flags.pairs()).collect();
+    if flags.is_empty() && profile.feature_gates.is_empty() {
+        return Ok(None);
+    }
+
+    // As a flag, a gate that only kubelets read would be refused.
+    let (gate_flags, mut flags): (Vec<_>, Vec<_>) = flags.into_iter().partition(|flag| flag.starts_with(GATES));
+    let mut gates = profile.feature_gates.clone();
+    for pair in gate_flags.iter().flat_map(|flag| flag[GATES.len()..].split_terminator(',')) {
+        let gate = pair.split_once('=').and_then(|(name, value)| Some((name.trim(), parse_bool(value.trim())?)));
+        let (name, is_on) = gate.context("apiServerFlags: feature-gates is a list of NAME=true and NAME=false")?;
+        gates.insert(name.into(), is_on);
+    }
     flags.push(format!("emulated-version=1.{minor}"));
 
     let settings = apiserver::api_settings(&flags, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    let config = settings.context("apiServerFlags or runtimeConfig")?.config;
-    if let Some(api) = config.runtime_config.unavailable().next() {
-        bail!("runtimeConfig: Kelson serves nothing of {api}: remove it");
-    }
+    let mut config = settings.context("apiServerFlags or runtimeConfig")?.config;
+    config.features = FeatureGates::new(minor, &gates).context("apiServerFlags")?;
     if config.audit.as_ref().is_some_and(|audit| audit.log_path.is_relative() && audit.log_path.file_name().is_some()) {
         bail!("apiServerFlags: audit-log-path must be an absolute path");
     }
@@ -132,6 +140,16 @@ mod tests {
     use super::*;
     use crate::certificates::Certificates;
     use crate::components;
+
+    #[test]
+    fn a_gate_of_kubelets_is_accepted_and_the_flag_of_a_component_outranks_the_cluster() {
+        let gates = json!({"MemoryQoS": true, "EnvFiles": false, "PodDeletionCost": false});
+        let profile = json!({"featureGates": gates, "apiServerFlags": {"feature-gates": "EnvFiles=true"}});
+        let flagged = FlaggedSettings::read(&serde_json::from_value(profile).unwrap(), 36).unwrap();
+        assert_eq!(flagged.idle_gates(), ["MemoryQoS"]);
+        assert!(flagged.api_server(kelson_kube::Config::default()).features.enabled(Feature::EnvFiles));
+        assert!(!flagged.controllers(kelson_controllers::Config::default()).pod_deletion_cost);
+    }
 
     #[test]
     fn a_flag_with_its_default_leaves_the_api_server_as_it_is() {

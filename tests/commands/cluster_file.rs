@@ -94,7 +94,7 @@ fn a_mistake_in_the_file_is_named_before_anything_starts() {
     for (text, expected) in [
         ("kubernetesVersion: v1.32.1", "Choose 1.33 to 1.36"),
         ("featureGates: {Nonsense: true}", "featureGates: unrecognized feature gate: Nonsense"),
-        ("runtimeConfig: {batch/v2alpha1: true}", "serves nothing of batch/v2alpha1"),
+        ("runtimeConfig: {batch/v2alpha1: true}", "batch/v2alpha1 has no effect"),
         ("apiServerFlags: {secure-port: 1}", "decides secure-port itself"),
         ("apiServerFlags: {tls-min-version: VersionTLS13}", "decides tls-min-version itself"),
         ("controllerManagerFlags: {nonsense: 1}", "controllerManagerFlags: unknown flag"),
@@ -104,6 +104,7 @@ fn a_mistake_in_the_file_is_named_before_anything_starts() {
         ("pools: [{real: true, mounts: [{hostPath: absent, nodePath: /a}]}]", "mounts[0]: hostPath"),
         ("pools: [{real: true, mounts: [{hostPath: home, nodePath: /a/../..}]}]", "without `..`"),
         ("pools: [{real: true, mounts: [{hostPath: home, nodePath: /var}]}]", "would hide the node's own files"),
+        ("pools: [{real: true, mounts: [{hostPath: home, nodePath: /usr/absent}]}]", "is read-only in a node"),
         ("pools: [{real: true, kubeletFlags: {root-dir: a}}]", "kubeletFlags: Kelson decides root-dir"),
     ] {
         std::fs::write(user.path("cluster.yaml"), text).expect("a file");

@@ -116,8 +116,9 @@ impl Region {
         {
             let started = async {
                 let kubernetes = self.control_plane(&key).await?;
-                self.send_vms(&key).await?;
-                self.install_webhook(&cluster, &kubernetes).await
+                // The stored webhooks have the region's earlier address, and a VM may not boot.
+                let installed = self.install_webhook(&cluster, &kubernetes).await;
+                self.send_vms(&key).await.and(installed)
             };
             match started.await {
                 Ok(()) => return,

@@ -2,11 +2,12 @@
 
 use std::path::{Component, Path};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use kelson_managed::test_cluster::{Mount, PoolProfile, TestProfile};
 use kelson_node::ProgramOverrides;
 
 use crate::folder::ClusterFolder;
+use crate::guest::root::SHARED;
 use crate::mirrors::{self, REGISTRY_FOLDER};
 use crate::network::ports::Listener;
 
@@ -56,6 +57,11 @@ fn check_mount(mount: &Mount, profile: &TestProfile) -> Result<()> {
     ensure!(!NODE_PATHS.into_iter().any(hides), "{} would hide the node's own files; mount less", path.display());
     let hides_mirrors = hides(REGISTRY_FOLDER) && !profile.registry_mirrors.is_empty();
     ensure!(!hides_mirrors, "it would hide the registryMirrors; use one of the two");
+
+    let mut shared = SHARED.iter().filter(|folder| path.starts_with(folder) && Path::new(folder).exists());
+    if let Some(folder) = shared.next().filter(|_| !path.exists()) {
+        bail!("{folder} is read-only in a node: choose a nodePath outside of it, or one that this machine has");
+    }
     Ok(())
 }
 

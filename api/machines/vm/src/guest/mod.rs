@@ -2,7 +2,7 @@
 
 mod container_logs;
 pub mod disks;
-mod root;
+pub mod root;
 
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};

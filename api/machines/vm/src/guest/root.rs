@@ -19,7 +19,7 @@ use crate::settings::{BootSettings, VmImage};
 use crate::syscall::{bind, mount, switch_root};
 
 /// What a VM gets of the machine, where that has it.
-const SHARED: [&str; 17] = [
+pub const SHARED: [&str; 17] = [
     "/usr",
     "/bin",
     "/sbin",

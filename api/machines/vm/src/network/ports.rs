@@ -92,7 +92,7 @@ async fn relay(mut client: TcpStream, socket: TcpSocket, server: SocketAddrV4) -
     Ok(())
 }
 
-/// The datagrams of one client. They have a socket of their own, which tells their replies from those of others.
+/// The datagrams of one client. They have a socket of their own, which separates their replies from those of others.
 struct Flow {
     socket: Arc<UdpSocket>,
     used: Instant,

@@ -30,6 +30,8 @@ pub struct ClusterConfig {
     /// It has an entry for each pool.
     pub profile: TestProfile,
     pub setup: ClusterSetup,
+    /// Whether a pool has the field `real`. Otherwise the default of the region decides.
+    names_kinds: bool,
 }
 
 /// The fields that the command takes care of.
@@ -120,8 +122,10 @@ impl ClusterConfig {
         section.refuse_unknown()?;
 
         let mut pools = Vec::new();
+        let mut names_kinds = false;
         for (at, pool) in fields.get_mut("pools").and_then(Value::as_array_mut).into_iter().flatten().enumerate() {
             let fields = pool.as_object_mut().with_context(|| format!("pools[{at}] is not a map"))?;
+            names_kinds |= fields.contains_key("real");
             let mut section = Section::new(fields, format!("pools[{at}]."), &POOL_FIELDS);
             pools.push(section.take::<PoolProfile>()?);
             section.refuse_unknown()?;
@@ -147,7 +151,7 @@ impl ClusterConfig {
             ensure!(!path.as_os_str().is_empty(), "a hostPath or an entry of programDirs is empty");
             *path = std::path::absolute(folder.join(&path))?;
         }
-        Ok(ClusterConfig { file, profile, setup })
+        Ok(ClusterConfig { file, profile, setup, names_kinds })
     }
 
     /// The managed cluster, as the Resource Manager API takes it.
@@ -160,7 +164,7 @@ impl ClusterConfig {
         let setup = &self.setup;
         let properties = TestProperties::of_mut(cluster.properties_mut().json_mut());
         *properties.network_profile_mut() = json!({"podCidr": setup.pod_cidr, "serviceCidr": setup.service_cidr});
-        if !self.profile.has_real_nodes() {
+        if !self.names_kinds && !self.profile.has_real_nodes() {
             return Ok(cluster.into());
         }
 

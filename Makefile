@@ -199,6 +199,16 @@ real-vms: build peers ## managed clusters with real VMs through az, as root: mak
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
 	@tests/suites/real_vms.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(KUBECTL)" "$(PEERS)/azure/bin/az" "$(CACHE)/real-vms" $(ARGS)
 
+.PHONY: real-nodes real-nodes-kueue
+real-nodes: compile ## test clusters with real nodes, as root; their start and idle memory: make real-nodes ARGS="--measure 5"
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
+	@python3 -B tests/suites/real_nodes.py "$(PROGRAM)" "$(PEERS)" "$(KUBECTL)" "$(CACHE)/real-nodes" $(ARGS)
+
+real-nodes-kueue: compile ## Kueue on a real node admits 10,000 Jobs onto 1,000 simulated nodes, as root
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
+	@python3 -B tests/suites/real_nodes_kueue.py "$(PROGRAM)" "$(PEERS)" "$(KUBECTL)" "$(CACHE)/real-nodes" \
+		"$(CACHE)/real-nodes/kueue" $(ARGS)
+
 robustness: build ## etcd's robustness validator, 7 s for each run: make robustness RUNS=100
 	@bash tests/suites/robustness.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/etcd-tests" $(RUNS)
 

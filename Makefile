@@ -250,6 +250,11 @@ envtest-suites: build ## the envtest suites of four operators: make envtest-suit
 operators: build peers ## cert-manager, Kueue, Flux and two client libraries on `kelson dev`: make operators ARGS="--only kueue"
 	@tests/suites/operators.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(PEERS)" "$(CACHE)/operators" $(ARGS)
 
+.PHONY: kind
+kind: build ## a kubebuilder project and LeaderWorkerSet with Kelson as kind, as root; needs micromamba: make kind ARGS="--only lws"
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
+	@tests/suites/kind.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(PEERS)" "$(CACHE)/kind" $(ARGS)
+
 suites-test:
 	@python3 -B -m unittest discover -q -s tests/suites -p '*_test.py'
 

@@ -84,6 +84,22 @@ pub enum Command {
     Migrate(crate::snapshot::MigrateOptions),
     /// A directory that serves as KUBEBUILDER_ASSETS: the control plane of envtest suites.
     Envtest(crate::envtest::Envtest),
+    /// A directory with `kind` and `setup-envtest`, and the variables that make a project use them.
+    Tools(crate::envtest::Tools),
+    /// Test clusters with kind's commands and configuration file (`kelson kind --help`).
+    #[command(disable_help_flag = true)]
+    Kind {
+        /// kind's commands and flags.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
+        arguments: Vec<String>,
+    },
+    /// The control plane of envtest suites with setup-envtest's commands (`kelson setup-envtest --help`).
+    #[command(disable_help_flag = true)]
+    SetupEnvtest {
+        /// setup-envtest's commands and flags.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
+        arguments: Vec<String>,
+    },
     /// Measurements, each against real processes.
     #[command(subcommand)]
     Bench(crate::bench::BenchCommand),

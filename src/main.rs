@@ -18,6 +18,7 @@ mod examples;
 mod flags;
 mod folder;
 mod interval;
+mod kind;
 mod limits;
 mod listen;
 mod log_filter;
@@ -55,6 +56,10 @@ use crate::cli::{Cli, Command};
 /// Exit status of a server that starts after its removal. Its systemd unit does not start it again.
 const REMOVED_SERVER: u8 = 3;
 
+/// Runs a tool with the arguments after its name.
+type Tool = fn(&[String]) -> ExitCode;
+const TOOLS: [(&str, Tool); 2] = [("kind", kind::main), ("setup-envtest", envtest::setup::main)];
+
 fn main() -> ExitCode {
     limits::raise_open_files();
     let mut arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
@@ -62,12 +67,19 @@ fn main() -> ExitCode {
     let arguments: Vec<_> = arguments.collect();
     // A link with the name of etcd or of one of Kubernetes' programs is that program. Their flags are Go's, which no
     // other parser reads.
-    match Path::new(&program).file_name().and_then(|name| name.to_str()) {
+    let name = Path::new(&program).file_name().and_then(|name| name.to_str());
+    match name {
         Some("etcd") => return kelson_store::main(&program, &arguments, kelson_allocator::use_small_pages),
-        Some("kube-apiserver") => return apiserver::main(ProgramName::KubeApiserver, &arguments),
+        Some("kube-apiserver") => {
+            return apiserver::main(ProgramName::KubeApiserver, &envtest::version::with_emulated_version(&arguments));
+        }
         Some("kube-controller-manager") => return standalone::controller_manager(&arguments),
         Some("kube-scheduler") => return standalone::scheduler(&arguments),
         _ => {}
+    }
+    if let Some(tool) = name.and_then(tool_of_file) {
+        end_with_the_reader();
+        return tool(&arguments);
     }
     let flags_of = |command: &str| arguments.split_first().filter(|(first, _)| *first == command).map(|(_, rest)| rest);
     if let Some(flags) = flags_of("store") {
@@ -80,6 +92,11 @@ fn main() -> ExitCode {
     end_with_the_reader();
     if let Some(flags) = flags_of("apiserver") {
         return examples::after_help("apiserver", flags, apiserver::main(ProgramName::Kelson, flags));
+    }
+    for (name, tool) in TOOLS {
+        if let Some(flags) = flags_of(name) {
+            return examples::after_help(name, flags, tool(flags));
+        }
     }
     let matches = examples::add(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -106,6 +123,12 @@ fn main() -> ExitCode {
             if error.is::<kelson_server::RemovedServer>() { ExitCode::from(REMOVED_SERVER) } else { ExitCode::FAILURE }
         }
     }
+}
+
+/// The tool of a file name. Makefiles add a version to it, as in `kind-v0.33.0`.
+fn tool_of_file(file: &str) -> Option<Tool> {
+    let is_named = |name: &str| file.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
+    TOOLS.into_iter().find(|(name, _)| is_named(name)).map(|(_, tool)| tool)
 }
 
 /// Ends the process silently when the reader of the output has gone (`kelson bench ... | head`), as other programs do.
@@ -161,6 +184,8 @@ fn start(cli: Cli) -> Result<()> {
             Command::Migrate(options) => snapshot::migrate(options).await,
             Command::Bench(bench) => bench::run(bench).await,
             Command::Envtest(options) => envtest::run(&options),
+            Command::Tools(options) => options.run(),
+            Command::Kind { .. } | Command::SetupEnvtest { .. } => anyhow::bail!("this tool has no --log: use its -v"),
             Command::Completion { shell } => {
                 completion::print(shell);
                 Ok(())

@@ -96,6 +96,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kelson-node",
             "kelson-client",
             "kelson-host",
+            "kelson-schema",
         ],
     ),
     ("kelson-benches", &["kelson-wire", "kelson-sched"]),

@@ -1,5 +1,5 @@
 name: Kelson
-description: Installs a package of Kelson and creates a Kubernetes cluster with simulated nodes.
+description: Installs a package of Kelson and creates a Kubernetes cluster, or provides it as kind and setup-envtest.
 inputs:
   package:
     description: Path or https URL of the .tar.gz that `make package` writes.
@@ -22,6 +22,11 @@ inputs:
   envtest:
     description: Sets KUBEBUILDER_ASSETS. `true` for the API server alone, or a value of KELSON_ENVTEST, such as `all`.
     default: 'false'
+  tools:
+    description: >-
+      Provides Kelson as kind and setup-envtest: `real` or `simulated`, for the nodes of kind.
+      Real nodes use sudo. Set `cluster` to '' if kind creates all clusters.
+    default: 'false'
 outputs:
   kubeconfig:
     description: Path of the cluster's kubeconfig. Later steps have it in KUBECONFIG.
@@ -41,3 +46,4 @@ runs:
         INPUT_NODES: ${{ inputs.nodes }}
         INPUT_KUBERNETES_VERSION: ${{ inputs.kubernetes-version }}
         INPUT_ENVTEST: ${{ inputs.envtest }}
+        INPUT_TOOLS: ${{ inputs.tools }}

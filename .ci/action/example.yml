@@ -16,6 +16,7 @@ jobs:
           nodes: 50
           kubernetes-version: '1.36'
           envtest: all
+          tools: real
       - run: kubectl --kubeconfig "$FILE" get nodes
         env:
           FILE: ${{ steps.kelson.outputs.kubeconfig }}

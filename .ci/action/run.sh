@@ -10,6 +10,8 @@ fail() {
 package=${INPUT_PACKAGE:-} envtest=${INPUT_ENVTEST:-false}
 [ -n "$package" ] || fail "the input package is empty"
 [[ $envtest != *$'\n'* ]] || fail "the input envtest must be one line"
+tools=${INPUT_TOOLS:-false}
+[[ $tools =~ ^(false|real|simulated)$ ]] || fail "the input tools must be real, simulated or false"
 folder=$(mktemp -d "$RUNNER_TEMP/kelson.XXXXXX")
 
 if [[ $package == *://* ]]; then
@@ -31,6 +33,15 @@ if [ "$envtest" != false ]; then
   [ "$envtest" != true ] || envtest=
   "$kelson" envtest "$folder/envtest" --with "$envtest" >/dev/null
   printf 'KUBEBUILDER_ASSETS=%s\nKELSON_ENVTEST=%s\n' "$folder/envtest" "$envtest" >>"$GITHUB_ENV"
+fi
+
+if [ "$tools" != false ]; then
+  flags=()
+  [ "$tools" = simulated ] || [ "$EUID" = 0 ] || flags=(--sudo)
+  settings=$("$kelson" tools "${flags[@]}" "$folder/tools")
+  eval "$settings"
+  echo "$folder/tools" >>"$GITHUB_PATH"
+  printf 'ENVTEST=%s\nENVTEST_VERSION=%s\nKELSON_KIND_NODES=%s\n' "$ENVTEST" "$ENVTEST_VERSION" "$tools" >>"$GITHUB_ENV"
 fi
 
 if [ -n "${INPUT_CLUSTER:-}" ]; then

@@ -13,6 +13,7 @@ use kelson_nodesim::{KubeletConfig, Simulator};
 use kelson_wire::kube::Client;
 
 use super::selection::{Selection, VARIABLE};
+use super::version::Version;
 use crate::certificates::SIMULATED_NODES;
 use crate::components::{KUBELET_CONNECTIONS, run_scheduler};
 
@@ -28,12 +29,16 @@ pub struct Components {
 }
 
 impl Components {
-    /// Reads the variable, and adds to the API server's settings what simulated nodes need. `serving` is its
-    /// certificate. `None` if the variable selects nothing.
+    /// Reads the variable, and adds to the API server's settings the version of its directory and what simulated
+    /// nodes need. `serving` is its certificate. `None` if the variable selects nothing.
     ///
     /// # Errors
     /// If the variable has an unknown name.
     pub fn from_environment(config: &mut kelson_kube::Config, serving: &Identity) -> Result<Option<Components>> {
+        if let Some(version) = Version::of_program().filter(|own| own.minor >= config.features.emulated_minor()) {
+            config.version = (version.major, version.minor, version.patch);
+        }
+
         let list = std::env::var_os(VARIABLE).unwrap_or_default();
         let selection = Selection::parse(&list.to_string_lossy()).context(VARIABLE)?;
         if selection == Selection::default() {

@@ -1,17 +1,21 @@
 //! `kelson envtest`: a directory with the three programs that envtest starts, as links.
 
 mod components;
+mod links;
 mod selection;
+pub mod setup;
+mod tools;
+pub mod version;
 
 use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 
 pub use components::Components;
 use selection::{Selection, VARIABLE};
+pub use tools::Tools;
 
 /// Options of `kelson envtest`.
 #[derive(Args)]
@@ -36,15 +40,7 @@ pub fn run(options: &Envtest) -> Result<()> {
     options.with.as_deref().map(Selection::parse).transpose().context("--with")?;
     let directory = &options.directory;
     fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
-    let own = std::env::current_exe().context("this program's path")?;
-    link(&directory.join("etcd"), &own)?;
-    link(&directory.join("kube-apiserver"), &own)?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let kubectl = options.kubectl.clone().or_else(|| find(std::env::split_paths(&path), "kubectl"));
-    match kubectl {
-        Some(kubectl) => link(&directory.join("kubectl"), &kubectl.canonicalize().context("--kubectl")?)?,
-        None => eprintln!("no kubectl is on the PATH: suites that call it need --kubectl"),
-    }
+    links::link_assets(directory, options.kubectl.as_deref())?;
     print_export("KUBEBUILDER_ASSETS", &directory.canonicalize()?.display().to_string());
     if let Some(list) = &options.with {
         print_export(VARIABLE, list);
@@ -55,20 +51,6 @@ pub fn run(options: &Envtest) -> Result<()> {
 /// Prints a line for `eval`.
 fn print_export(name: &str, value: &str) {
     println!("export {name}={}", kelson_common::shell_words::quote(value));
-}
-
-fn find(directories: impl Iterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
-    directories.map(|directory| directory.join(name)).find(|file| file.is_file())
-}
-
-/// Makes a link, in place of an earlier one.
-fn link(at: &Path, target: &Path) -> Result<()> {
-    match fs::symlink_metadata(at) {
-        Ok(found) if found.is_symlink() => fs::remove_file(at)?,
-        Ok(_) => bail!("{} is in the way: it is no link", at.display()),
-        Err(_) => {}
-    }
-    symlink(target, at).with_context(|| at.display().to_string())
 }
 
 #[cfg(test)]

@@ -6,5 +6,6 @@ pub mod help;
 pub mod log;
 pub mod run;
 pub mod table;
+pub mod tool;
 pub mod value;
 pub mod values;

@@ -21,14 +21,20 @@ fn the_action_installs_a_package_and_creates_a_cluster() {
     let refused = action(&[("INPUT_SHA256", &"0".repeat(64))]).output().expect("bash starts");
     assert!(!refused.status.success() && !user.path("GITHUB_PATH").exists(), "{refused:?}");
 
-    succeeds(&mut action(&[("INPUT_CLUSTER", "ci"), ("INPUT_NODES", "1"), ("INPUT_ENVTEST", "namespace")]));
+    succeeds(&mut action(&[
+        ("INPUT_CLUSTER", "ci"),
+        ("INPUT_NODES", "1"),
+        ("INPUT_ENVTEST", "namespace"),
+        ("INPUT_TOOLS", "simulated"),
+    ]));
     let read = |name: &str| std::fs::read_to_string(user.path(name)).expect("the action wrote it");
     let variables = read("GITHUB_ENV");
-    let path = read("GITHUB_PATH");
+    let path = read("GITHUB_PATH").trim().replace('\n', ":");
     let variables: HashMap<&str, &str> = variables.lines().filter_map(|line| line.split_once('=')).collect();
     assert_eq!(read("GITHUB_OUTPUT"), format!("kubeconfig={}\n", variables["KUBECONFIG"]));
     assert_eq!(variables["KELSON_ENVTEST"], "namespace");
-    let step = r#"kelson stack ls --context ci && "$KUBEBUILDER_ASSETS/etcd" --version && kelson cluster delete ci"#;
+    let step = r#"kind delete clusters --all && "$ENVTEST-$ENVTEST_VERSION" list &&
+        kelson stack ls --context ci && "$KUBEBUILDER_ASSETS/etcd" --version && kelson cluster delete ci"#;
     let mut next = user.command("bash");
-    succeeds(next.args(["-c", step]).envs(variables).env("PATH", format!("{}:/usr/bin:/bin", path.trim())));
+    succeeds(next.args(["-c", step]).envs(variables).env("PATH", format!("{path}:/usr/bin:/bin")));
 }

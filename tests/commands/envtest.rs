@@ -68,3 +68,56 @@ fn the_command_checks_the_value_and_prints_what_a_shell_takes() {
         r#"eval "$(kelson envtest "it's here" --with all,-job)"; echo "$KELSON_ENVTEST"; ls "$KUBEBUILDER_ASSETS""#;
     assert!(succeeds(user.command("bash").args(["-ec", script])).starts_with("all,-job\netcd\nkube-apiserver\n"));
 }
+
+/// Runs a script with the programs of `kelson tools`.
+#[track_caller]
+fn with_tools(user: &User, script: &str) -> String {
+    succeeds(user.command("bash").args(["-ec", &format!("eval \"$(kelson tools \"it's here\")\"\n{script}")]))
+}
+
+#[test]
+fn setup_envtest_installs_an_api_server_of_the_version() {
+    let user = User::new();
+    let assets = user.path(&with_tools(&user, r#""$ENVTEST" use 1.34.7 --bin-dir bin -p path"#));
+    let (store, _etcd) = start_etcd(user.folder.path());
+    let mut api = start_api_server(&assets.join("kube-apiserver"), &store, "");
+    api.wait_for("Serving securely on", START);
+    let Some(kubectl) = crate::program::peer("KELSON_TEST_KUBECTL") else { return };
+    let mut command = user.command(kubectl);
+    let version =
+        succeeds(command.args(["get", "--raw=/version"]).env("KUBECONFIG", assets.join("pki/admin.kubeconfig")));
+    let version: Value = serde_json::from_str(&version).expect("JSON");
+    assert_eq!([&version["gitVersion"], &version["emulationMinor"]], ["v1.34.7+kelson", "34"]);
+}
+
+#[test]
+fn setup_envtest_keeps_other_programs_and_mends_its_own_links() {
+    let user = User::new();
+    let script = r#"
+        mkdir -p up/stream && echo other >up/stream/etcd
+        tar -cz up | setup-envtest sideload 1.35.10 >/dev/null
+        echo damaged | setup-envtest sideload 1.35.10 || echo "status $?"
+        cat "$(setup-envtest use -ip path 1.35.x 2>warning)/etcd"
+        grep -c 'other programs than Kelson' warning
+        for _ in 1 2 3 4; do setup-envtest use 1.34 >/dev/null || echo failed & done; wait
+        source <(setup-envtest use '<1.35' -p env)
+        ln -sf /moved "$KUBEBUILDER_ASSETS/etcd"
+        "$(setup-envtest use 1.34 -p path)/etcd" --version >/dev/null
+        ENVTEST_USE_ENV=1 setup-envtest use 1.20 | grep Version
+        setup-envtest list -i | cut -d/ -f1
+        test -L "$(setup-envtest use --force 1.35.10 -p path)/etcd"
+        setup-envtest cleanup | cut -d/ -f1
+    "#;
+    let expected = "status 2\nother\n1\nVersion: 1.34.0\n(installed)  v1.35.10  linux\n(installed)  v1.34.0   linux\n\
+                    removed 1.34.0 (linux\nremoved 1.35.10 (linux\n";
+    assert_eq!(with_tools(&user, script), expected);
+    for (flags, expected) in [
+        ("1.20", "ENVTEST_K8S_VERSION"),
+        ("--os darwin", "remove --os"),
+        ("--index other", "--index"),
+        ("-i", "list -i"),
+    ] {
+        assert!(user.refusal(&format!("setup-envtest use {flags}")).contains(expected), "{flags}");
+    }
+    assert_eq!(user.traces(), Vec::<String>::new());
+}

@@ -118,6 +118,50 @@ pub fn remove_cluster(file: &Path, text: &str) -> Result<RemovedContexts> {
     Ok(removed)
 }
 
+/// Gives one name to the context of `text`, a kubeconfig with one context, and to its cluster and user.
+///
+/// # Errors
+/// If the text is no kubeconfig.
+pub fn renamed(text: &str, name: &str) -> Result<String> {
+    let mut config = parse(text.as_bytes())?;
+    config.clusters_mut().iter_mut().for_each(|entry| entry.set_name(name));
+    config.users_mut().iter_mut().for_each(|entry| entry.set_name(name));
+    *config.contexts_mut() = json!([{"name": name, "context": {"cluster": name, "user": name}}]).into();
+    config.set_current_context(name);
+    let text = kelson_common::yaml::from_json(config.json()).map_err(|error| anyhow::anyhow!("{error}"))?;
+    Ok(String::from_utf8(text)?)
+}
+
+/// Like [`add`], by kind's rules: entries of the same names are replaced, and after the context's removal none is
+/// current.
+///
+/// # Errors
+/// If the file is no kubeconfig or cannot be written.
+pub fn overwrite(file: &Path, text: &str) -> Result<()> {
+    let ours = parse(text.as_bytes())?;
+    let _lock = Lock::take(file)?;
+    let mut config = read(file)?;
+    merge(config.clusters_mut(), ours.clusters());
+    merge(config.contexts_mut(), ours.contexts());
+    merge(config.users_mut(), ours.users());
+    config.set_current_context(ours.current_context().unwrap_or_default());
+    write(file, &config)
+}
+
+/// Removes the cluster of this name with its contexts and their users. The file stays, also if it is empty.
+///
+/// # Errors
+/// If the file is no kubeconfig or cannot be written.
+pub fn remove_named(file: &Path, name: &str) -> Result<()> {
+    if find(read(file)?.clusters(), name).is_none() {
+        return Ok(());
+    }
+    let _lock = Lock::take(file)?;
+    let mut config = read(file)?;
+    remove(&mut config, |entry| entry.name() == Some(name));
+    write(file, &config)
+}
+
 impl AddedContext {
     /// Leaves the context in the file.
     pub fn keep(mut self) {

@@ -6,5 +6,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-pub use contexts::{AddedContext, RemovedContexts, add, check, check_name, remove_cluster};
+pub use contexts::{
+    AddedContext, RemovedContexts, add, check, check_name, overwrite, remove_cluster, remove_named, renamed,
+};
 pub use search::SearchPath;

@@ -1,0 +1,81 @@
+//! The program under the name `kind`. Its clusters are those of `kelson cluster` in the resource group `kind`.
+
+mod clusters;
+mod commandline;
+mod config;
+mod context;
+mod create;
+mod owner;
+mod translate;
+
+use std::os::fd::AsRawFd;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, bail};
+use clap_complete::Shell;
+
+use self::commandline::Invocation;
+use crate::flags::tool::go_architecture;
+use crate::{log_filter, runtime};
+
+/// The release whose commands these are. Scripts compare it with the oldest one that they work with.
+const UPSTREAM_VERSION: &str = "0.33.0";
+
+/// Runs the tool; `arguments` are those after its name.
+pub fn main(arguments: &[String]) -> ExitCode {
+    let Err(error) = run(arguments) else { return ExitCode::SUCCESS };
+    eprintln!("ERROR: {error:#}");
+    ExitCode::FAILURE
+}
+
+fn run(arguments: &[String]) -> Result<()> {
+    let invocation = &Invocation::parse(arguments)?;
+    let arguments = &invocation.arguments;
+    if arguments.is_on("quiet") {
+        discard_standard_error()?;
+    }
+    let filter = log_filter::parse(if invocation.verbosity() >= 3 { "debug" } else { "warn" })?;
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    log.with_ansi(false).without_time().with_target(false).init();
+
+    match invocation.path() {
+        _ if arguments.is_on("help") => print!("{}", invocation.help()),
+        "kind" if arguments.is_on("version") => println!("kind version {UPSTREAM_VERSION}"),
+        "kind" => print!("{}", invocation.help()),
+        "kind version" if arguments.is_on("quiet") => println!("{UPSTREAM_VERSION}"),
+        "kind version" => println!("kind v{UPSTREAM_VERSION} kelson linux/{}", go_architecture()),
+        "kind completion" => print_completion(&arguments.operands)?,
+        _ => {
+            let threads = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+            runtime::run(threads, run_on_clusters(invocation))?;
+        }
+    }
+    Ok(())
+}
+
+async fn run_on_clusters(invocation: &Invocation) -> Result<()> {
+    match invocation.path() {
+        "kind create cluster" => create::run(invocation).await.context("failed to create cluster"),
+        "kind create" | "kind delete" | "kind export" | "kind get" | "kind load" => {
+            print!("{}", invocation.help());
+            bail!("Subcommand is required")
+        }
+        _ => clusters::run(invocation).await,
+    }
+}
+
+fn print_completion(operands: &[String]) -> Result<()> {
+    let shell: Shell = operands.join(" ").parse().ok().context("name a shell: bash, zsh, fish or powershell")?;
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut commandline::definition(), "kind", &mut script);
+    print!("{}", String::from_utf8_lossy(&script));
+    Ok(())
+}
+
+/// Silences the progress of shared code and of child processes, too.
+fn discard_standard_error() -> std::io::Result<()> {
+    let null = std::fs::OpenOptions::new().write(true).open("/dev/null")?;
+    // SAFETY: dup2(2) takes no pointers, and both descriptors stay open.
+    let result = unsafe { libc::dup2(null.as_raw_fd(), libc::STDERR_FILENO) };
+    if result < 0 { Err(std::io::Error::last_os_error()) } else { Ok(()) }
+}

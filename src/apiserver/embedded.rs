@@ -42,6 +42,11 @@ const OWNED: &[&str] = &[
     "version",
 ];
 
+/// Checks that one flag, as `NAME=VALUE`, may be given and has an effect.
+pub fn check_flag(flag: String) -> Result<()> {
+    embedded::parse(ProgramName::Kelson.into(), &[flag], |flag| embedded::is_among(flag, OWNED)).map(drop)
+}
+
 /// The settings of `kelson apiserver` with these flags, each as `NAME=VALUE`.
 pub fn api_settings(flags: &[String], advertise: SocketAddr) -> Result<ApiSettings> {
     embedded::parse(ProgramName::Kelson.into(), flags, |flag| embedded::is_among(flag, OWNED))?;

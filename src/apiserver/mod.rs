@@ -17,7 +17,7 @@ mod validate;
 
 use std::process::ExitCode;
 
-pub use embedded::api_settings;
+pub use embedded::{api_settings, check_flag};
 pub use flags::ProgramName;
 
 use crate::flags::run::{refuse_usage, run_as_upstream, with_flags};

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use kelson_client::kubeconfig;
 use kelson_client::region::{Clusters, RegionSession, RegionStart};
-use kelson_objects::Object;
-use kelson_objects::azure::Resource;
+use kelson_objects::{Object, json_object};
 
 use super::commandline::Invocation;
 use super::{context, owner};
@@ -15,6 +14,17 @@ use crate::cloud::{DataDir, log_export};
 
 /// The resource group of kind's clusters. So `kind delete clusters --all` leaves those of `kelson cluster` alone.
 pub const GROUP: &str = "kind";
+
+#[json_object]
+pub struct ListedCluster {
+    name: String,
+    properties: ListedProperties,
+}
+
+#[json_object]
+pub struct ListedProperties {
+    provisioning_state: String,
+}
 
 pub async fn run(invocation: &Invocation) -> Result<()> {
     ensure!(
@@ -29,7 +39,8 @@ pub async fn run(invocation: &Invocation) -> Result<()> {
 
     let region = Clusters { session: &session, group: GROUP };
     let documents = region.list().await?;
-    let mut names: Vec<String> = Resource::of_slice(&documents).iter().map(|cluster| cluster.name().into()).collect();
+    let mut names: Vec<String> =
+        ListedCluster::of_slice(&documents).iter().map(|cluster| cluster.name().into()).collect();
     names.sort_unstable();
     let done = KindClusters { invocation, region: Some(region), names }.run().await;
     done.and(session.close().await)

@@ -10,7 +10,7 @@ use kelson_common::duration::GoDuration;
 use kelson_common::{shell_words, yaml};
 use serde_json::Value;
 
-use super::clusters::GROUP;
+use super::clusters::{GROUP, ListedCluster};
 use super::commandline::{DEFAULT_NAME, Invocation};
 use super::config::KindConfig;
 use super::context;
@@ -45,7 +45,14 @@ pub async fn run(invocation: &Invocation) -> Result<()> {
         ensure!(clusters.find(&name).await?.is_none(), "node(s) already exist for a cluster with the name {name:?}");
         eprintln!("Creating cluster {name:?} ...");
         let begun = Instant::now();
-        creation.run(clusters).await?;
+        let created = creation.run(clusters).await;
+        if created.is_err()
+            && !arguments.is_on("retain")
+            && let Err(error) = delete_if_failed(clusters, &name, invocation).await
+        {
+            eprintln!("WARNING: the cluster stays: {error:#}");
+        }
+        created?;
         eprintln!(" • Ready after {}s", begun.elapsed().as_secs());
         if !patience.is_zero() && begun.elapsed() > patience {
             eprintln!(" • WARNING: that is longer than --wait");
@@ -62,6 +69,15 @@ pub async fn run(invocation: &Invocation) -> Result<()> {
     let flag = arguments.non_empty("kubeconfig").map(|file| format!(" --kubeconfig {}", shell_words::quote(file)));
     eprintln!("You can now use your cluster with:\n");
     eprintln!("kubectl cluster-info --context {}{}", context::name(&name), flag.unwrap_or_default());
+    Ok(())
+}
+
+/// Makefiles skip the creation of a cluster that is listed. One that has not failed may be another command's.
+async fn delete_if_failed(clusters: &Clusters<'_>, name: &str, invocation: &Invocation) -> Result<()> {
+    let found = clusters.find(name).await?.map(ListedCluster::from);
+    if found.is_some_and(|cluster| cluster.properties().provisioning_state() == "Failed") {
+        clusters.delete(name, &context::search_path(invocation)).await?;
+    }
     Ok(())
 }
 

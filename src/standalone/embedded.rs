@@ -26,6 +26,16 @@ fn is_owned(name: &str) -> bool {
     embedded::is_among(name, OWNED) || SHARED_FLAGS.iter().any(|flag| flag.name == name)
 }
 
+/// Checks that one flag of the controllers, as `NAME=VALUE`, may be given and has an effect.
+pub fn check_controller_flag(flag: String) -> Result<()> {
+    embedded::parse(controller_manager::PROGRAM, &[flag], is_owned).map(drop)
+}
+
+/// The same for the scheduler.
+pub fn check_scheduler_flag(flag: String) -> Result<()> {
+    embedded::parse(scheduler::PROGRAM, &[flag], is_owned).map(drop)
+}
+
 /// The controllers' settings with these flags, each as `NAME=VALUE`.
 pub fn controllers_config(flags: &[String]) -> Result<kelson_controllers::Config> {
     let values = embedded::parse(controller_manager::PROGRAM, flags, |name| name != "feature-gates" && is_owned(name))?;

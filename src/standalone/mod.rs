@@ -13,7 +13,7 @@ mod shared_flags;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-pub use embedded::{controllers_config, scheduler_config};
+pub use embedded::{check_controller_flag, check_scheduler_flag, controllers_config, scheduler_config};
 
 use crate::flags::run::{run_as_upstream, with_flags};
 use crate::flags::table::{FlagEffect, Program};

@@ -77,12 +77,12 @@ fn with_tools(user: &User, script: &str) -> String {
 
 #[test]
 fn setup_envtest_installs_an_api_server_of_the_version() {
+    let Some(kubectl) = kelson_skip::peer("KELSON_TEST_KUBECTL", "setup-envtest") else { return };
     let user = User::new();
     let assets = user.path(&with_tools(&user, r#""$ENVTEST" use 1.34.7 --bin-dir bin -p path"#));
     let (store, _etcd) = start_etcd(user.folder.path());
     let mut api = start_api_server(&assets.join("kube-apiserver"), &store, "");
     api.wait_for("Serving securely on", START);
-    let Some(kubectl) = crate::program::peer("KELSON_TEST_KUBECTL") else { return };
     let mut command = user.command(kubectl);
     let version =
         succeeds(command.args(["get", "--raw=/version"]).env("KUBECONFIG", assets.join("pki/admin.kubeconfig")));

@@ -32,7 +32,8 @@ pub fn translate(name: &str, config: &KindConfig, is_real: bool, refusals: &mut 
     check_name(name)?;
     let mut control_planes = (0..config.nodes.len()).filter(|node| config.nodes[*node].role() == CONTROL_PLANE);
     let first = control_planes.next().context("must have at least one control-plane node")?;
-    let version = version(config, refusals);
+    // Real nodes have the version of their kubelet by default.
+    let version = version(config, refusals).or_else(|| (!is_real).then(Version::newest));
     let documents = KubeadmDocuments::new(config, KubeadmVersion::of(version.unwrap_or_else(Version::newest).minor))?;
     documents.refuse_ineffective(first, refusals)?;
     check_networking(&config.networking, refusals);

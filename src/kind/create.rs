@@ -101,6 +101,11 @@ fn translated(invocation: &Invocation) -> Result<(String, TranslatedFile)> {
             refusals.add(name, "nodes are no containers: unset the variable");
         }
     }
+    for name in ["HTTP_PROXY", "HTTPS_PROXY"] {
+        if is_real && variable(name).or(variable(&name.to_lowercase())).is_some() {
+            refusals.add(name, "nodes use no proxy: load the images, or add a registry mirror");
+        }
+    }
     let file = translate(&name, &config, is_real, &mut refusals)?;
     for warning in refusals.check(&variable(SKIP_VARIABLE).unwrap_or_default())? {
         eprintln!("WARNING: {warning}");

@@ -59,7 +59,9 @@ impl Selector {
             (0..=newest.minor).map(|minor| Version { minor, patch: 0, ..newest }).collect();
         versions.push(newest);
         for bound in [self.lowest, self.highest] {
-            if let Bound::Included(version @ Version { patch: ..u32::MAX, .. }) = bound {
+            if let Bound::Included(version) = bound
+                && version.patch < u32::MAX
+            {
                 versions.push(version);
             }
         }

@@ -4,6 +4,7 @@ use std::net::{IpAddr, TcpListener, UdpSocket};
 
 use anyhow::{Context, Result};
 use kelson_managed::test_cluster::PoolProfile;
+use kelson_node::ProgramOverrides;
 use serde::Deserialize;
 use serde_json::{from_value, json};
 
@@ -52,6 +53,10 @@ impl NodeTranslation<'_> {
         if self.is_real {
             pool.profile.kubelet_config = from_value(self.kubelet.0.take())?;
             pool.profile.kubelet_config.retain(|_, value| !value.is_null());
+            pool.profile.kubelet_config.retain(|name, _| {
+                let checked = ProgramOverrides::check_kubelet_setting(name);
+                checked.map_err(|reason| self.refusals.add(&format!("KubeletConfiguration.{name}"), reason)).is_ok()
+            });
         }
         self.refusals.add_remaining("KubeletConfiguration", &self.kubelet.0, NEEDS_REAL_NODES);
         self.add_mounts(&mut pool.profile)?;
@@ -82,7 +87,10 @@ impl NodeTranslation<'_> {
                     pool.taints.extend(value.split_terminator(',').map(with_value));
                 }
                 "max-pods" => pool.max_pods = value.parse().context(setting)?,
-                _ if self.is_real => flags.entry(name).or_default().push(value),
+                _ if self.is_real => match ProgramOverrides::check_kubelet_setting(&name) {
+                    Ok(()) => flags.entry(name).or_default().push(value),
+                    Err(reason) => self.refusals.add(&setting, reason),
+                },
                 _ => self.refusals.add(&setting, NEEDS_REAL_NODES),
             }
         }

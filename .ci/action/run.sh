@@ -41,7 +41,7 @@ if [ "$tools" != false ]; then
   settings=$("$kelson" tools "${flags[@]}" "$folder/tools")
   eval "$settings"
   echo "$folder/tools" >>"$GITHUB_PATH"
-  printf 'ENVTEST=%s\nENVTEST_VERSION=%s\nKELSON_KIND_NODES=%s\n' "$ENVTEST" "$ENVTEST_VERSION" "$tools" >>"$GITHUB_ENV"
+  printf 'ENVTEST=%s\nENVTEST_VERSION=%s\nKELSON_KIND_NODES=%s\n' "${ENVTEST:?}" "${ENVTEST_VERSION:?}" "$tools" >>"$GITHUB_ENV"
 fi
 
 if [ -n "${INPUT_CLUSTER:-}" ]; then

@@ -168,6 +168,10 @@ impl<'a> Request<'a> {
     fn choose(&self) -> Result<StoreEntry> {
         let installed = self.installed()?.into_iter().next().filter(|_| !self.arguments.is_on("force"));
         let platform = &self.platform;
+        ensure!(
+            platform.is_concrete() || self.selector.exact().is_none(),
+            "an exact version needs one --os and --arch"
+        );
         match (installed, self.available().into_iter().next()) {
             (Some(installed), Some(newer)) if self.selector.wants_latest && newer.version > installed.version => {
                 Ok(newer)

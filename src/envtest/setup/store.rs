@@ -62,7 +62,7 @@ pub struct AssetStore {
 
 impl AssetStore {
     pub fn open(root: &Path) -> Result<AssetStore> {
-        let folder: PathBuf = root.join("k8s").components().filter(|part| *part != Component::CurDir).collect();
+        let folder = cleaned(&root.join("k8s"));
         let opened = fs::create_dir_all(&folder).and_then(|()| fs::File::open(&folder));
         let locked = opened.and_then(|file| file.lock().map(|()| file));
         let lock = locked.with_context(|| format!("cannot use {} (change it with --bin-dir)", folder.display()))?;
@@ -125,4 +125,17 @@ impl AssetStore {
         self.remove(entry)?;
         Ok(fs::rename(unfinished.path(), self.path(entry))?)
     }
+}
+
+/// A path without `.` and inner `..`, as Go's `filepath.Clean` returns it.
+fn cleaned(path: &Path) -> PathBuf {
+    let mut cleaned = PathBuf::new();
+    for part in path.components().filter(|part| *part != Component::CurDir) {
+        if part == Component::ParentDir && cleaned.file_name().is_some() {
+            cleaned.pop();
+        } else {
+            cleaned.push(part);
+        }
+    }
+    cleaned
 }

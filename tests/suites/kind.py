@@ -55,7 +55,7 @@ def docker_hub(log: Path, *archives: Path) -> Iterator[None]:
 
 
 def envtest(folder: Path, log: Path) -> None:
-    """`make test` of the kubebuilder project: the suites of its controller and its webhook."""
+    """`make test` of the kubebuilder project, whose controller has one generated spec."""
     assets = folder / "guestbook/bin/k8s"
     shutil.rmtree(assets, ignore_errors=True)
     flags = f"{kind_projects.go_flags(folder)} -count=1 -v"

@@ -92,7 +92,9 @@ def lws(folder: Path, log: Path) -> None:
     image = "example.com/lws:test"
     kind_images.pack(image, ["/manager"], f"{folder}/lws/manager=/manager")
     ginkgo = Path.home() / "ginkgo"
-    ginkgo.write_text('#!/bin/sh\ncd test/e2e && exec "$SUITE" -ginkgo.v -ginkgo.skip="gang scheduling tests"\n')
+    # The script skips these, too: they need Volcano.
+    flags = '-ginkgo.v -ginkgo.skip="gang scheduling tests" -ginkgo.focus="$LWS_FOCUS"'
+    ginkgo.write_text(f'#!/bin/sh\ncd test/e2e && exec "$SUITE" {flags}\n')
     ginkgo.chmod(0o755)
     idle = ["docker.io/nginxinc/nginx-unprivileged:1.27", "docker.io/library/busybox:latest"]
     with docker_hub(log, kind_images.pack_curl("docker.io/curlimages/curl:7.78.0"), *map(kind_images.pack_idle, idle)):
@@ -128,13 +130,15 @@ def enter_home(home: Path, options: argparse.Namespace) -> None:
     os.environ.clear()
     os.environ.update(go, HOME=str(home), XDG_DATA_HOME=str(home), PATH=path, GOPROXY="off", GINKGO_NO_COLOR="true")
     os.environ.update(KELSON_PROGRAM_DIR=str(options.programs), KELSON_KIND_CLUSTER_FILE=str(home / "cluster.json"))
+    os.environ["LWS_FOCUS"] = options.lws_focus
 
     (home / "bin").mkdir()
     for name, program in {"kelson": options.kelson, "kubectl": options.kubectl, "docker": kind_images.__file__}.items():
         (home / "bin" / name).symlink_to(program)
     mirrors = {"docker.io": [f"http://localhost:{REGISTRY_PORT}"]}
     (home / "cluster.json").write_text(json.dumps({"registryMirrors": mirrors}))
-    (home / "resolv.conf").write_text(f"nameserver {ADDRESS}\n")
+    # This server does not answer. With the default timeouts, the pull of a missing image would take 50 s to fail.
+    (home / "resolv.conf").write_text(f"nameserver {ADDRESS}\noptions timeout:1 attempts:1\n")
     subprocess.run(["mount", "--bind", home / "resolv.conf", "/etc/resolv.conf"], check=True)
 
 
@@ -159,6 +163,7 @@ def main() -> bool:
     for name in ("kelson", "kubectl", "programs", "folder"):
         parser.add_argument(name, type=lambda path: Path(path).absolute())
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))
+    parser.add_argument("--lws-focus", default=".", help="pattern of the specs of LeaderWorkerSet to run")
     options = parser.parse_args()
     if os.geteuid() != 0:
         parser.error("real nodes need root")

@@ -16,6 +16,7 @@
 //! | `agents` | state machine of all nodes and pods |
 //! | `driver` | watches, event loop, API calls and the public handle |
 //! | `kubelet`, `logs` | server of the kubelet API, and container logs |
+//! | `simulation`, `local_process` | the settings in the cluster, and the connection of `kelson run` |
 //! | `shell` | the simulated shell; its commands are listed in `shell/commands/table.rs` |
 
 mod agents;
@@ -25,6 +26,7 @@ mod driver;
 mod error;
 mod inline_volume;
 mod kubelet;
+pub mod local_process;
 mod logs;
 mod node;
 mod plan;

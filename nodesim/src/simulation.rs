@@ -1,7 +1,11 @@
 //! The settings of the simulation: one ConfigMap, which the section `simulation` of a cluster file fills.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use crate::plan::image;
 
 pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const NAME: &str = "kelson-simulation";
@@ -40,7 +44,7 @@ pub(crate) struct ImageRule {
     pub exit_code: Option<u8>,
     pub seconds: Option<u32>,
     #[serde(default)]
-    pub log: Vec<String>,
+    pub log: Arc<[String]>,
     /// `USER` of the image.
     pub user: Option<String>,
 }
@@ -79,6 +83,36 @@ pub(crate) struct SimulationSettings {
 }
 
 impl SimulationSettings {
+    /// The settings in the text of the ConfigMap.
+    pub fn read(text: Option<&String>) -> SimulationSettings {
+        let parse = || {
+            let text = text.ok_or_else(|| format!("the key {KEY} is missing"))?;
+            let converted = kelson_common::yaml::to_json(text.as_bytes()).map_err(|error| error.to_string())?;
+            match converted.duplicates.into_iter().next() {
+                Some(duplicate) => Err(duplicate),
+                None => SimulationSettings::parse(&converted.value),
+            }
+        };
+        parse().unwrap_or_else(|why| SimulationSettings {
+            calls: CallPolicy::Fail,
+            error: Some(format!("correct the ConfigMap {NAMESPACE}/{NAME}: {why}")),
+            ..SimulationSettings::default()
+        })
+    }
+
+    /// The first rule for a container with this image, command and arguments.
+    pub fn rule(&self, image: &str, argv: &[Box<str>]) -> Option<&ImageRule> {
+        if self.images.is_empty() {
+            return None;
+        }
+        let names = image::spellings(image);
+        let command = argv.join(" ");
+        self.images.iter().find(|rule| {
+            names.iter().any(|name| matches(&rule.image, name))
+                && rule.command.as_ref().is_none_or(|pattern| matches(pattern, &command))
+        })
+    }
+
     /// Parses the section. The error begins with the path of the field.
     fn parse(section: &Value) -> Result<SimulationSettings, String> {
         let mut settings = SimulationSettings::default();
@@ -110,6 +144,14 @@ impl SimulationSettings {
     }
 }
 
+/// Whether a text matches a pattern in which `*` stands for any text.
+fn matches(pattern: &str, text: &str) -> bool {
+    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let Some(inner) = text.strip_prefix(first).and_then(|text| text.strip_suffix(last)) else { return false };
+    middle.split('*').try_fold(inner, |inner, part| Some(inner.split_once(part)?.1)).is_some()
+}
+
 /// Returns the ConfigMap that gives a cluster the settings in the section `simulation` of a cluster file.
 ///
 /// # Errors
@@ -122,4 +164,61 @@ pub fn simulation_config_map(section: &Value) -> Result<Value, String> {
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": NAMESPACE, "name": NAME},
         "data": {KEY: String::from_utf8_lossy(&text)},
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistake_is_named_and_stops_all_skips() {
+        for (text, expected) in [
+            ("strikt: true", "simulation.strikt: unknown field"),
+            ("strict: 1", "simulation.strict: expected true or false"),
+            ("calls: ignore", "simulation.calls: expected skip or fail"),
+            ("calls: fail\ncalls: skip", "already set"),
+            ("images: [{image: a}]", "simulation.images[0]: set behavior"),
+            ("images: [{image: a, behavior: server, exitCode: 1}]", "need behavior: job"),
+            ("images: [{image: a, behavior: job, code: 1}]", "unknown field `code`"),
+            ("[]", "expected the fields"),
+        ] {
+            let settings = SimulationSettings::read(Some(&text.into()));
+            assert!(settings.error.as_ref().is_some_and(|error| error.contains(expected)), "{settings:?}");
+            assert_eq!(settings.calls, CallPolicy::Fail);
+        }
+    }
+
+    #[test]
+    fn the_first_rule_for_any_spelling_of_an_image_applies() {
+        let rules = [
+            json!({"image": "app", "command": "*migrate*", "user": "1"}),
+            json!({"image": "app:2", "user": "2"}),
+            json!({"image": "ghcr.io/*", "user": "3"}),
+        ];
+        let map = simulation_config_map(&json!({"images": rules})).unwrap();
+        let settings = SimulationSettings::read(map["data"][KEY].as_str().map(String::from).as_ref());
+        let user = |image: &str, command: &str| settings.rule(image, &[command.into()])?.user.as_deref();
+
+        assert_eq!(user("docker.io/library/app:2", "/app migrate"), Some("1"));
+        assert_eq!(
+            [user("app:2", ""), user("app:2@sha256:ab", ""), user("ghcr.io/a/b", "")],
+            ["2", "2", "3"].map(Some)
+        );
+        assert_eq!([user("app:3", ""), user("other/app:2", "")], [None, None]);
+    }
+
+    fn backtracks(pattern: &[u8], text: &[u8]) -> bool {
+        match pattern.split_first() {
+            None => text.is_empty(),
+            Some((b'*', rest)) => (0..=text.len()).any(|at| backtracks(rest, &text[at..])),
+            Some((first, rest)) => text.first() == Some(first) && backtracks(rest, &text[1..]),
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn patterns_match_as_with_backtracking(pattern in "[ab*]{0,6}", text in "[ab]{0,6}") {
+            assert_eq!(matches(&pattern, &text), backtracks(pattern.as_bytes(), text.as_bytes()));
+        }
+    }
 }

@@ -47,6 +47,10 @@ view! {
         volumes: Vec<Volume>,
         service_account_name: String,
         priority: i64,
+        os: Option<Named>,
+        security_context: SecurityContext,
+        subdomain: String,
+        #[serde(rename = "setHostnameAsFQDN")] set_hostname_as_fqdn: bool,
         ephemeral_containers: Vec<Container>,
     }
     /// A volume of a pod. Only the source of its type is set.
@@ -62,12 +66,15 @@ view! {
         empty_dir: Option<IgnoredAny>,
         csi: Option<CsiSource>,
     }
+    /// Of a pod or a container.
+    SecurityContext { run_as_non_root: Option<bool>, run_as_user: Option<i64>, sysctls: Vec<Named>, }
+    Named { name: String, }
     CsiSource { driver: String, }
     HostPathSource { path: String, }
     /// Reference to a ConfigMap or Secret. In volumes the name of a Secret is `secretName`.
-    ObjectSource { name: String, secret_name: String, items: Vec<KeyPath>, optional: bool, }
-    KeyPath { key: String, path: String, }
-    ProjectedSource { sources: Vec<Projection>, }
+    ObjectSource { name: String, secret_name: String, items: Vec<KeyPath>, optional: bool, default_mode: Option<i64>, }
+    KeyPath { key: String, path: String, mode: Option<i64>, }
+    ProjectedSource { sources: Vec<Projection>, default_mode: Option<i64>, }
     Projection {
         config_map: Option<ObjectSource>,
         secret: Option<ObjectSource>,
@@ -75,8 +82,13 @@ view! {
         service_account_token: Option<TokenSource>,
     }
     TokenSource { path: String, audience: String, expiration_seconds: Option<i64>, }
-    DownwardApi { items: Vec<DownwardItem>, }
-    DownwardItem { path: String, field_ref: Option<FieldRef>, resource_field_ref: Option<ResourceFieldRef>, }
+    DownwardApi { items: Vec<DownwardItem>, default_mode: Option<i64>, }
+    DownwardItem {
+        path: String,
+        mode: Option<i64>,
+        field_ref: Option<FieldRef>,
+        resource_field_ref: Option<ResourceFieldRef>,
+    }
     ClaimSource { claim_name: String, }
     /// A container of a pod.
     Container {
@@ -97,6 +109,7 @@ view! {
         startup_probe: Option<Probe>,
         lifecycle: Lifecycle,
         stdin: bool,
+        security_context: SecurityContext,
     }
     EnvVar { name: String, value: String, value_from: EnvSource, }
     EnvSource {
@@ -109,7 +122,7 @@ view! {
     KeyRef { name: String, key: String, optional: bool, }
     EnvFromSource { prefix: String, config_map_ref: Option<KeyRef>, secret_ref: Option<KeyRef>, }
     ResourceFieldRef { container_name: String, resource: String, divisor: String, }
-    VolumeMount { name: String, mount_path: String, sub_path: String, }
+    VolumeMount { name: String, mount_path: String, sub_path: String, sub_path_expr: String, read_only: bool, }
     FieldRef { field_path: String, }
     Port { container_port: i64, host_port: i64, protocol: String, #[serde(rename = "hostIP")] host_ip: String, }
     Resources { requests: StringMap, limits: StringMap, }

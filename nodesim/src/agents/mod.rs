@@ -8,6 +8,7 @@ mod pods;
 pub(crate) mod queue;
 mod requests;
 mod responses;
+mod simulation;
 mod slab;
 mod sources;
 mod vms;
@@ -31,6 +32,7 @@ use crate::node::{ClusterSettings, Images, Mode, Node, network, zone};
 use crate::plan::Plans;
 use crate::pod::events::{EventQueue, PodEvent};
 use crate::pod::{Pod, StepContext};
+use crate::simulation::SimulationSettings;
 use crate::sources::Sources;
 use crate::view;
 use crate::vm::class::NodeClass;
@@ -109,6 +111,7 @@ pub(crate) struct PodRuntime {
     images: Images,
     events: EventQueue,
     sources: Sources,
+    pub simulation: SimulationSettings,
 }
 
 impl PodRuntime {
@@ -121,6 +124,7 @@ impl PodRuntime {
             images: &mut self.images,
             events: &mut self.events,
             sources: &mut self.sources,
+            simulation: &self.simulation,
         }
     }
 }
@@ -157,6 +161,7 @@ impl Agents {
                 images: Images::default(),
                 events: EventQueue::new(config.events_per_second, now),
                 sources: Sources::default(),
+                simulation: SimulationSettings::default(),
             },
             settings: ClusterSettings {
                 region: config.region.as_str().into(),

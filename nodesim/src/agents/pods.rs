@@ -98,9 +98,10 @@ impl Agents {
         // The plan has the durations of other nodes.
         pod.digest = object.digest.filter(|_| !node.health.is_slow());
         pod.mounted &= plan.host_network || node.has_network();
-        let known = pod.adopt(object, node, &mut self.runtime.images, &self.runtime.timings, now);
+        let known =
+            pod.adopt(object, node, &mut self.runtime.images, &self.runtime.timings, &self.runtime.simulation, now);
         if !known {
-            if let Some(failure) = admission::check(&object.spec, &plan, node, &self.settings) {
+            if let Some(failure) = admission::check(object, &plan, node, &self.settings) {
                 *self.counts.rejections.entry(failure.reason.clone()).or_default() += 1;
                 let reason = failure.reason.clone();
                 let message = failure.message.clone();
@@ -234,7 +235,17 @@ impl Agents {
 }
 
 fn event_reason(reason: &str) -> &'static str {
-    let known = ["OutOfcpu", "OutOfmemory", "OutOfpods", "NodeAffinity", "NodePorts", "TaintToleration"];
+    let known = [
+        "OutOfcpu",
+        "OutOfmemory",
+        "OutOfpods",
+        "NodeAffinity",
+        "NodePorts",
+        "TaintToleration",
+        "SysctlForbidden",
+        "PodOSNotSupported",
+        "PodOSSelectorNodeLabelDoesNotMatch",
+    ];
     known.into_iter().find(|known| *known == reason).unwrap_or("AdmissionRejected")
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod handle;
 mod inline_volumes;
 pub(crate) mod metrics;
 mod node_connections;
+mod settings_watch;
 pub(crate) mod shared;
 pub(crate) mod simulator;
 mod source_watch;

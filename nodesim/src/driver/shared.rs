@@ -9,6 +9,7 @@ use kelson_wire::panics::{self, CaughtPanic};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::node_connections::NodeConnections;
 use crate::Millis;
@@ -53,6 +54,8 @@ pub(crate) struct SimulatorState {
     pub core: Mutex<LockedState>,
     pub clock: Clock,
     pub client: Client,
+    /// Cancelled when the settings of the simulation have been read.
+    pub settings_known: CancellationToken,
     /// Unset if all nodes use `client`.
     pub(super) node_connections: OnceLock<NodeConnections>,
     pub(super) inline_driver: OnceLock<Box<dyn InlineDriver>>,

@@ -24,6 +24,8 @@ use crate::view::{Node, TakeOnce};
 
 /// Time that calls in flight can take after a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for the settings of the simulation before pods start.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Simulator that is ready to run.
 pub struct Simulator {
@@ -67,6 +69,7 @@ impl Simulator {
             node_connections: OnceLock::new(),
             inline_driver: OnceLock::new(),
             recorder,
+            settings_known: CancellationToken::new(),
             wake: Notify::new(),
             source_watches: Mutex::default(),
             sleeps_until: AtomicU64::new(0),
@@ -105,6 +108,7 @@ impl Simulator {
             let pods = Cache::new();
             // The watches run as separate tasks.
             let mut tasks = JoinSet::new();
+            tasks.spawn(super::settings_watch::run(shared.clone()));
             tasks.spawn(watch_nodes(shared.clone(), nodes.clone()));
             tasks.spawn(watch_pods(shared.clone(), nodes, pods.clone()));
             tasks.spawn({
@@ -167,6 +171,11 @@ async fn watch_pods(shared: Arc<SimulatorState>, nodes: Arc<Cache<TakeOnce<Node>
 
     // Admission uses labels and taints of nodes, so nodes are listed first.
     nodes.wait_synced().await;
+    if tokio::time::timeout(SETTINGS_TIMEOUT, shared.settings_known.cancelled()).await.is_err() {
+        tracing::warn!(
+            "pods start without the settings of the simulation; the nodes must be allowed to watch ConfigMaps"
+        );
+    }
     let params = ListParams { field_selector: "spec.nodeName!=".into(), ..ListParams::default() };
     Reflector { params, ..Reflector::all(shared.client.clone(), Gvr::PODS) }.run(pods, changed).await;
 }

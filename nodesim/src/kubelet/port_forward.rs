@@ -1,4 +1,4 @@
-//! `/portForward`: connections to the ports of simulated pods, on which a small HTTP server answers.
+//! `/portForward`: connections to the ports of simulated pods, on which a small HTTP server or a process answers.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -17,6 +17,7 @@ use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::messages::{Body, Refusal};
+use super::routes::Routes;
 use super::streams::Upgrade;
 use crate::driver::shared::SimulatorState;
 use crate::node::Mode;
@@ -33,6 +34,7 @@ const MAX_PENDING: usize = 64;
 #[derive(Clone, Debug, Default)]
 struct Server {
     pod: Arc<str>,
+    uid: Arc<str>,
     images: Arc<[Box<str>]>,
     /// Declared ports of the containers.
     ports: Arc<[u16]>,
@@ -75,6 +77,7 @@ impl Server {
 /// Starts to forward ports of a pod.
 pub(super) fn port_forward(
     shared: &Arc<SimulatorState>,
+    routes: &Arc<Routes>,
     namespace: &str,
     name: &str,
     accept: impl FnOnce() -> Result<(Response<Body>, Upgrade), Refusal>,
@@ -84,15 +87,16 @@ pub(super) fn port_forward(
         let found = core.agents.find(namespace, name).filter(|(_, node)| node.mode == Mode::Up);
         let (pod, _) =
             found.ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod {name}_{namespace} does not exist")))?;
-        if pod.phase != Phase::Running {
+        if pod.phase != Phase::Running && routes.get(&pod.uid).is_none() {
             let message =
                 format!("unable to forward port because pod is not running. Current status={}", pod.phase.name());
             return Err((StatusCode::INTERNAL_SERVER_ERROR, message));
         }
         let images = pod.plan.containers.iter().map(|plan| plan.image.clone());
-        Server { pod: name.into(), images: images.collect(), ..Server::default() }
+        Server { pod: name.into(), uid: pod.uid.clone(), images: images.collect(), ..Server::default() }
     };
     let (response, upgrade) = accept()?;
+    let routes = routes.clone();
     let client = shared.client.clone();
     let namespace = namespace.to_string();
     tokio::spawn(async move {
@@ -111,7 +115,10 @@ pub(super) fn port_forward(
                 continue;
             };
             let (data, error) = if stream.header("streamtype") == "data" { (stream, other) } else { (other, stream) };
-            tokio::spawn(forward(server.clone(), data, error));
+            match routes.get(&server.uid) {
+                Some(route) => tokio::spawn(route.forward(data, error)),
+                None => tokio::spawn(forward(server.clone(), data, error)),
+            };
         }
         drop(session);
     });

@@ -22,13 +22,16 @@ use super::auth::{self, Caller};
 use super::exec::{self, ContainerFiles};
 use super::logs::logs;
 use super::messages::{Body, ContainerPath, Refusal, plain, segments, selected_node, text};
+use super::play::play;
 use super::port_forward;
+use super::routes::Routes;
 use super::stats::{pods, summary};
-use super::streams::Upgrade;
+use super::streams::{STREAM_PROTOCOL, Upgrade};
 use super::usage_metrics;
 use crate::config::KubeletConfig;
 use crate::driver::shared::SimulatorState;
 use crate::error::Error;
+use crate::local_process::protocol::PROTOCOL;
 
 /// Timeout of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,7 +61,14 @@ impl KubeletListener {
         limits.max_streams = MAX_STREAMS;
 
         let budget = ResponseBudget::default();
-        let server = Arc::new(Server { acceptor: self.acceptor, shared, files: Arc::default(), limits, budget });
+        let server = Arc::new(Server {
+            acceptor: self.acceptor,
+            shared,
+            files: Arc::default(),
+            routes: Arc::default(),
+            limits,
+            budget,
+        });
         self.listener.serve(|stream, _| server.clone().connection(stream)).await;
     }
 }
@@ -68,6 +78,7 @@ struct Server {
     acceptor: TlsAcceptor,
     shared: Arc<SimulatorState>,
     files: Arc<ContainerFiles>,
+    routes: Arc<Routes>,
     limits: ConnectionLimits,
     budget: ResponseBudget,
 }
@@ -150,7 +161,7 @@ fn tls(config: &KubeletConfig) -> Result<rustls::ServerConfig, Error> {
 }
 
 fn handle(server: &Server, request: &Request<()>) -> Result<Response<Body>, Refusal> {
-    let Server { shared, files, .. } = server;
+    let Server { shared, files, routes, .. } = server;
     let parts = segments(request.uri());
     // Requests that upgrade the connection can have any method.
     if request.method() != Method::GET && !matches!(parts[..], ["exec" | "attach" | "portForward", ..]) {
@@ -161,7 +172,12 @@ fn handle(server: &Server, request: &Request<()>) -> Result<Response<Body>, Refu
     let accept = |known| move || Upgrade::accept(upgrade, request.headers(), known);
     let query = request.uri().query().unwrap_or("");
     let node = selected_node(request);
+    let plays = request.headers().get(STREAM_PROTOCOL).is_some_and(|protocol| protocol == PROTOCOL);
     Ok(match parts.as_slice() {
+        ["exec", namespace, pod, container] if plays => {
+            play(shared, routes, ContainerPath { namespace, pod, container }, accept([PROTOCOL].as_slice()))?
+        }
+        ["simulation", namespace, nodes] => routes.confirm(shared, namespace, nodes)?,
         ["exec", namespace, pod, container] => {
             exec::exec(shared, files, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))?
         }
@@ -169,7 +185,7 @@ fn handle(server: &Server, request: &Request<()>) -> Result<Response<Body>, Refu
             exec::attach(shared, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))?
         }
         ["portForward", namespace, pod] => {
-            port_forward::port_forward(shared, namespace, pod, accept(port_forward::PROTOCOLS))?
+            port_forward::port_forward(shared, routes, namespace, pod, accept(port_forward::PROTOCOLS))?
         }
         ["healthz"] | ["healthz", "ping"] => plain(StatusCode::OK, "ok"),
         ["containerLogs", namespace, pod, container] => {

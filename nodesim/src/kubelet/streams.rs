@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::messages::{Body, Refusal};
 
 /// Header with the protocols inside of SPDY.
-const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
+pub(super) const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
 /// Maximum duration until the client has opened its streams.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -59,6 +59,11 @@ impl Upgrade {
             answers.insert(STREAM_PROTOCOL, HeaderValue::from_static(protocol));
         }
         Ok((response, Upgrade { pending, protocol }))
+    }
+
+    /// The connection, on which only this side opens streams. `None` if the client is gone.
+    pub async fn reversed_session(self) -> Option<Session> {
+        Some(Session::client(TokioIo::new(self.pending.await.ok()?)))
     }
 
     /// The connection and the streams that the client opens. `None` if the client is gone.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use kelson_objects::authentication::TokenRequest;
 use kelson_wire::kube::Gvr;
@@ -14,6 +14,8 @@ use crate::pod::environment::{ProgramEnvironment, TokenWanted};
 
 /// Longest wait for a token. The file is missing without one.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Age at which a kubelet replaces any token.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Issued tokens by pod UID. As on a real node, a token is replaced when 80 % of its life have passed.
 #[derive(Default)]
@@ -21,7 +23,17 @@ pub(super) struct Tokens(Mutex<HashMap<(Arc<str>, TokenWanted), Issued>>);
 
 struct Issued {
     content: Vec<u8>,
-    until: Instant,
+    at: Instant,
+    wall: SystemTime,
+}
+
+impl Issued {
+    /// Either clock ends a token: the monotonic one stops while a laptop sleeps, and the wall clock can be set back.
+    fn is_fresh(&self, wanted: &TokenWanted) -> bool {
+        let life = Duration::from_secs(u64::try_from(wanted.expiration_seconds).unwrap_or(0));
+        let age = self.at.elapsed().max(self.wall.elapsed().unwrap_or(Duration::MAX));
+        age < (life / 5 * 4).min(MAX_AGE)
+    }
 }
 
 impl Tokens {
@@ -41,13 +53,14 @@ impl Tokens {
         for wanted in container.tokens() {
             let key = (uid.clone(), wanted.clone());
             let known =
-                self.0.lock().get(&key).filter(|token| token.until > Instant::now()).map(|token| token.content.clone());
+                self.0.lock().get(&key).filter(|token| token.is_fresh(&wanted)).map(|token| token.content.clone());
             if let Some(content) = known {
                 tokens.insert(wanted, content);
             } else if let Ok(Some(content)) = tokio::time::timeout(TIMEOUT, request(shared, container, &key.1)).await {
-                let life = u64::try_from(wanted.expiration_seconds).unwrap_or(0);
-                let until = Instant::now() + Duration::from_secs(life) * 4 / 5;
-                self.0.lock().insert(key.clone(), Issued { content: content.clone(), until });
+                self.0.lock().insert(
+                    key.clone(),
+                    Issued { content: content.clone(), at: Instant::now(), wall: SystemTime::now() },
+                );
                 tokens.insert(wanted, content);
             }
         }
@@ -75,5 +88,24 @@ async fn request(shared: &SimulatorState, container: &ProgramEnvironment, wanted
             tracing::debug!("no token for pod {namespace}/{name}: {error}");
             None
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_replaced_after_four_fifths_of_its_life_or_a_jump_of_the_clock() {
+        let is_fresh = |wall, expiration_seconds| {
+            Issued { content: Vec::new(), at: Instant::now(), wall }
+                .is_fresh(&TokenWanted { audience: "".into(), expiration_seconds })
+        };
+        let ago = |seconds| SystemTime::now() - Duration::from_secs(seconds);
+
+        assert!(is_fresh(ago(2_700), 3_600));
+        assert!(!is_fresh(ago(2_881), 3_600));
+        assert!(!is_fresh(ago(86_401), 1 << 32));
+        assert!(!is_fresh(SystemTime::now() + MAX_AGE, 3_600));
     }
 }

@@ -44,8 +44,20 @@ impl LogReader {
         let started = self.environment.started();
         let horizon = self.end.map_or(now, |end| end.min(now)).saturating_sub(started);
         let plan = self.environment.plan.clone();
-        let program = &plan.containers[self.environment.index].program;
-        if let Program::Script(script) = program {
+        let behavior = self.environment.behavior.clone();
+        let replacement = behavior.as_ref().and_then(|behavior| behavior.program.as_ref());
+        let program = replacement.unwrap_or(&plan.containers[self.environment.index].program);
+        if !std::mem::replace(&mut self.begun, true) {
+            if let Some(behavior) = &behavior {
+                self.ready.extend(behavior.guess.iter().map(|guess| (0, format!("kelson: {guess}"))));
+                self.ready.extend(behavior.log.iter().map(|line| (0, line.clone())));
+            }
+            self.ready.extend(lines(program));
+        }
+
+        if let Program::Script(script) = program
+            && self.ready.is_empty()
+        {
             return match self.run.next(script, &self.environment, horizon, true) {
                 RunEvent::Line(at, line) => LogNext::Line(started + at, line),
                 RunEvent::Later(at) if self.end.is_none_or(|end| started.saturating_add(at) <= end) => {
@@ -54,10 +66,6 @@ impl LogReader {
                 RunEvent::Forever if self.end.is_none() => LogNext::Later(Millis::MAX),
                 RunEvent::Later(_) | RunEvent::Ended(..) | RunEvent::Forever => LogNext::End,
             };
-        }
-        if !self.begun {
-            self.begun = true;
-            self.ready = lines(program).into();
         }
         match self.ready.front() {
             Some((at, _)) if *at > horizon => match self.end {

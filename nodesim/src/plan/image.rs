@@ -27,10 +27,23 @@ pub(crate) enum Entry {
     Unknown,
 }
 
+/// Start of the names of Docker's official images.
+const OFFICIAL: &str = "docker.io/library/";
+/// Official images without `USER`.
+const AS_ROOT: &[&str] = &[
+    "alpine", "busybox", "debian", "golang", "httpd", "mysql", "nginx", "node", "postgres", "python", "redis", "ubuntu",
+];
+
 /// Words in a name that mark a missing image.
 const MISSING: &[&str] = &[
     "nonexist",
+    "nonexistent",
+    "nonexisting",
     "non-exist",
+    "non-existent",
+    "non-existing",
+    "nosuchimage",
+    "nosuchtag",
     "does-not-exist",
     "doesnotexist",
     "no-such",
@@ -89,8 +102,35 @@ pub(crate) fn error(image: &str) -> Option<ImageError> {
         return Some(ImageError::Invalid);
     }
     let lower = image.to_ascii_lowercase();
-    let is_missing = host.ends_with(".invalid") || tag == "404" || MISSING.iter().any(|word| lower.contains(word));
+    let is_missing = host.ends_with(".invalid") || tag == "404" || MISSING.iter().any(|word| has_word(&lower, word));
     is_missing.then_some(ImageError::Missing)
+}
+
+/// Whether a text has a word without a letter before or after it.
+fn has_word(text: &str, word: &str) -> bool {
+    text.match_indices(word).any(|(at, _)| {
+        !text[..at].ends_with(char::is_alphabetic) && !text[at + word.len()..].starts_with(char::is_alphabetic)
+    })
+}
+
+/// Returns the names of an image: with and without its tag or digest, and with and without the default registry.
+pub(crate) fn spellings(image: &str) -> Vec<String> {
+    let (_, _, tag) = split(image);
+    let mut complete = vec![repository(image), normalized(image)];
+    if !tag.is_empty() {
+        complete.push(format!("{}:{tag}", repository(image)));
+    }
+
+    let mut names = vec![image.to_owned()];
+    for prefix in ["", "docker.io/", OFFICIAL] {
+        names.extend(complete.iter().filter_map(|name| name.strip_prefix(prefix)).map(String::from));
+    }
+    names
+}
+
+/// Returns `USER` of the official images that are known to have none, and so start as root.
+pub(crate) fn user(image: &str) -> Option<&'static str> {
+    repository(image).strip_prefix(OFFICIAL).filter(|name| AS_ROOT.contains(name)).map(|_| "0")
 }
 
 /// Returns the default program.
@@ -194,7 +234,12 @@ mod tests {
         ] {
             assert_eq!(error(image), Some(ImageError::Missing), "{image:?}");
         }
-        for image in ["nginx", "nginx:1.27-alpine", "us-docker.pkg.dev/google-samples/containers/gke/gb-frontend:v5"] {
+        for image in [
+            "nginx",
+            "shop/cache-invalidator:1.4",
+            "nginx:1.27-alpine",
+            "us-docker.pkg.dev/google-samples/containers/gke/gb-frontend:v5",
+        ] {
             assert_eq!(error(image), None, "{image:?}");
         }
     }

@@ -1,5 +1,8 @@
 //! Compiled pod specs. Pods of one template share a plan.
 
+pub(crate) mod checks;
+pub(crate) mod expansion;
+mod guess;
 pub(crate) mod image;
 mod network_client;
 pub(crate) mod probe;
@@ -15,6 +18,7 @@ use rustc_hash::FxHashSet;
 
 use crate::Millis;
 use crate::config::Timings;
+use crate::plan::checks::NonRootCheck;
 use crate::plan::probe::{Probe, ProbeKind, ProbeResult};
 use crate::plan::program::Program;
 use crate::plan::resources::{ContainerResources, ResourceAmounts};
@@ -80,6 +84,12 @@ pub(crate) struct ContainerPlan {
     pub image: Box<str>,
     pub pull: PullPolicy,
     pub program: Program,
+    /// What is not simulated, if the program is a guess.
+    pub guess: Option<Box<str>>,
+    /// Command and arguments as in the spec.
+    pub argv: Box<[Box<str>]>,
+    pub has_command: bool,
+    pub non_root: NonRootCheck,
     /// The first network client in its command.
     pub network_client: Option<&'static str>,
     pub env: EnvPlan,
@@ -120,6 +130,8 @@ pub(crate) struct Plan {
     pub uses_metadata: bool,
     pub service_account: Box<str>,
     pub priority: i64,
+    /// Why the pod can never start.
+    pub sandbox_error: Option<Box<str>>,
 }
 
 impl Plan {
@@ -169,6 +181,7 @@ impl Plan {
             volumes,
             service_account: spec.service_account_name.as_str().into(),
             priority: spec.priority,
+            sandbox_error: checks::sandbox_error(pod),
         }
     }
 
@@ -218,12 +231,16 @@ fn container_plan(
     let restarting = container.resize_policy.iter().filter(|policy| policy.restart_policy == "RestartContainer");
     let resources = ContainerResources::of(&container.resources.requests, &container.resources.limits);
     let mount = |mount: &view::VolumeMount| {
+        let is_expression = !mount.sub_path_expr.is_empty();
         Some(Mount {
             volume: pod.spec.volumes.iter().position(|volume| volume.name == mount.name)?,
             path: mount.mount_path.as_str().into(),
-            sub_path: mount.sub_path.as_str().into(),
+            sub_path: if is_expression { &mount.sub_path_expr } else { &mount.sub_path }.as_str().into(),
+            is_expression,
+            is_read_only: mount.read_only,
         })
     };
+    let known = Program::known(&expanded(pod, container), timings);
     ContainerPlan {
         name: container.name.as_str().into(),
         image: container.image.as_str().into(),
@@ -232,7 +249,11 @@ fn container_plan(
             "Never" => PullPolicy::Never,
             _ => PullPolicy::IfNotPresent,
         },
-        program: Program::of(&expanded(pod, container), restart == RestartPolicy::Always, timings),
+        guess: guess::find(container, known.as_ref()).map(Into::into),
+        program: known.unwrap_or_else(|| Program::guessed(restart == RestartPolicy::Always, timings)),
+        argv: container.command.iter().chain(&container.args).map(|word| word.as_str().into()).collect(),
+        has_command: !container.command.is_empty(),
+        non_root: NonRootCheck::of(&pod.spec.security_context, &container.security_context),
         network_client: network_client::find(container),
         env: EnvPlan::of(container, &pod.metadata),
         mounts: container.volume_mounts.iter().filter_map(mount).collect(),
@@ -314,8 +335,8 @@ fn hook_plan(hook: &view::Hook, timings: &Timings) -> HookPlan {
         return HookPlan { duration: sleep_duration(std::slice::from_ref(arg)).unwrap_or(Millis::MAX), code: 0 };
     }
     let container = view::Container { command: exec.command.clone(), ..view::Container::default() };
-    let (duration, code) = match Program::of(&container, false, timings) {
-        program @ Program::Script(_) => program.outcome(&HookEnvironment(0)).exit.unwrap_or((Millis::MAX, 0)),
+    let (duration, code) = match Program::known(&container, timings) {
+        Some(program @ Program::Script(_)) => program.outcome(&HookEnvironment(0)).exit.unwrap_or((Millis::MAX, 0)),
         // Unknown programs take no time.
         _ => (0, 0),
     };

@@ -4,7 +4,7 @@ use crate::Millis;
 use crate::config::Timings;
 use crate::plan::image;
 use crate::plan::image::Entry;
-use crate::shell::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile, program_name};
+use crate::shell::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile, program_name, sets_errexit};
 use crate::view;
 
 /// Behaviour of a program.
@@ -35,15 +35,18 @@ const TERMINATED: i32 = 128 + 15;
 const SHELLS: &[&str] = &["sh", "bash", "ash", "dash", "zsh"];
 
 impl Program {
-    /// Derives the behaviour of a container. `is_service` is whether an unknown program runs forever (the pod restarts
-    /// it) or exits (the pod belongs to a Job).
-    pub fn of(container: &view::Container, is_service: bool, timings: &Timings) -> Program {
-        let argv: Vec<&str> = container.command.iter().chain(&container.args).map(String::as_str).collect();
-        let batch = |after: Millis, output| Program::Batch { after, code: 0, output };
-        let unknown = || match is_service {
+    /// The behaviour of an unknown program: it runs forever if the pod restarts it, and otherwise succeeds.
+    pub fn guessed(is_service: bool, timings: &Timings) -> Program {
+        match is_service {
             true => Program::Service { lines: &[], on_term: TERMINATED },
-            false => batch(timings.work, Output::Lines(&[])),
-        };
+            false => Program::Batch { after: timings.work, code: 0, output: Output::Lines(&[]) },
+        }
+    }
+
+    /// Derives the behaviour of a container. `None` if its program is unknown.
+    pub fn known(container: &view::Container, timings: &Timings) -> Option<Program> {
+        let argv: Vec<&str> = container.command.iter().chain(&container.args).map(String::as_str).collect();
+        let batch = |after: Millis, output| Some(Program::Batch { after, code: 0, output });
         let entry = image::entry(&container.image);
         if container.command.is_empty() {
             match (entry, argv.first()) {
@@ -54,55 +57,58 @@ impl Program {
                     return batch(timings.work, Output::Line(format!("{argv:?}").into()));
                 }
                 // Arguments do not change the behaviour of a server.
-                (Entry::Service(lines, on_term), _) => return Program::Service { lines, on_term },
-                (Entry::Shell, None) if container.stdin => return Program::Service { lines: &[], on_term: TERMINATED },
+                (Entry::Service(lines, on_term), _) => return Some(Program::Service { lines, on_term }),
+                (Entry::Shell, None) if container.stdin => {
+                    return Some(Program::Service { lines: &[], on_term: TERMINATED });
+                }
                 (Entry::Shell, None) => return batch(1, Output::Lines(&[])),
                 (Entry::Prints(lines), _) => return batch(1, Output::Lines(lines)),
-                (Entry::Unknown, None) => return unknown(),
+                (Entry::Unknown, None) => return None,
                 // The arguments of a shell image are its command. This is not so for an unknown entry point.
                 (Entry::Shell, Some(_)) => {}
                 (Entry::Unknown, Some(arg)) if !arg.starts_with('-') && !SHELLS.contains(&program_name(arg)) => {
-                    return unknown();
+                    return None;
                 }
                 (Entry::Unknown, Some(_)) => {}
             }
         }
-        let Some((program, args)) = argv.split_first() else { return unknown() };
+        let (program, args) = argv.split_first()?;
         if SHELLS.contains(&program_name(program)) {
             let at = args.iter().position(|arg| arg.starts_with('-') && !arg.starts_with("--") && arg.ends_with('c'));
+            let options = &args[..at.map_or(0, |at| at + 1)];
+            let stops_early = options.iter().any(|option| sets_errexit(option));
             return match at.and_then(|at| args.get(at + 1)) {
-                Some(text) => compile(text).map_or_else(unknown, Program::Script),
+                Some(text) if stops_early => compile(&format!("set -e\n{text}")).map(Program::Script),
+                Some(text) => compile(text).map(Program::Script),
                 None if args.is_empty() && !container.stdin => batch(1, Output::Lines(&[])),
-                None => unknown(),
+                None => None,
             };
         }
         match program_name(program) {
             "perl" if let Some(digits) = args.iter().find_map(|arg| bpi(arg)) => {
                 batch(timings.work.max(1), Output::Pi(digits))
             }
-            "perl" | "python" | "python3" | "node" | "ruby"
-                if args.iter().any(|arg| arg.starts_with("-")) && !is_service =>
-            {
-                batch(timings.work, Output::Lines(&[]))
-            }
             "echo" | "printf" | "sleep" | "true" | "false" | "tail" | "date" | "hostname" | "seq" | "exit" | "cat"
             | "test" | "touch" | "env" | "ls" => {
                 let quoted: Vec<String> = argv.iter().map(|arg| quote(arg)).collect();
-                compile(&quoted.join(" ")).map_or_else(unknown, Program::Script)
+                compile(&quoted.join(" ")).map(Program::Script)
             }
-            "pause" => Program::Service { lines: &[], on_term: 0 },
+            "perl" | "python" | "python3" | "node" | "ruby" if args.iter().any(|arg| arg.starts_with('-')) => None,
+            "pause" => Some(Program::Service { lines: &[], on_term: 0 }),
             // The command is the image's own server.
-            _ if let Entry::Service(lines, on_term) = entry => Program::Service { lines, on_term },
-            _ => unknown(),
+            _ if let Entry::Service(lines, on_term) = entry => Some(Program::Service { lines, on_term }),
+            _ => None,
         }
     }
 
     /// Returns the result of a run, as far as it is known at the start.
     pub fn outcome(&self, environment: &dyn ScriptEnvironment) -> Outcome {
         match self {
-            Program::Service { on_term, .. } => Outcome { exit: None, on_term: Some(*on_term), files: Vec::new() },
+            Program::Service { on_term, .. } => {
+                Outcome { exit: None, on_term: Some(*on_term), files: Vec::new(), guess: None }
+            }
             Program::Batch { after, code, .. } => {
-                Outcome { exit: Some((*after, *code)), on_term: Some(TERMINATED), files: Vec::new() }
+                Outcome { exit: Some((*after, *code)), on_term: Some(TERMINATED), files: Vec::new(), guess: None }
             }
             Program::Script(script) => {
                 let mut run = Interpreter::default();
@@ -113,7 +119,7 @@ impl Program {
                         RunEvent::Later(_) | RunEvent::Forever => break None,
                     }
                 };
-                Outcome { exit, on_term: (!run.ignores_term).then_some(TERMINATED), files: run.files }
+                Outcome { exit, on_term: (!run.ignores_term).then_some(TERMINATED), files: run.files, guess: run.guess }
             }
         }
     }
@@ -127,6 +133,8 @@ pub(crate) struct Outcome {
     pub on_term: Option<i32>,
     /// Files that the program creates or removes.
     pub files: Vec<FileChange>,
+    /// The first step of a script that is not simulated.
+    pub guess: Option<String>,
 }
 
 fn quote(text: &str) -> String {
@@ -185,7 +193,8 @@ mod tests {
             args: text(args),
             ..view::Container::default()
         };
-        Program::of(&container, is_service, &Timings::instant_ish())
+        let timings = Timings::instant_ish();
+        Program::known(&container, &timings).unwrap_or_else(|| Program::guessed(is_service, &timings))
     }
 
     #[test]

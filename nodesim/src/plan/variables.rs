@@ -63,6 +63,8 @@ pub(crate) fn metadata_field(meta: &ObjectMeta, path: &str) -> Option<String> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum EnvValue {
     Text(Box<str>),
+    /// Text that can refer to earlier variables.
+    Template(Box<str>),
     Field(DownwardField),
     /// Key of the object with this index in [`EnvPlan::objects`].
     Key {
@@ -128,6 +130,7 @@ impl EnvPlan {
                     DownwardField::Text(text) => EnvValue::Text(text),
                     field => EnvValue::Field(field),
                 },
+                (None, None) if variable.value.contains('$') => EnvValue::Template(variable.value.as_str().into()),
                 (None, None) => EnvValue::Text(variable.value.as_str().into()),
             };
             (variable.name.as_str().into(), value)

@@ -11,6 +11,8 @@ use crate::view;
 pub(crate) struct VolumePlan {
     pub name: Box<str>,
     pub content: VolumeContent,
+    /// Permission bits by path. The empty path stands for all other files.
+    modes: Box<[(Box<str>, u32)]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -59,10 +61,14 @@ pub(crate) struct Mount {
     pub volume: usize,
     pub path: Box<str>,
     pub sub_path: Box<str>,
+    /// Whether `sub_path` can refer to variables.
+    pub is_expression: bool,
+    pub is_read_only: bool,
 }
 
 /// Life of tokens without an own one, in seconds.
 const TOKEN_LIFE: i64 = 3600;
+const DEFAULT_MODE: u32 = 0o644;
 
 fn items(items: &[view::KeyPath]) -> Box<[(Box<str>, Box<str>)]> {
     items.iter().map(|item| (item.key.as_str().into(), item.path.as_str().into())).collect()
@@ -78,6 +84,25 @@ fn fields<'a>(source: &'a view::DownwardApi, meta: &'a ObjectMeta) -> impl Itera
         let field = DownwardField::of(item.field_ref.as_ref(), item.resource_field_ref.as_ref())?.resolved(meta);
         Some(FileSource::Field { path: item.path.as_str().into(), field })
     })
+}
+
+/// The permission bits that a volume sets, those of single files first.
+fn modes(volume: &view::Volume) -> Box<[(Box<str>, u32)]> {
+    let projections = || volume.projected.iter().flat_map(|projected| &projected.sources);
+    let objects = || {
+        let projected = projections().flat_map(|source| [&source.config_map, &source.secret]);
+        projected.chain([&volume.config_map, &volume.secret]).flatten()
+    };
+    let fields = || projections().map(|source| &source.downward_api).chain([&volume.downward_api]).flatten();
+
+    let defaults = objects().map(|source| source.default_mode).chain(fields().map(|source| source.default_mode));
+    let defaults = defaults.chain(volume.projected.iter().map(|source| source.default_mode));
+    let default = defaults.flatten().find(|mode| *mode != i64::from(DEFAULT_MODE));
+
+    let of_keys = objects().flat_map(|source| &source.items).map(|item| (item.path.as_str(), item.mode));
+    let of_fields = fields().flat_map(|source| &source.items).map(|item| (item.path.as_str(), item.mode));
+    let all = of_keys.chain(of_fields).chain([("", default)]);
+    all.filter_map(|(path, mode)| u32::try_from(mode?).ok().map(|mode| (path.into(), mode))).collect()
 }
 
 impl VolumePlan {
@@ -108,7 +133,15 @@ impl VolumePlan {
             view::Volume { csi: Some(source), .. } => VolumeContent::Inline(source.driver.as_str().into()),
             _ => VolumeContent::Other,
         };
-        VolumePlan { name: volume.name.as_str().into(), content }
+        VolumePlan { name: volume.name.as_str().into(), content, modes: modes(volume) }
+    }
+
+    /// The permission bits of a file.
+    pub fn mode(&self, path: &str) -> u32 {
+        self.modes
+            .iter()
+            .find(|(known, _)| known.is_empty() || **known == *path)
+            .map_or(DEFAULT_MODE, |(_, mode)| *mode)
     }
 
     /// Whether the volume contains labels or annotations of the pod.

@@ -1,16 +1,21 @@
-//! Kubelet admission: decides whether a node accepts a pod that was bound to it. It checks the same conditions as the
-//! scheduler. A rejection means that the scheduler made a mistake or that the node has changed since.
+//! Kubelet admission: decides whether a node accepts a pod that was bound to it. Beside sysctls and the operating
+//! system it checks the same conditions as the scheduler, which fail only after its mistake or a change of the node.
 
 use crate::node::{ClusterSettings, Node};
-use crate::plan::Plan;
+use crate::plan::{Plan, checks};
 use crate::pod::Failure;
-use crate::view::{PodSpec, Taint};
+use crate::view::{Pod, Taint};
 
 /// Returns the reason why the node rejects the pod. `None` if it accepts it.
-pub(crate) fn check(spec: &PodSpec, plan: &Plan, node: &Node, settings: &ClusterSettings) -> Option<Failure> {
+pub(crate) fn check(pod: &Pod, plan: &Plan, node: &Node, settings: &ClusterSettings) -> Option<Failure> {
     let rejected = |reason: &str, message: String| {
         Some(Failure { reason: reason.into(), message: format!("Pod was rejected: {message}") })
     };
+    if let Some((reason, message)) = checks::rejection(pod, &node.class.os) {
+        return rejected(reason, message);
+    }
+
+    let spec = &pod.spec;
     let label = |key: &str| node.label(key, settings);
     let selected = spec.node_selector.iter().all(|(key, value)| label(key).is_some_and(|own| own == *value));
     if !selected || !spec.affinity.matches(&node.name, label) {
@@ -84,7 +89,7 @@ mod tests {
         prepare(&mut node);
         let pod: crate::view::Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
         let plan = Plan::of(&pod, &Timings::default());
-        check(&pod.spec, &plan, &node, &settings).map(|failure| failure.reason)
+        check(&pod, &plan, &node, &settings).map(|failure| failure.reason)
     }
 
     fn requesting(requests: serde_json::Value) -> serde_json::Value {

@@ -8,9 +8,11 @@ use kelson_wire::kube::timestamp;
 use crate::Millis;
 use crate::config::Timings;
 use crate::node::{Images, Node};
+use crate::pod::behavior::NOT_SIMULATED;
 use crate::pod::container_state::{Container, Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
-use crate::pod::{CONDITIONS, Failure, Phase, Pod, backoff_duration};
+use crate::pod::{CONDITIONS, Failure, GUESSED, Phase, Pod, backoff_duration};
+use crate::simulation::SimulationSettings;
 use crate::view;
 use crate::view::ContainerStatus;
 
@@ -21,7 +23,11 @@ fn parse_time(text: &Option<String>) -> Option<Millis> {
 
 fn termination(state: &view::TerminatedState, now: Millis) -> Box<Termination> {
     let finished = parse_time(&state.finished_at).unwrap_or(now);
-    let reason = if state.exit_code == 0 { "Completed" } else { "Error" };
+    let reason = match state.exit_code {
+        0 => "Completed",
+        _ if state.reason == NOT_SIMULATED => NOT_SIMULATED,
+        _ => "Error",
+    };
     let started = parse_time(&state.started_at).unwrap_or(finished);
     Box::new(Termination { started, finished, code: state.exit_code, reason })
 }
@@ -34,11 +40,13 @@ impl Pod {
         node: &mut Node,
         images: &mut Images,
         timings: &Timings,
+        settings: &SimulationSettings,
         now: Millis,
     ) -> bool {
         let status = &object.status;
         let Some(started) = parse_time(&status.start_time) else { return false };
         self.started = started;
+        self.was_guessed = status.conditions.iter().any(|known| known.r#type == GUESSED);
         self.phase = match status.phase.as_str() {
             "Running" => Phase::Running,
             "Succeeded" => Phase::Succeeded,
@@ -65,7 +73,7 @@ impl Pod {
             let known =
                 status.init_container_statuses.iter().chain(&status.container_statuses).find(|s| s.name == name);
             if let Some(known) = known {
-                self.adopt_container(index, known, node, timings, now);
+                self.adopt_container(index, known, node, timings, settings, now);
                 if self.containers[index].has_run() {
                     node.add_image(images.id(&self.plan.containers[index].image), now);
                 }
@@ -74,15 +82,25 @@ impl Pod {
         true
     }
 
-    fn adopt_container(&mut self, index: usize, known: &ContainerStatus, node: &Node, timings: &Timings, now: Millis) {
-        let plan = &self.plan.containers[index];
+    fn adopt_container(
+        &mut self,
+        index: usize,
+        known: &ContainerStatus,
+        node: &Node,
+        timings: &Timings,
+        settings: &SimulationSettings,
+        now: Millis,
+    ) {
+        let plan = self.plan.clone();
+        let plan = &plan.containers[index];
         let restarts = u32::try_from(known.restart_count.max(0)).unwrap_or(u32::MAX);
         let level = u8::try_from(restarts.min(32)).unwrap_or(32);
         let last = known.last_state.terminated.as_ref().map(|state| termination(state, now));
         let mut container = Container { restarts, level, last, ..Container::default() };
         if let Some(running) = &known.state.running {
             let since = parse_time(&running.started_at).unwrap_or(now);
-            let outcome = plan.program.outcome(&ProgramEnvironment::new(self, index, since, node, timings));
+            let environment = ProgramEnvironment::new(self, index, since, node, timings);
+            let outcome = self.begin_run(&environment, settings, timings, false);
             let exit = outcome.exit.map(|(after, code)| (since.saturating_add(after), code));
             container.stage =
                 Stage::Running(Running { since, exit, oom: false, on_term: outcome.on_term, post_start_done: since });
@@ -109,6 +127,11 @@ impl Pod {
             container.stage = Stage::BackOff { until };
             container.exited = Some(end);
         }
+        if let Some(ended) = &container.exited {
+            let environment = ProgramEnvironment::new(self, index, ended.started, node, timings);
+            self.begin_run(&environment, settings, timings, ended.reason == NOT_SIMULATED);
+        }
+        container.behavior = self.containers[index].behavior.take();
         self.containers[index] = container;
     }
 }

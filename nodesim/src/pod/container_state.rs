@@ -1,7 +1,10 @@
 //! State of one container.
 
+use std::sync::Arc;
+
 use crate::Millis;
 use crate::plan::probe::{Probe, ProbeKind, ProbeState};
+use crate::plan::program::Program;
 use crate::plan::variables::EnvObjects;
 use crate::shell::FileChange;
 
@@ -12,6 +15,17 @@ pub(crate) struct Termination {
     pub finished: Millis,
     pub code: i32,
     pub reason: &'static str,
+}
+
+/// How a run differs from its plan: the settings state its result, or that is guessed.
+#[derive(Debug)]
+pub(crate) struct Behavior {
+    /// Replaces the program of the plan.
+    pub program: Option<Program>,
+    /// Lines at the start of the log.
+    pub log: Arc<[String]>,
+    /// The message about a guess, for status and log.
+    pub guess: Option<Box<str>>,
 }
 
 /// Stage of a container.
@@ -83,6 +97,8 @@ pub(crate) struct Container {
     pub env_objects: Option<EnvObjects>,
     /// Message of the stage [`Stage::ConfigError`].
     pub error: Option<Box<str>>,
+    /// Of the latest run. `None` if the plan says all.
+    pub behavior: Option<Arc<Behavior>>,
 }
 
 impl Container {
@@ -93,6 +109,16 @@ impl Container {
             false => ProbeState::waiting(),
         };
         self.probe_states = probes.iter().map(start).collect();
+    }
+
+    /// The message if the result of the latest run is not known.
+    pub fn guess(&self) -> Option<&str> {
+        self.behavior.as_ref()?.guess.as_deref()
+    }
+
+    /// Whether the strict setting fails the latest run.
+    pub fn is_refused(&self) -> bool {
+        self.behavior.as_ref().is_some_and(|behavior| behavior.guess.is_some() && behavior.program.is_some())
     }
 
     /// Whether the container is running or being stopped.

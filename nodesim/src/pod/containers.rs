@@ -2,14 +2,16 @@
 
 use super::{KILLED, Pod, StepContext, backoff_duration};
 use crate::Millis;
-use crate::plan::PullPolicy;
 use crate::plan::image;
 use crate::plan::image::ImageError;
 use crate::plan::probe::{ProbeKind, ProbeOutcome};
+use crate::plan::{ContainerPlan, PullPolicy};
+use crate::pod::behavior::NOT_SIMULATED;
 use crate::pod::container_state::{Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
 use crate::pod::events::EventObject;
 use crate::shell::FileChange;
+use crate::simulation::{ImageBehavior, SimulationSettings};
 use crate::sources::SourceError;
 
 /// Time for which `ErrImagePull` is reported before `ImagePullBackOff`.
@@ -18,6 +20,14 @@ const PULL_ERROR_SHOWN: Millis = 2_000;
 const BACKOFF_RESET: Millis = 600_000;
 /// Time after which a container that uses more memory than its limit is killed.
 const OOM_DELAY: Millis = 500;
+
+/// Why an image cannot be pulled. What the settings state comes before the words in its name.
+fn image_error(plan: &ContainerPlan, settings: &SimulationSettings) -> Option<ImageError> {
+    match (image::error(&plan.image), settings.rule(&plan.image, &plan.argv)) {
+        (error @ Some(ImageError::Invalid), _) | (error, None) => error,
+        (_, Some(rule)) => (rule.behavior == Some(ImageBehavior::Missing)).then_some(ImageError::Missing),
+    }
+}
 
 impl Pod {
     fn can_start(&self, index: usize) -> bool {
@@ -69,9 +79,13 @@ impl Pod {
         let plan = &self.plan.containers[index];
         let image = context.images.id(&plan.image);
         let cached = context.node.image_ready_at(image);
-        let stage = match (image::error(&plan.image), plan.pull, cached) {
+        let stage = match (image_error(plan, context.simulation), plan.pull, cached) {
             (Some(ImageError::Invalid), _, _) => Stage::PullFailed { reason: "InvalidImageName", at: Millis::MAX },
             (_, _, Some(ready)) if ready <= now => Stage::Creating { until: now + context.timings.start },
+            // An image of the settings counts as loaded.
+            (None, PullPolicy::Never, _) if context.simulation.rule(&plan.image, &plan.argv).is_some() => {
+                Stage::Creating { until: now + context.timings.start }
+            }
             (_, PullPolicy::Never, _) => Stage::PullFailed { reason: "ErrImageNeverPull", at: Millis::MAX },
             (Some(ImageError::Missing), _, _) => Stage::Pulling { until: now + context.timings.pull_error },
             // Another pod on this node is pulling the image.
@@ -93,7 +107,7 @@ impl Pod {
         let now = context.now;
         let plan = &self.plan.containers[index];
         let container = &mut self.containers[index];
-        if image::error(&plan.image).is_some() {
+        if image_error(plan, context.simulation).is_some() {
             container.stage = Stage::PullFailed { reason: "ErrImagePull", at: now + PULL_ERROR_SHOWN };
             let image = &plan.image;
             self.record_warning(index, context, "Failed", || {
@@ -127,11 +141,17 @@ impl Pod {
         let plan = self.plan.clone();
         let plan = &plan.containers[index];
         match self.check_policies(index, context).and_then(|()| plan.env.load(&self.key, context.sources)) {
-            Ok(objects) => (self.containers[index].env_objects, self.containers[index].error) = (objects, None),
+            Ok(objects) => self.containers[index].env_objects = objects,
             Err(error) => return self.wait_for_config(index, error, context),
         }
-        let outcome = plan.program.outcome(&ProgramEnvironment::new(self, index, now, context.node, context.timings));
+        let environment = ProgramEnvironment::new(self, index, now, context.node, context.timings);
+        if let Err(error) = self.check_config(&environment, context.simulation, context.node) {
+            return self.wait_for_config(index, error, context);
+        }
+
+        let outcome = self.begin_run(&environment, context.simulation, context.timings, context.simulation.strict);
         let container = &mut self.containers[index];
+        container.error = None;
         if let Some(ended) = container.exited.take() {
             container.restarts += 1;
             container.last = Some(ended);
@@ -174,13 +194,14 @@ impl Pod {
         if let Some((at, code)) = running.exit.filter(|(at, _)| *at <= now) {
             let reason = match code {
                 0 => "Completed",
+                _ if self.containers[index].is_refused() => NOT_SIMULATED,
                 _ if running.oom => "OOMKilled",
                 _ => "Error",
             };
             self.finish(index, Termination { started: running.since, finished: at, code, reason }, context);
             return true;
         }
-        if now < running.post_start_done {
+        if now < running.post_start_done || self.containers[index].is_refused() {
             return false;
         }
         let plan = self.plan.clone();

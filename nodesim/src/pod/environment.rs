@@ -1,8 +1,8 @@
 //! Environment of a container: variables from all sources, and the files of mounted volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kelson_wire::kube::{ObjectKey, quantity};
 
@@ -11,11 +11,13 @@ use crate::config::Timings;
 use crate::inline_volume::source_key;
 use crate::node::Node;
 use crate::node::written_files::WrittenFiles;
+use crate::plan::expansion::expand;
 use crate::plan::resources::ResourceAmounts;
 use crate::plan::variables::{DownwardField, EnvObjects, EnvValue};
-use crate::plan::volumes::{FileSource, VolumeContent};
+use crate::plan::volumes::{FileSource, Mount, VolumeContent};
 use crate::plan::{ContainerPlan, Plan, RestartPolicy};
 use crate::pod::Pod;
+use crate::pod::container_state::Behavior;
 use crate::shell::ScriptEnvironment;
 use crate::sources::{Found, SourceKind, SourceTable};
 
@@ -41,6 +43,7 @@ pub(crate) struct ProgramEnvironment {
     pub plan: Arc<Plan>,
     /// Of the container in the plan.
     pub index: usize,
+    pub behavior: Option<Arc<Behavior>>,
     key: Arc<str>,
     uid: Arc<str>,
     node: Arc<str>,
@@ -52,6 +55,8 @@ pub(crate) struct ProgramEnvironment {
     objects: Option<EnvObjects>,
     sources: Arc<SourceTable>,
     written: WrittenFiles,
+    /// All variables, once one that refers to others was read.
+    expanded: OnceLock<BTreeMap<String, String>>,
 }
 
 impl ProgramEnvironment {
@@ -60,6 +65,7 @@ impl ProgramEnvironment {
         ProgramEnvironment {
             plan: pod.plan.clone(),
             index,
+            behavior: pod.containers[index].behavior.clone(),
             key: pod.key.clone(),
             uid: pod.uid.clone(),
             node: node.name.clone(),
@@ -71,7 +77,13 @@ impl ProgramEnvironment {
             objects: pod.containers[index].env_objects.clone(),
             sources: node.sources.clone(),
             written: node.written.clone(),
+            expanded: OnceLock::new(),
         }
+    }
+
+    /// This environment for a process that starts now on the user's machine, where it can listen only on loopback.
+    pub fn for_local_process(self, objects: Option<EnvObjects>) -> ProgramEnvironment {
+        ProgramEnvironment { objects, ip: Some(Ipv4Addr::LOCALHOST), ..self }
     }
 
     fn pod_key(&self) -> ObjectKey<'_> {
@@ -127,9 +139,10 @@ impl ProgramEnvironment {
         Some(String::from_utf8_lossy(value).into_owned())
     }
 
-    fn value(&self, value: &EnvValue) -> Option<String> {
+    fn value(&self, value: &EnvValue, earlier: &BTreeMap<String, String>) -> Option<String> {
         match value {
             EnvValue::Text(text) => Some(text.to_string()),
+            EnvValue::Template(text) => Some(expand(text, |name| earlier.get(name).cloned())),
             EnvValue::Field(field) => Some(self.field(field)),
             EnvValue::Key { object, key, .. } => self.key(*object, key),
         }
@@ -137,8 +150,12 @@ impl ProgramEnvironment {
 
     /// Returns all variables. Later sources replace earlier ones, and single variables replace those of whole objects.
     pub fn variables(&self) -> Vec<(String, String)> {
+        self.variables_over(BTreeMap::new()).into_iter().collect()
+    }
+
+    /// Adds all variables to those of Services.
+    pub fn variables_over(&self, mut variables: BTreeMap<String, String>) -> BTreeMap<String, String> {
         let env = &self.container().env;
-        let mut variables = BTreeMap::new();
         for from in &env.from {
             let source = self.objects.as_ref().and_then(|objects| objects.get(from.object)?.clone());
             for (key, value) in source.iter().filter_map(|source| source.data()).flatten() {
@@ -146,9 +163,51 @@ impl ProgramEnvironment {
             }
         }
         for (name, value) in &env.variables {
-            variables.extend(self.value(value).map(|value| (name.to_string(), value)));
+            let value = self.value(value, &variables);
+            variables.extend(value.map(|value| (name.to_string(), value)));
         }
-        variables.into_iter().collect()
+        variables
+    }
+
+    /// Returns the path that a mount has in its volume.
+    ///
+    /// # Errors
+    /// The kubelet's message if a variable of `subPathExpr` is empty, or leads out of the volume.
+    pub fn sub_path(&self, mount: &Mount) -> Result<String, String> {
+        if !mount.is_expression {
+            return Ok(mount.sub_path.to_string());
+        }
+        let mut missing = BTreeSet::new();
+        let path = expand(&mount.sub_path, |name| {
+            let value = self.variable(name).filter(|value| !value.is_empty());
+            missing.extend(value.is_none().then(|| name.to_owned()));
+            value
+        });
+
+        if !missing.is_empty() {
+            return Err(format!("missing value for {}", Vec::from_iter(missing).join(", ")));
+        }
+        if path.starts_with('/') {
+            return Err(format!("error SubPath `{path}` must not be an absolute path"));
+        }
+        if path.split('/').any(|part| part == "..") {
+            return Err(format!("unable to provision SubPath `{path}`: must not contain '..'"));
+        }
+        Ok(path)
+    }
+
+    /// Whether the required objects and keys of a volume exist.
+    pub fn has_all(&self, sources: &[FileSource]) -> bool {
+        sources.iter().all(|source| {
+            let FileSource::Object { kind, name, items, optional } = source else { return true };
+            match self.sources.get(*kind, &format!("{}/{name}", self.pod_key().namespace)) {
+                Found::Unknown => false,
+                Found::Missing => *optional,
+                Found::Present(found) => {
+                    *optional || found.data().is_some_and(|data| items.iter().all(|(key, _)| data.contains_key(key)))
+                }
+            }
+        })
     }
 
     /// Returns the index of the mounted volume of a path, and the path within the volume.
@@ -159,7 +218,8 @@ impl ProgramEnvironment {
         };
         let mounts = self.container().mounts.iter().filter_map(|mount| Some((mount, inside(&mount.path)?)));
         let (mount, rest) = mounts.max_by_key(|(mount, _)| mount.path.len())?;
-        let parts = [&*mount.sub_path, rest];
+        let sub_path = self.sub_path(mount).ok()?;
+        let parts = [sub_path.as_str(), rest];
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         Some((mount.volume, parts.join("/")))
     }
@@ -176,7 +236,7 @@ impl ProgramEnvironment {
     }
 
     /// Returns the files of a volume by path.
-    fn files(&self, volume: usize) -> BTreeMap<String, FileContent> {
+    pub fn files(&self, volume: usize) -> BTreeMap<String, FileContent> {
         let mut files = BTreeMap::new();
         let volume = &self.plan.volumes[volume];
         if matches!(volume.content, VolumeContent::Inline(_))
@@ -199,9 +259,8 @@ impl ProgramEnvironment {
                     let key = format!("{}/{name}", self.pod_key().namespace);
                     let Found::Present(source) = self.sources.get(*kind, &key) else { continue };
                     for (key, value) in source.data().into_iter().flatten() {
-                        let item = items.iter().find(|(item, _)| item == key);
-                        if items.is_empty() || item.is_some() {
-                            let path = item.map_or(key, |(_, path)| path);
+                        let paths = items.iter().filter(|(item, _)| item == key).map(|(_, path)| path);
+                        for path in paths.chain(items.is_empty().then_some(key)) {
                             files.insert(path.to_string(), FileContent::Text(value.to_vec()));
                         }
                     }
@@ -255,7 +314,12 @@ impl ScriptEnvironment for ProgramEnvironment {
     fn variable(&self, name: &str) -> Option<String> {
         let env = &self.container().env;
         if let Some((_, value)) = env.variables.iter().rev().find(|(known, _)| &**known == name) {
-            return self.value(value);
+            return match value {
+                EnvValue::Template(_) => {
+                    self.expanded.get_or_init(|| self.variables_over(BTreeMap::new())).get(name).cloned()
+                }
+                value => self.value(value, &BTreeMap::new()),
+            };
         }
         env.from.iter().rev().find_map(|from| self.key(from.object, name.strip_prefix(&*from.prefix)?))
     }

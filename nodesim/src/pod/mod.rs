@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 mod adopt;
+mod behavior;
 pub(crate) mod container_state;
 mod containers;
 pub(crate) mod environment;
@@ -26,6 +27,7 @@ use crate::plan::usage::Usage;
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::events::{EventObject, EventQueue};
 use crate::pod::resize::Resize;
+use crate::simulation::SimulationSettings;
 use crate::sources::{SourceError, Sources};
 
 /// Exit code of a killed process.
@@ -63,6 +65,9 @@ impl Phase {
 
 /// Conditions that the kubelet writes, in the order of [`Pod::conditions`].
 pub(crate) const CONDITIONS: [&str; 4] = ["PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"];
+
+/// Condition of a pod with a container whose result is not known.
+const GUESSED: &str = "kelson.dev/Guessed";
 
 /// Reason why the kubelet failed a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +108,9 @@ pub(crate) struct Pod {
     /// Memory that the node accounts for, in bytes.
     pub memory_used: i64,
     /// Message of the latest event `FailedMount` or `NetworkNotReady`.
-    mount_error: Option<Box<str>>,
+    pub mount_error: Option<Box<str>>,
+    /// Whether the status has had the condition about guesses.
+    was_guessed: bool,
     /// Whether another component needs the final status before the pod is deleted.
     pub needs_final_status: bool,
     pub containers: Box<[Container]>,
@@ -134,6 +141,7 @@ pub(crate) struct StepContext<'a> {
     pub images: &'a mut Images,
     pub events: &'a mut EventQueue,
     pub sources: &'a mut Sources,
+    pub simulation: &'a SimulationSettings,
 }
 
 impl Pod {
@@ -154,11 +162,12 @@ impl Pod {
             deleting: false,
             removed: false,
             annotated: false,
-            mounted: !plan.has_volume_sources,
+            mounted: !plan.has_volume_sources && plan.sandbox_error.is_none(),
             attached: Box::default(),
             resize: Resize::None,
             memory_used: 0,
             mount_error: None,
+            was_guessed: false,
             needs_final_status: false,
             containers,
             conditions: [(false, now); 4],
@@ -300,6 +309,9 @@ impl Pod {
         if !self.plan.host_network && !context.node.has_network() {
             return self.warn_once("NetworkNotReady", format!("network is not ready: {NO_NETWORK}"), context);
         }
+        if let Some(error) = &self.plan.sandbox_error {
+            return self.warn_once("FailedCreatePodSandBox", error.to_string(), context);
+        }
         let inline = mounts::check_inline(&self.plan.volumes, &self.key, &self.uid, context.sources);
         match inline.and_then(|()| mounts::check(&self.plan.volumes, &self.key, context.node, context.sources)) {
             Ok(attached) => {
@@ -336,6 +348,15 @@ impl Pod {
     pub fn retry_config(&mut self, now: Millis) {
         for container in self.containers.iter_mut().filter(|container| container.stage == Stage::ConfigError) {
             container.stage = Stage::Creating { until: now };
+        }
+    }
+
+    /// Ends the back-off of images that could not be pulled.
+    pub fn retry_pulls(&mut self, now: Millis) {
+        for container in &mut self.containers {
+            if matches!(container.stage, Stage::PullFailed { .. }) {
+                container.stage = Stage::PullFailed { reason: "ImagePullBackOff", at: now };
+            }
         }
     }
 

@@ -9,6 +9,10 @@ use crate::node::Node;
 use crate::plan::volumes::{FileSource, VolumeContent, VolumePlan};
 use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 
+/// Many charts leave the certificate of their webhook to a Job or an operator.
+const SECRET_REMEDY: &str =
+    " (simulated pods write no Secrets: create it, or run its writer on a real node or with `kelson run`)";
+
 /// Checks a source of files.
 fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Result<(), SourceError> {
     let FileSource::Object { kind, name, items, optional } = file else { return Ok(()) };
@@ -17,7 +21,12 @@ fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Resu
     let source = match sources.table.get(*kind, &key) {
         Found::Present(_) | Found::Missing if *optional => return Ok(()),
         Found::Present(source) => source,
-        _ => return Err(sources.wait_for_missing(*kind, &key, pod)),
+        _ => {
+            return Err(match sources.wait_for_missing(*kind, &key, pod) {
+                SourceError::Failed(why) if *kind == SourceKind::Secret => SourceError::Failed(why + SECRET_REMEDY),
+                error => error,
+            });
+        }
     };
 
     let missing = items.iter().find(|(item, _)| source.data().is_none_or(|data| !data.contains_key(item)));
@@ -69,7 +78,7 @@ pub(crate) fn check_inline(
     uid: &Arc<str>,
     sources: &mut Sources,
 ) -> Result<(), SourceError> {
-    for VolumePlan { name, content } in volumes {
+    for VolumePlan { name, content, .. } in volumes {
         if !matches!(content, VolumeContent::Inline(driver) if sources.inline.driver.as_ref() == Some(driver)) {
             continue;
         }

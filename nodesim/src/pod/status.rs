@@ -9,9 +9,10 @@ use crate::node::format_time;
 use crate::plan::RestartPolicy;
 use crate::plan::image;
 use crate::plan::resources::{Amounts, ContainerResources};
+use crate::pod::behavior::NOT_SIMULATED;
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::resize::Resize;
-use crate::pod::{CONDITIONS, Phase, Pod, backoff_duration};
+use crate::pod::{CONDITIONS, GUESSED, Phase, Pod, backoff_duration};
 
 #[derive(Serialize)]
 struct Patch<'a> {
@@ -152,6 +153,7 @@ pub(crate) fn patch(pod: &Pod, host: &str, timings: &crate::Timings) -> Result<B
             .map(|at| condition(pod, at))
             .chain(resize_condition(pod))
             .chain(disruption_condition(pod))
+            .chain(guess_condition(pod))
             .collect(),
         reason: pod.failure.as_ref().map(|failure| failure.reason.as_str()),
         message: pod.failure.as_ref().map(|failure| failure.message.as_str()),
@@ -226,6 +228,19 @@ fn disruption_condition(pod: &Pod) -> Option<Condition> {
     let failure = pod.failure.as_ref().filter(|failure| failure.reason == "Evicted")?;
     let condition = Condition::new(pod, "DisruptionTarget", true, pod.stopping.unwrap_or(pod.started));
     Some(Condition { reason: Some("TerminationByKubelet"), message: Some(failure.message.clone()), ..condition })
+}
+
+/// Returns the condition about results that are guessed, or its removal.
+fn guess_condition(pod: &Pod) -> Option<Condition> {
+    let condition = pod.was_guessed.then(|| Condition::new(pod, GUESSED, true, pod.started))?;
+    let containers = pod.containers.iter().zip(&pod.plan.containers);
+    let guesses = containers
+        .filter_map(|(container, plan)| container.guess().map(|guess| format!("container {}: {guess}", plan.name)));
+    let message = guesses.collect::<Vec<_>>().join(". ");
+    Some(match message.is_empty() {
+        true => Condition { patch: Some("delete"), ..condition },
+        false => Condition { reason: Some(NOT_SIMULATED), message: Some(message), ..condition },
+    })
 }
 
 fn names(pod: &Pod, range: std::ops::Range<usize>, wanted: impl Fn(usize) -> bool) -> String {

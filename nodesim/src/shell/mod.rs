@@ -14,4 +14,4 @@ pub(crate) mod session;
 mod syntax;
 
 pub(crate) use commands::{program_name, sleep_duration};
-pub(crate) use script::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile};
+pub(crate) use script::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile, sets_errexit};

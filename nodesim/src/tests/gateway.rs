@@ -13,13 +13,13 @@ use tokio_util::sync::CancellationToken;
 use super::poll;
 use crate::{Config, Handle, NodeClass, Simulator, Timings};
 
-struct Cluster {
+pub(super) struct Cluster {
     gateway: Gateway,
-    client: Client,
+    pub(super) client: Client,
 }
 
 impl Cluster {
-    async fn new() -> Cluster {
+    pub(super) async fn new() -> Cluster {
         let gateway =
             Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::without_controllers()).await.unwrap();
         let user = User::new("tester", &["system:masters", "system:authenticated"]);
@@ -30,7 +30,7 @@ impl Cluster {
         Cluster { gateway, client }
     }
 
-    async fn simulate(&self, config: Config) -> (Handle, impl AsyncFnOnce()) {
+    pub(super) async fn simulate(&self, config: Config) -> (Handle, impl AsyncFnOnce()) {
         let user = User::new("system:nodes", &["system:masters", "system:nodes", "system:authenticated"]);
         let client = Client::new(self.gateway.transport(user), "nodesim");
         let (simulator, handle) = Simulator::new(client, config).await.unwrap();
@@ -43,7 +43,7 @@ impl Cluster {
         (handle, end)
     }
 
-    async fn pod(&self, name: &str, node: &str, mut spec: Value) {
+    pub(super) async fn pod(&self, name: &str, node: &str, mut spec: Value) {
         spec["nodeName"] = json!(node);
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
         let _: Value = self.client.create(&Gvr::PODS, "default", &pod).await.unwrap();
@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     /// Polls a pod until a condition is true, and returns it.
-    async fn wait(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    pub(super) async fn wait(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let what = format!("{name} {what}");
         let look = async || {
             let pod = self.get(name).await.unwrap_or_default();
@@ -72,7 +72,7 @@ async fn until(what: &str, handle: &Handle, holds: impl Fn(&crate::Progress) -> 
     poll::until(what, look).await;
 }
 
-fn condition<'a>(object: &'a Value, kind: &str) -> &'a str {
+pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> &'a str {
     let list = object["status"]["conditions"].as_array();
     let found = list.into_iter().flatten().find(|condition| condition["type"] == kind);
     found.and_then(|condition| condition["status"].as_str()).unwrap_or("")
@@ -85,7 +85,7 @@ pub(crate) fn metric(handle: &Handle, name: &str) -> u64 {
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
-fn quick(nodes: usize) -> Config {
+pub(super) fn quick(nodes: usize) -> Config {
     let timings = Timings { pull: (5, 5), lease: 1_000, beat: 20, ..Timings::instant_ish() };
     Config { nodes, timings, ..Config::default() }
 }

@@ -2,5 +2,7 @@
 
 mod cluster;
 mod gateway;
+mod guesses;
 mod poll;
+mod skips;
 mod stories;

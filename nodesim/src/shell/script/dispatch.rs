@@ -1,5 +1,6 @@
 //! Runs one command of a script, and has the built-in commands.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use super::environment::ScriptEnvironment;
@@ -40,6 +41,11 @@ impl ProcessInfo for ScriptProcess<'_> {
 /// Returns the arguments that are no options.
 fn operands(args: &[String]) -> impl Iterator<Item = &String> {
     args.iter().filter(|arg| !arg.starts_with('-'))
+}
+
+/// Whether an option of a shell or of `set` ends the script at the first failure.
+pub(crate) fn sets_errexit(option: &str) -> bool {
+    option == "errexit" || option.starts_with('-') && !option.starts_with("--") && option.contains('e')
 }
 
 /// Returns the output of `cat` or `ls` if all operands are on mounted volumes.
@@ -88,14 +94,25 @@ impl Interpreter {
             }
             Some(CommandKind::File) if !matches!(name, "find" | "tee") => self.file_command(name, args, environment),
             Some(CommandKind::Filter(_)) if FilterArguments::parse(name, args).follows => self.end(None),
+            Some(CommandKind::Status(_)) if name == "set" => {
+                self.errexit |= args.iter().any(|option| sets_errexit(option));
+                self.errexit &= args.iter().all(|option| option != "+e");
+            }
+            Some(CommandKind::Status(_)) if name == "kill" => self.note_guess(name),
             Some(CommandKind::Status(code)) => self.status = code,
             Some(CommandKind::Link) => {}
             Some(CommandKind::Builtin(Builtin::Exit)) => self.end(Some(exit_code(args, status))),
             Some(CommandKind::Builtin(builtin)) if !matches!(builtin, Builtin::Shell | Builtin::Which) => {
                 self.builtin(builtin, name, args, environment);
             }
-            _ if last && environment.is_service() => self.end(None),
-            _ => self.time = self.time.saturating_add(environment.work()),
+            _ => {
+                self.note_guess(name);
+                if last && environment.is_service() {
+                    self.end(None);
+                } else {
+                    self.time = self.time.saturating_add(environment.work());
+                }
+            }
         }
     }
 
@@ -116,7 +133,15 @@ impl Interpreter {
                 }
             }
             Builtin::Test => {
-                self.status = i32::from(!conditions::holds(name, args, |_, file| self.file_exists(file, environment)));
+                let is_known = Cell::new(true);
+                let exists = |file: &str| {
+                    is_known.set(is_known.get() && self.knows_file(file, environment));
+                    self.file_exists(file, environment)
+                };
+                self.status = i32::from(!conditions::holds(name, args, |_, file| exists(file)));
+                if !is_known.get() {
+                    self.note_guess(name);
+                }
             }
             Builtin::Wait => match self.background {
                 Millis::MAX => self.end(None),
@@ -134,6 +159,10 @@ impl Interpreter {
 
     /// Runs a command on files. A script knows only whether a file exists, not its content.
     fn file_command(&mut self, name: &str, args: &[String], environment: &dyn ScriptEnvironment) {
+        let reads_unknown = name == "cat" && operands(args).any(|file| !self.knows_file(file, environment));
+        if reads_unknown || matches!(name, "cp" | "ls" | "mv") {
+            self.note_guess(name);
+        }
         match name {
             "mkdir" => {
                 // Parents exist already, or are created with `-p`.
@@ -148,6 +177,13 @@ impl Interpreter {
         }
     }
 
+    /// Whether it is known if a file exists. The files of the image are not.
+    fn knows_file(&self, file: &str, environment: &dyn ScriptEnvironment) -> bool {
+        file.starts_with("/tmp/")
+            || self.exists(file, self.time).or_else(|| environment.was_written(file)).is_some()
+            || environment.read_file(file).is_some()
+    }
+
     fn file_exists(&self, file: &str, environment: &dyn ScriptEnvironment) -> bool {
         let written = self.exists(file, self.time).or_else(|| environment.was_written(file));
         written.unwrap_or(!file.starts_with("/tmp/"))
@@ -155,7 +191,7 @@ impl Interpreter {
 
     /// Returns the output of a pipeline in a command substitution. `None` if a stage is not simulated.
     pub(super) fn pipeline_output(
-        &self,
+        &mut self,
         stages: &[Vec<String>],
         environment: &dyn ScriptEnvironment,
     ) -> Option<String> {
@@ -165,7 +201,10 @@ impl Interpreter {
         let output = match CommandKind::find(name)? {
             CommandKind::Print(print) => print(args, &self.process(environment))?,
             CommandKind::File => mounted_output(name, args, environment)?,
-            CommandKind::HttpClient(request) => request(args),
+            CommandKind::HttpClient(request) => {
+                self.note_guess(name);
+                request(args)
+            }
             _ => return None,
         };
         filters.iter().try_fold(output, |input, argv| {

@@ -43,9 +43,10 @@ impl Interpreter {
                     let value = arithmetic::evaluate(text, &|name| self.value(name, environment)).unwrap_or(0);
                     out.push_str(&value.to_string());
                 }
-                Part::Command(text) => {
-                    out.push_str(self.substitute(text, environment).unwrap_or_default().trim_end_matches('\n'));
-                }
+                Part::Command(text) => match self.substitute(text, environment) {
+                    Some(output) => out.push_str(output.trim_end_matches('\n')),
+                    None => self.note_guess("$(...)"),
+                },
             }
             if out.len() > MAX_LINE {
                 break;

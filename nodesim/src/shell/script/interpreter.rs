@@ -76,6 +76,10 @@ pub(crate) struct Interpreter {
     pub ignores_term: bool,
     /// Nesting depth of command substitutions.
     pub(super) depth: u32,
+    /// Whether `set -e` is in effect.
+    pub(super) errexit: bool,
+    /// The first step whose result was guessed.
+    pub guess: Option<String>,
 }
 
 impl Interpreter {
@@ -104,9 +108,24 @@ impl Interpreter {
             match script.ops.get(self.pc) {
                 _ if self.steps > MAX_STEPS => self.end(None),
                 None => self.end(Some(self.status)),
-                Some(op) => self.step(op, environment, horizon, skip),
+                Some(op) => {
+                    self.step(op, environment, horizon, skip);
+                    // A real shell may end here, unless the failure is that of a condition.
+                    let has_failed = matches!(op, Op::Run { .. }) && self.status != 0;
+                    if self.errexit
+                        && has_failed
+                        && !matches!(script.ops.get(self.pc), None | Some(Op::JumpIf(..) | Op::Not))
+                    {
+                        self.note_guess("set -e");
+                    }
+                }
             }
         }
+    }
+
+    /// Records that the result of a command is guessed.
+    pub(super) fn note_guess(&mut self, command: &str) {
+        self.guess.get_or_insert_with(|| format!("`{command:.64}`"));
     }
 
     pub(super) fn end(&mut self, code: Option<i32>) {
@@ -125,7 +144,14 @@ impl Interpreter {
                     let file = self.expand(target, environment);
                     self.record_file(file, true);
                 }
+                let was_known = self.guess.is_none();
                 self.run(&argv, *shown, *last, environment);
+                if was_known && self.guess.is_some() && words.iter().take(2).any(|word| word.literal().is_none()) {
+                    // The name of the command may be the value of a Secret.
+                    let first = words.first().and_then(|word| word.literal()).map_or("$...", program_name);
+                    self.guess = None;
+                    self.note_guess(first);
+                }
             }
             Op::Assign(name, value) => {
                 let value = self.expand(value, environment);
@@ -139,12 +165,16 @@ impl Interpreter {
                         sleep_duration(&argv[1..]).map_or(Millis::MAX, |length| self.time.saturating_add(length))
                     }
                     Some("echo" | "true" | "touch" | ":") => self.time,
-                    _ => Millis::MAX,
+                    _ => {
+                        self.note_guess("&");
+                        Millis::MAX
+                    }
                 };
                 self.background = self.background.max(ends);
                 self.status = 0;
             }
             Op::Service => {
+                self.note_guess("&");
                 self.background = Millis::MAX;
                 self.status = 0;
             }

@@ -12,5 +12,6 @@ mod interpreter;
 mod tests;
 
 pub(crate) use compiler::{Script, compile};
+pub(crate) use dispatch::sets_errexit;
 pub(crate) use environment::ScriptEnvironment;
 pub(crate) use interpreter::{FileChange, Interpreter, RunEvent};

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::resources::DiscoveredResource;
 use crate::object::{list_at, text_at};
 use crate::openapi::Content;
-use crate::outbound::{Address, Server, Trust};
+use crate::outbound::{Address, Destination, Outbound, Server, Trust};
 use crate::pki::Identity;
 
 /// What serves a group version that is not in the catalog.
@@ -19,6 +19,8 @@ pub(crate) enum ApiBackend {
     Server(Server),
     /// `metrics.k8s.io` of this server.
     ResourceMetrics,
+    /// A pod that is only simulated. `why` has cause and remedy.
+    Simulated { why: String, is_skipped: bool },
 }
 
 /// A group version that is not in the catalog.
@@ -41,7 +43,29 @@ pub(crate) struct AggregatedApi {
 impl AggregatedApi {
     /// Whether requests go to another server.
     pub fn is_remote(&self) -> bool {
-        matches!(self.backend, ApiBackend::Server(_))
+        self.backend != ApiBackend::ResourceMetrics
+    }
+
+    /// Whether discovery leaves it out, so that clients and the deletion of namespaces do not wait for it.
+    pub(super) fn is_skipped(&self) -> bool {
+        matches!(self.backend, ApiBackend::Simulated { is_skipped: true, .. })
+    }
+
+    /// This API with the backend that its requests have at present.
+    pub(super) async fn routed(self, outbound: &Outbound) -> AggregatedApi {
+        let ApiBackend::Server(server) = &self.backend else { return self };
+        let backend = match outbound.destination(server).await {
+            Destination::Usual => return self,
+            Destination::Process(server) => ApiBackend::Server(server),
+            Destination::Skipped(why) => ApiBackend::Simulated { why, is_skipped: true },
+            Destination::Refused(why) => ApiBackend::Simulated { why, is_skipped: false },
+        };
+        AggregatedApi { backend, ..self }
+    }
+
+    /// Whether a local process serves it.
+    pub(super) fn is_played(&self) -> bool {
+        matches!(self.backend, ApiBackend::Server(Server { address: Address::Endpoint { .. }, .. }))
     }
 
     /// The API of an APIService that names a Service. `None` for local ones.

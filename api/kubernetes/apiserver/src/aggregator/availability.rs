@@ -39,8 +39,12 @@ fn refuse(reason: &'static str, message: String) -> Check {
 
 /// Checks the Service, its endpoints, and the discovery document of the API.
 pub(super) async fn check(cluster: &ClusterState, aggregator: &Aggregator, api: &AggregatedApi) -> Check {
-    let ApiBackend::Server(server) = &api.backend else {
-        return refuse("ServiceNotFound", "there is no service".into());
+    let server = match &api.backend {
+        ApiBackend::Server(server) => server,
+        ApiBackend::ResourceMetrics => return refuse("ServiceNotFound", "there is no service".into()),
+        ApiBackend::Simulated { why, is_skipped } => {
+            return Check { is_available: *is_skipped, ..refuse("Simulated", format!("the API is not served: {why}")) };
+        }
     };
     if let Address::Service { namespace, name, port } = &server.address
         && let Err(refused) = check_service(cluster, namespace, name, *port)

@@ -25,7 +25,7 @@ use crate::server::{ServerState, local};
 
 /// Interval of availability checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval while an API is not available, or a built-in one has no APIService.
+/// Interval while an API is not available or its pod is simulated, or a built-in one has no APIService.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause in which changes are collected. Without other servers to check, it is as long as the last round.
 const SETTLE: Duration = Duration::from_millis(50);
@@ -112,10 +112,14 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
         put_status(&client, object, local_availability()).await;
     }
     let identity = state.cluster.credentials.proxy_client().map(Arc::new);
-    let remote: Vec<(Arc<AggregatedApi>, &Value)> = objects
-        .iter()
-        .filter_map(|object| AggregatedApi::of(object, identity.as_ref()).map(|api| (Arc::new(api), object)))
-        .collect();
+    let outbound = &state.cluster.outbound;
+    let mut routings = Vec::new();
+    for object in &objects {
+        if let Some(api) = AggregatedApi::of(object, identity.as_ref()) {
+            routings.push(async move { (Arc::new(api.routed(outbound).await), object) });
+        }
+    }
+    let remote = join_all(routings).await;
     let apis: Vec<_> = remote.iter().map(|(api, _)| api.clone()).collect();
     // Checks can take seconds. Until they end, a new API is listed as stale and a known one stays as it was.
     let known = state.aggregator.apis();
@@ -123,6 +127,8 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
     publish(&state, apis.iter().map(before).collect());
     let checks = join_all(apis.iter().map(|api| check(&state.cluster, &state.aggregator, api))).await;
     let is_all_available = checks.iter().all(|check| check.is_available && check.resources.is_some());
+    // No object changes when a local process starts or ends.
+    let is_played = apis.iter().any(|api| api.is_played());
     let mut current = Vec::with_capacity(apis.len() + 1);
     for ((api, object), check) in remote.iter().zip(checks) {
         write_status(&client, object, &check).await;
@@ -133,11 +139,14 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
         current.push(Arc::new(api));
     }
     publish(&state, current);
-    (!apis.is_empty(), is_all_available && is_registered())
+    (!apis.is_empty(), is_all_available && !is_played && is_registered())
 }
 
 /// Serves these APIs of other servers from now on.
 fn publish(state: &ServerState, mut current: Vec<Arc<AggregatedApi>>) {
+    let skipped = current.extract_if(.., |api| api.is_skipped()).collect();
+    state.aggregator.skipped.store(Arc::new(skipped));
+
     if state.cluster.config.resource_metrics
         && !current.iter().any(|api| (api.group.as_str(), api.version.as_str()) == resource_metrics::API)
     {

@@ -82,6 +82,10 @@ pub(crate) async fn forward(
     let ForwardedRequest { user, parts, body, info } = request;
     let server = match &api.backend {
         ApiBackend::Server(server) => server,
+        ApiBackend::Simulated { why, .. } => {
+            let message = format!("{} is not served: {why}", api.name);
+            return Err(StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message));
+        }
         ApiBackend::ResourceMetrics => return resource_metrics::answer(cluster, &aggregator.metrics, info).await,
     };
     if !api.is_available {

@@ -15,6 +15,8 @@ use crate::request::route::Route;
 #[derive(Default)]
 pub(crate) struct Aggregator {
     pub(super) apis: ArcSwap<Vec<Arc<AggregatedApi>>>,
+    /// APIs of simulated pods. They are not in discovery, and requests for them are refused with the reason.
+    pub(super) skipped: ArcSwap<Vec<Arc<AggregatedApi>>>,
     pub(super) metrics: ResourceMetrics,
     /// Cancelled after the first attempt to write the APIServices of this server.
     pub registered: CancellationToken,
@@ -31,8 +33,8 @@ impl Aggregator {
         let api = self.find(info)?;
         let own = catalog.group(&api.group).find(|entry| entry.version == api.version);
         let is_own = match info.route {
-            Route::GroupVersion(..) => own.is_some_and(|own| own.is_builtin() || !api.is_remote()),
-            Route::OpenApiV3(_) => !api.is_remote(),
+            Route::GroupVersion(..) => own.is_some_and(|own| own.is_builtin() || !api.is_remote() || api.is_skipped()),
+            Route::OpenApiV3(_) => !api.is_remote() || api.is_skipped(),
             _ => false,
         };
         (!is_own).then_some(api)
@@ -58,6 +60,8 @@ impl Aggregator {
         if group.is_empty() || !info.is_clean() {
             return None;
         }
-        self.apis.load().iter().find(|api| api.group == group && api.version == version).cloned()
+        [&self.apis, &self.skipped]
+            .into_iter()
+            .find_map(|apis| apis.load().iter().find(|api| api.group == group && api.version == version).cloned())
     }
 }

@@ -16,7 +16,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
 use crate::object::text_at;
-use crate::outbound::{Outbound, WebhookTarget};
+use crate::outbound::{CallError, Destination, Outbound, WebhookTarget};
 
 /// Maximum duration of a conversion.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_KEPT: usize = 32 << 20;
 /// Maximum number of objects of one request.
 const MAX_OBJECTS: usize = 500;
+const NO_OBJECT: &str = "the webhook returned no object";
 
 /// Identifies the text of an object and the version to which it was converted.
 type CacheKey = (u64, u64);
@@ -49,6 +50,13 @@ impl Cache {
             self.young_size = 0;
         }
     }
+}
+
+/// Objects in the wanted version.
+struct Converted {
+    objects: Vec<Value>,
+    /// Whether only `apiVersion` was changed, because the webhook's pod is simulated. Such results are not cached.
+    is_skipped: bool,
 }
 
 /// The conversion webhook of one definition.
@@ -82,6 +90,13 @@ impl WebhookConverter {
         }))
     }
 
+    /// The warning for clients if conversions are skipped at present.
+    pub(crate) async fn skip_warning(&self) -> Option<String> {
+        let destination = self.outbound.destination(self.target.as_ref().ok()?.server()).await;
+        let Destination::Skipped(why) = destination else { return None };
+        Some(format!("the conversion webhook was skipped, so fields that differ between versions are lost: {why}"))
+    }
+
     fn key(&self, text: &[u8], api_version: &str) -> CacheKey {
         let [first, second] = &self.hashers;
         (first.hash_one((text, api_version)), second.hash_one((text, api_version)))
@@ -106,8 +121,11 @@ impl WebhookConverter {
             let (keys, objects): (Vec<_>, Vec<_>) =
                 batch.into_iter().map(|(key, size, object)| ((key, size), object)).unzip();
             let converted = self.convert(objects, api_version).await?;
+            if converted.is_skipped {
+                break;
+            }
             let mut cache = self.cache.lock();
-            for ((key, size), object) in keys.into_iter().zip(converted) {
+            for ((key, size), object) in keys.into_iter().zip(converted.objects) {
                 cache.insert(key, size, Arc::new(object));
             }
         }
@@ -124,9 +142,12 @@ impl WebhookConverter {
             return Ok(known);
         }
         let object = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-        let converted = Arc::new(self.convert_now(object, api_version)?);
-        self.cache.lock().insert(key, text.len(), converted.clone());
-        Ok(converted)
+        let mut converted = self.convert_blocking(object, api_version)?;
+        let object = Arc::new(converted.objects.pop().ok_or(NO_OBJECT)?);
+        if !converted.is_skipped {
+            self.cache.lock().insert(key, text.len(), object.clone());
+        }
+        Ok(object)
     }
 
     /// Converts one object. Blocks the thread; others take over its tasks meanwhile.
@@ -134,26 +155,33 @@ impl WebhookConverter {
     /// # Errors
     /// The webhook failed.
     pub fn convert_now(&self, object: Value, api_version: &str) -> Result<Value, String> {
+        Ok(self.convert_blocking(object, api_version)?.objects.pop().ok_or(NO_OBJECT)?)
+    }
+
+    fn convert_blocking(&self, object: Value, api_version: &str) -> Result<Converted, String> {
         let runtime = Handle::try_current().map_err(|error| error.to_string())?;
         if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
             return Err("conversion webhooks need a runtime with several threads".into());
         }
         let convert = || runtime.block_on(self.convert(vec![object], api_version));
-        let mut converted = tokio::task::block_in_place(convert)?;
-        converted.pop().ok_or_else(|| "the webhook returned no object".into())
+        tokio::task::block_in_place(convert)
     }
 
     /// Converts objects in one request. Those that have the version already are not sent.
     ///
     /// # Errors
     /// In upstream's words: the webhook cannot be called, refuses, or returns other objects.
-    async fn convert(&self, mut objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, String> {
+    async fn convert(&self, mut objects: Vec<Value>, api_version: &str) -> Result<Converted, String> {
         let is_other = |object: &&Value| object["apiVersion"] != api_version;
         let sent: Vec<Value> = objects.iter().filter(is_other).cloned().collect();
-        let Some(first) = sent.first() else { return Ok(objects) };
+        let Some(first) = sent.first() else { return Ok(Converted { objects, is_skipped: false }) };
         let text = |field: &str| first[field].as_str().unwrap_or("");
         let what = format!("conversion webhook for {}, Kind={}", text("apiVersion"), text("kind"));
         let converted = self.call(&sent, api_version).await.map_err(|error| format!("{what} failed: {error}"))?;
+        let Some(converted) = converted else {
+            objects.iter_mut().for_each(|object| object["apiVersion"] = api_version.into());
+            return Ok(Converted { objects, is_skipped: true });
+        };
         if converted.len() != sent.len() {
             return Err(format!("{what} returned {} objects, expected {}", converted.len(), sent.len()));
         }
@@ -171,10 +199,11 @@ impl WebhookConverter {
             restore_metadata(original, &mut converted).map_err(|why| invalid((Part::Metadata, why)))?;
             *original = converted;
         }
-        Ok(objects)
+        Ok(Converted { objects, is_skipped: false })
     }
 
-    async fn call(&self, objects: &[Value], api_version: &str) -> Result<Vec<Value>, String> {
+    /// `None` if the call is skipped.
+    async fn call(&self, objects: &[Value], api_version: &str) -> Result<Option<Vec<Value>>, String> {
         let target = self.target.as_ref().map_err(Clone::clone)?;
         if self.review_version.is_empty() {
             return Err("no supported conversion review versions".into());
@@ -186,6 +215,9 @@ impl WebhookConverter {
             "request": {"uid": uid, "desiredAPIVersion": api_version, "objects": objects},
         });
         let body = self.outbound.call_webhook(target, review.to_string(), TIMEOUT).await;
+        if let Err(CallError::Skipped(_)) = body {
+            return Ok(None);
+        }
         let body = body.map_err(|error| error.to_string())?;
         let mut review: Value = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
         if self.review_version == "v1" {
@@ -198,7 +230,7 @@ impl WebhookConverter {
                 return Err(format!("expected response.uid={uid:?}, got {got:?}"));
             }
         }
-        result(&mut review)
+        result(&mut review).map(Some)
     }
 }
 

@@ -57,6 +57,9 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         return Err(StatusError::no_such_path());
     }
     request.notes.warn_all(target.served.resource.deprecation_warning.clone());
+    if target.served.needs_webhook() {
+        request.notes.warn_all(target.served.conversion_warning().await);
+    }
     if method == Method::HEAD && target.subresource != Some(Subresource::Proxy) {
         return Err(StatusError::method_not_allowed());
     }

@@ -57,6 +57,7 @@ impl Connector {
             Address::Service { namespace, name, port } => {
                 self.services.resolve(&namespace, &name, port).map_err(ConnectError)?
             }
+            Address::Endpoint { pod, .. } => *pod,
             address => address,
         };
         let bytes: Box<dyn Tunnel> = match address {
@@ -68,7 +69,9 @@ impl Connector {
                 let connection = Box::pin(connector.connect()).await?;
                 Box::new(port_forward::open(connection, &kubelet.authority(), (&namespace, &name), port).await?)
             }
-            Address::Service { .. } => return Err(ConnectError("a service resolves to a service".into())),
+            Address::Service { .. } | Address::Endpoint { .. } => {
+                return Err(ConnectError("a service resolves to a service".into()));
+            }
         };
         let Some((tls, name)) = self.tls else { return Ok(Stream { bytes, has_http2: false }) };
         let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(name, bytes)).await;

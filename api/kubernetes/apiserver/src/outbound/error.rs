@@ -14,6 +14,9 @@ pub(crate) enum CallError {
     /// No complete response came. `request` is `Post "https://…"`.
     #[error("{request}: {cause}")]
     Transport { request: String, cause: String },
+    /// The server is a simulated pod, and the caller may go on without an answer.
+    #[error("{0}")]
+    Skipped(String),
     /// The server answered with an error.
     #[error("{message}")]
     Status { code: StatusCode, message: String },
@@ -31,7 +34,9 @@ impl CallError {
     /// The reason without the request.
     pub fn cause(&self) -> &str {
         match self {
-            CallError::Transport { cause, .. } | CallError::Status { message: cause, .. } => cause,
+            CallError::Transport { cause, .. }
+            | CallError::Status { message: cause, .. }
+            | CallError::Skipped(cause) => cause,
         }
     }
 

@@ -10,6 +10,7 @@ mod kubelet;
 mod port_forward;
 mod server;
 mod services;
+mod simulated;
 mod stream;
 mod webhook;
 
@@ -19,4 +20,5 @@ pub use kubelet::KubeletClient;
 pub(crate) use kubelet::kubelet_address;
 pub(crate) use server::{Address, Server, Trust};
 pub(crate) use services::ServiceResolver;
+pub(crate) use simulated::Destination;
 pub(crate) use webhook::WebhookTarget;

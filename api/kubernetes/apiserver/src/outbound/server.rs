@@ -16,6 +16,8 @@ pub(crate) enum Address {
     Url { host: String, port: u16, server_name: String, network: Option<Network> },
     /// A ready endpoint of a Service, chosen for each connection.
     Service { namespace: String, name: String, port: u16 },
+    /// One pod of the Service with this host name and port.
+    Endpoint { host: String, port: u16, pod: Box<Address> },
     /// A port of a pod, reached through its node's kubelet.
     Pod { kubelet: Box<Server>, namespace: String, name: String, port: u16 },
 }
@@ -53,7 +55,7 @@ impl Server {
     pub fn name(&self) -> String {
         match &self.address {
             Address::Url { server_name, .. } if !server_name.is_empty() => server_name.clone(),
-            Address::Host(host, _) | Address::Url { host, .. } => host.clone(),
+            Address::Host(host, _) | Address::Url { host, .. } | Address::Endpoint { host, .. } => host.clone(),
             Address::Service { namespace, name, .. } => format!("{name}.{namespace}.svc"),
             Address::Pod { namespace, name, .. } => format!("{name}.{namespace}.pod"),
         }
@@ -69,6 +71,7 @@ impl Server {
             Address::Host(_, port)
             | Address::Url { port, .. }
             | Address::Service { port, .. }
+            | Address::Endpoint { port, .. }
             | Address::Pod { port, .. } => {
                 format!("{name}:{port}")
             }

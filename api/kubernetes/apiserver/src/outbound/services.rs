@@ -13,6 +13,9 @@ use crate::registry::Storage;
 /// Label of an EndpointSlice with the name of its Service.
 const SERVICE_LABEL: &str = "/metadata/labels/kubernetes.io~1service-name";
 
+/// Start of the provider ID of simulated nodes.
+const SIMULATED_PROVIDER: &str = "azure:///subscriptions/simulated/";
+
 /// Services and their endpoints.
 #[derive(Clone)]
 pub(crate) struct ServiceResolver {
@@ -45,13 +48,18 @@ impl ServiceResolver {
             "ExternalName" => return Ok(Address::Host(text_at(&service, "/spec/externalName").to_string(), port)),
             other => return Err(format!("unsupported service type {other:?}")),
         }
-        self.choose(&service, (namespace, name), port, |endpoint, port| {
+        let address = |endpoint: &Value, port| {
             let node = text_at(endpoint, "/nodeName");
             let target = &endpoint["targetRef"];
             let pod = (target["kind"] == "Pod").then(|| (text_at(target, "/namespace"), text_at(target, "/name")));
             let forwarded = pod.and_then(|(namespace, name)| self.through_kubelet(node, namespace, name, port));
             forwarded.or_else(|| Some(Address::Host(endpoint.pointer("/addresses/0")?.as_str()?.to_string(), port)))
-        })
+        };
+
+        // A simulated replica cannot answer, so real ones come first.
+        let real = |endpoint: &Value, port| if self.looks_simulated(endpoint) { None } else { address(endpoint, port) };
+        let chosen = self.choose(&service, (namespace, name), port, real);
+        chosen.or_else(|_| self.choose(&service, (namespace, name), port, address))
     }
 
     /// [`Self::resolve`] for requests of users: only pods of the Service's namespace count, at an address that they
@@ -90,17 +98,32 @@ impl ServiceResolver {
             .find(|entry| entry["port"] == port)
             .map(|entry| text_at(entry, "/name"))
             .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
-        let slices = self.slices.entries(namespace);
-        let of_service: Vec<Value> = slices
-            .iter()
-            .filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some())
-            .filter_map(|entry| entry.parse())
-            .filter(|slice| text_at(slice, SERVICE_LABEL) == name)
-            .collect();
+        let of_service = self.slices_of(namespace, name);
         let mut endpoints: Vec<_> = of_service.iter().flat_map(|slice| ready(slice, port_name)).collect();
         endpoints.shuffle(&mut rand::rng());
         let chosen = endpoints.into_iter().find_map(|(endpoint, port)| address(endpoint, port));
         chosen.ok_or_else(|| format!("no endpoints available for service {name:?}"))
+    }
+
+    /// The EndpointSlices of a Service.
+    pub(super) fn slices_of(&self, namespace: &str, name: &str) -> Vec<Value> {
+        let slices = self.slices.entries(namespace);
+        slices
+            .iter()
+            .filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some())
+            .filter_map(|entry| entry.parse())
+            .filter(|slice| text_at(slice, SERVICE_LABEL) == name)
+            .collect()
+    }
+
+    /// A Node that claims to be simulated. Only its kubelet can confirm that.
+    pub(super) fn simulated_node(&self, name: &str) -> Option<Value> {
+        self.nodes.object("", name).filter(|node| text_at(node, "/spec/providerID").starts_with(SIMULATED_PROVIDER))
+    }
+
+    /// Whether an endpoint is on such a Node.
+    pub(super) fn looks_simulated(&self, endpoint: &Value) -> bool {
+        self.kubelets.is_some() && self.simulated_node(text_at(endpoint, "/nodeName")).is_some()
     }
 
     /// The address of a port of a pod, if pods are reached through kubelets.

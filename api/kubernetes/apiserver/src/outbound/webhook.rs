@@ -14,7 +14,7 @@ use kelson_wire::kube::full;
 use serde_json::Value;
 
 use super::endpoint::identity;
-use super::{Address, CallError, Outbound, Server, Trust};
+use super::{Address, CallError, Destination, Outbound, Server, Trust};
 
 /// Port of a Service where the configuration has none.
 const DEFAULT_PORT: u16 = 443;
@@ -66,6 +66,10 @@ impl WebhookTarget {
         Ok(WebhookTarget { server, path: clean(uri.path()), credentials: None })
     }
 
+    pub fn server(&self) -> &Server {
+        &self.server
+    }
+
     /// This webhook with the client certificate and the token that are configured for it.
     pub fn with_credentials(&self, all: &WebhookCredentials) -> WebhookTarget {
         let mut target = self.clone();
@@ -107,7 +111,14 @@ impl Outbound {
             let authorization = authorization.map_err(|why| CallError::transport(&Method::POST, &uri, why))?;
             request.headers_mut().extend(authorization.map(|value| (header::AUTHORIZATION, value)));
         }
-        let response = self.fetch(&target.server, request, timeout).await?;
+        let response = match self.destination(&target.server).await {
+            Destination::Usual => self.fetch(&target.server, request, timeout).await?,
+            Destination::Process(server) => self.fetch(&server, request, timeout).await?,
+            Destination::Skipped(why) => return Err(CallError::Skipped(why)),
+            Destination::Refused(why) => {
+                return Err(CallError::transport(&Method::POST, &target.server.url(request.uri()), why));
+            }
+        };
         if response.status().is_success() {
             return Ok(response.into_body());
         }

@@ -79,6 +79,11 @@ impl Served {
         self.webhook.is_some() && !self.is_stored()
     }
 
+    /// The warning for clients if that webhook is skipped.
+    pub(crate) async fn conversion_warning(&self) -> Option<String> {
+        self.webhook.as_ref()?.skip_warning().await
+    }
+
     /// Converts an object of the stored version to this one. A custom resource may have any version.
     ///
     /// # Errors

@@ -14,6 +14,7 @@ use super::expressions::{MATCH_BUDGET, RequestVariables, Variables};
 use super::versions::{Versions, present_or_null, take};
 use super::webhook_config::Webhook;
 use super::{MutationRounds, review};
+use crate::outbound::CallError;
 use crate::patch;
 use crate::registry::Served;
 use crate::request::notes::PATCH_ANNOTATION;
@@ -84,6 +85,11 @@ impl Webhook {
         let left = attributes.request.deadline.saturating_duration_since(Instant::now());
         let left = Duration::from_secs(left.as_secs() + 1);
         let answer = outbound.call_webhook(target, review.to_string(), self.timeout.min(left)).await;
+        if let Err(CallError::Skipped(why)) = &answer {
+            attributes.request.notes.warn(format!("webhook {:?} was skipped: {why}", self.name));
+            attributes.annotate(format!("{}/skipped", self.name), "simulated");
+            return Ok(Verdict::default());
+        }
         let body = answer.map_err(|error| Refusal::Failed(format!("failed to call webhook: {error}")))?;
         let verdict = answer::parse(&body, (&uid, version), mutates);
         let verdict =

@@ -256,6 +256,10 @@ suites-test:
 manifests: build peers ## public manifests, applied and removed again: make manifests ARGS="--only istio"
 	@tests/suites/manifests.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(CACHE)/manifests" $(ARGS)
 
+.PHONY: charts
+charts: build peers ## public charts with webhooks or aggregated APIs, installed and uninstalled: make charts ARGS="--only keda"
+	@tests/suites/charts.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(PEERS)" "$(CACHE)/charts" $(ARGS)
+
 envtest-assets: compile ## a directory for KUBEBUILDER_ASSETS: make envtest-assets DIR=bin/envtest
 	@"$(PROGRAM)" envtest "$(or $(DIR),$(CACHE)/envtest)" --kubectl "$(KUBECTL)"
 

@@ -50,6 +50,8 @@ pub enum Command {
     Explain(crate::scheduler::Explain),
     /// Simulated nodes, against an API server.
     Nodesim(crate::nodesim::NodesimOptions),
+    /// A local program in place of a simulated pod: with its account, variables, files and webhook calls.
+    Run(crate::run::RunOptions),
     /// Nodes with real containers, beside or instead of simulated ones.
     #[command(subcommand)]
     Node(crate::node::NodeCommand),

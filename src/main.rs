@@ -28,6 +28,7 @@ mod nodesim;
 mod output;
 mod portal;
 mod progress;
+mod run;
 mod runtime;
 mod scheduler;
 mod server;
@@ -95,6 +96,7 @@ fn main() -> ExitCode {
             Err(anyhow::anyhow!("a member has no --log: use `-- --log-level LEVEL`"))
         }
         Command::Migrate(options) if options.follow => options.run_member(&program),
+        Command::Run(options) => run::main(options, &cli.log),
         _ => server::config_file::apply(&matches)
             .and_then(|configured| start(configured.unwrap_or(cli)))
             .map(|()| ExitCode::SUCCESS),
@@ -146,6 +148,7 @@ fn start(cli: Cli) -> Result<()> {
             Command::Scheduler(options) => scheduler::run(options).await,
             Command::Explain(what) => scheduler::explain(what).await,
             Command::Nodesim(options) => nodesim::run(options).await,
+            Command::Run(_) => unreachable!("main starts the program"),
             Command::Node(command) => node::run(command).await,
             Command::Chaos(options) => chaos::run(options).await,
             Command::Cloud(options) => cloud::run(options).await,

@@ -48,7 +48,7 @@ async fn begin(token: CancellationToken) {
 }
 
 /// Whether the process was started as by `nohup`.
-fn ignores_hangup() -> bool {
+pub fn ignores_hangup() -> bool {
     // SAFETY: all fields of the struct are numbers or optional pointers. Without a new action, sigaction(2) only fills
     // the struct.
     unsafe {

@@ -6,6 +6,7 @@ mod dev;
 mod envtest;
 mod forward_proxy;
 mod image;
+mod run;
 mod self_managed;
 mod tutorials;
 

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -17,6 +18,8 @@ from control_plane import ADDRESS, poll, running
 NAMESPACE = "team"
 API_PORT = 6443
 WAIT_SECONDS = 180
+# The ID of a user and a group without privileges.
+UNPRIVILEGED = 65534
 
 
 class StepError(Exception):
@@ -147,6 +150,23 @@ class DevCluster:
         """Starts a process that must run until the scenario ends."""
         process = running(command, self.logs / f"{name}.log", env=self.environment | variables, cwd=self.scratch)
         self.processes[name] = self.stack.enter_context(process)
+
+    def play(self, namespace: str, workload: str, program: Path) -> None:
+        """Starts a program with `kelson run`, as a user that is not root. That user gets copies of all it needs."""
+        home = Path(self.stack.enter_context(tempfile.TemporaryDirectory()))
+        libraries = re.findall(r"=> (\S*rocksdb\S*)", self.run("ldd", self.programs.kelson))
+        for file in (self.programs.kelson, program, self.kubeconfig, *libraries):
+            shutil.copy(file, home)
+        if Path("/proc/self/uid_map").read_text().split()[2] == "1":
+            # The suite itself runs without root, in a user namespace.
+            user = ["unshare", f"--map-user={UNPRIVILEGED}", f"--map-group={UNPRIVILEGED}"]
+        else:
+            self.run("chown", "-R", str(UNPRIVILEGED), home)
+            user = ["setpriv", f"--reuid={UNPRIVILEGED}", f"--regid={UNPRIVILEGED}", "--clear-groups"]
+
+        run = [f"./{self.programs.kelson.name}", "run", "-n", namespace, workload, "--", f"./{program.name}"]
+        folders = dict.fromkeys(("HOME", "TMPDIR", "LD_LIBRARY_PATH"), str(home))
+        self.start(program.name, ["env", "-C", home, *user, *run], KUBECONFIG=self.kubeconfig.name, **folders)
 
     def account_kubeconfig(self, namespace: str, account: str) -> str:
         """Writes a kubeconfig with the token of a ServiceAccount, and returns its path."""

@@ -1,8 +1,6 @@
-"""Kueue: its manifests, and its manager with admission and conversion webhooks and an aggregated API."""
+"""Kueue: its manifests, and its manager under `kelson run`, with both kinds of webhooks and an aggregated API."""
 
-import base64
 import json
-import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,7 +13,6 @@ from .cluster import NAMESPACE, DevCluster, Scenario, deleting_the_namespace_lea
 MODULE, VERSION = "sigs.k8s.io/kueue", "v0.17.0"
 SYSTEM = "kueue-system"
 API = "kueue.x-k8s.io/v1beta2"
-PORTS = {"kueue-webhook-service": 9443, "kueue-visibility-server": 8082}
 
 
 def build(folder: Path) -> None:
@@ -50,37 +47,15 @@ def pod_phases(cluster: DevCluster, name: str) -> list[str]:
     return [pod["status"]["phase"] for pod in cluster.get("pods", "-l", f"job-name={name}")["items"]]
 
 
-def mount_certificate(cluster: DevCluster, folder: Path) -> None:
-    """Does the kubelet's part: the manager writes its certificate to a Secret, and reads it from a volume."""
-
-    def data() -> Any:
-        return cluster.get("secret/kueue-webhook-server-cert", namespace=SYSTEM).get("data")
-
-    cluster.wait("the certificate of the webhooks", data)
-    staged = folder.with_suffix(".new")
-    staged.mkdir()
-    for name, content in data().items():
-        (staged / name).write_bytes(base64.b64decode(content))
-    staged.rename(folder)
-
-
 def the_manifests_are_installed_and_the_webhooks_answer(cluster: DevCluster) -> None:
     config = Workspace(cluster.built).source(MODULE) / "config"
     cluster.kubectl("apply", "--server-side", "-k", config / "default")
-    cluster.replace_pods(SYSTEM, PORTS)
     # With the libraries of Kubernetes 1.36, the aggregated server reads two kinds that the manifests do not know.
     policies = "--resource=mutatingadmissionpolicies,mutatingadmissionpolicybindings"
     cluster.kubectl("create", "clusterrole", "policies", "--verb=list,watch", policies)
     account = f"--serviceaccount={SYSTEM}:kueue-controller-manager"
     cluster.kubectl("create", "clusterrolebinding", "policies", "--clusterrole=policies", account)
-    # A process outside a pod has no namespace of its own.
-    settings = (config / "components/manager/controller_manager_config.yaml").read_text() + f"\nnamespace: {SYSTEM}\n"
-    settings = re.sub(r"^webhook:$", "webhook:\n  certDir: certificate", settings, flags=re.MULTILINE)
-    settings = settings.replace("leaderElection:\n", f"leaderElection:\n  resourceNamespace: {SYSTEM}\n")
-    (cluster.scratch / "kueue.yaml").write_text(settings)
-    kubeconfig = cluster.account_kubeconfig(SYSTEM, "kueue-controller-manager")
-    cluster.start("kueue", [cluster.built / "kueue", "--config=kueue.yaml", f"--kubeconfig={kubeconfig}"])
-    mount_certificate(cluster, cluster.scratch / "certificate")
+    cluster.play(SYSTEM, "deployment/kueue-controller-manager", cluster.built / "kueue")
     invalid = job("invalid", 1)
     invalid["metadata"]["labels"]["kueue.x-k8s.io/queue-name"] = "No_Name"
     cluster.eventually("the webhooks", lambda: cluster.expect_refusal(invalid, "denied the request"))
@@ -138,6 +113,12 @@ def the_quota_is_free_afterwards(cluster: DevCluster) -> None:
     cluster.kubectl("delete", "clusterqueue/shared", "resourceflavor/any")
 
 
+def the_webhooks_are_skipped_after_the_command_is_killed(cluster: DevCluster) -> None:
+    cluster.processes.pop("kueue").kill()
+    cluster.eventually("a Job without the webhook", lambda: cluster.apply(job("late", 1), namespace="default"))
+    expect(cluster.get("job/late", namespace="default")["spec"]["suspend"], False, "the Job's suspension")
+
+
 SCENARIO = Scenario(
     "kueue",
     build,
@@ -149,5 +130,6 @@ SCENARIO = Scenario(
         a_gated_pod_runs_and_the_next_job_waits,
         deleting_the_namespace_leaves_nothing,
         the_quota_is_free_afterwards,
+        the_webhooks_are_skipped_after_the_command_is_killed,
     ],
 )

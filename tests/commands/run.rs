@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -117,6 +117,21 @@ fn calls_reach_the_process_until_it_or_the_command_is_killed() {
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).expect("it runs");
     ends_with(run, 137, "playing pod default/hook-");
     kubectl.until(ADMISSION, REMEDY);
+}
+
+#[test]
+fn a_client_that_does_not_read_loses_its_connection_and_the_route_stays() {
+    let Some(operator) = Operator::install() else { return };
+    operator.create(&operator.secret);
+    let (mut run, _) = operator.serve();
+    operator.kubectl.until(AGGREGATED, "APIResourceList");
+
+    let mut command = operator.kubectl.command(&["get", "--raw", "/apis/gauges.example.com/v1/endless?watch=true"]);
+    let mut stalled = command.stdout(Stdio::piped()).spawn().expect("kubectl starts");
+    run.wait_for("the stream was cut", DEADLINE);
+    operator.kubectl.fails(ADMISSION, "the process says no");
+    stalled.kill().expect("a signal");
+    stalled.wait().expect("kubectl ends");
 }
 
 #[test]

@@ -19,7 +19,18 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(content)
 
+    def stream(self) -> None:
+        self.send_response(200)
+        self.end_headers()
+        try:
+            while True:
+                self.wfile.write(bytes(1 << 16))
+        except OSError:
+            print("the stream was cut", flush=True)
+
     def do_GET(self) -> None:
+        if "/endless" in self.path:
+            return self.stream()
         gauges = {"name": "gauges", "kind": "Gauge", "namespaced": False, "verbs": ["get"]}
         self.answer({"kind": "APIResourceList", "groupVersion": "gauges.example.com/v1", "resources": [gauges]})
 

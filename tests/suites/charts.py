@@ -86,7 +86,7 @@ def try_chart(chart: Chart, cluster: DevCluster) -> str:
     """Returns a note on a chart that passes."""
     namespace = f"{chart.name}-release"
     release = [f"--namespace={namespace}", "--timeout=60s", chart.name]
-    values = [f"--set={value}" for value in chart.values]
+    values = [value if value.startswith("--") else f"--set={value}" for value in chart.values]
     cluster.run(cluster.programs.helm, "install", *release, cluster.built.resolve(), "--create-namespace", *values)
     columns = "custom-columns=A:.webhooks[*].name,B:.spec.service.name,C:.spec.conversion.webhook.clientConfig"
     if set(cluster.kubectl("get", CALLERS, "--no-headers", "-o", columns).split()) == {"<none>"}:

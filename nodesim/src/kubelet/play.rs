@@ -15,7 +15,7 @@ use super::tokens::Tokens;
 use crate::driver::shared::SimulatorState;
 use crate::local_process::protocol::{ContainerSetup, MountedFile, MountedVolume, SetupEvent, VolumeMount};
 use crate::node::Mode;
-use crate::plan::expansion::expand;
+use crate::plan::expansion::{BUDGET, expand};
 use crate::plan::volumes::VolumeContent;
 use crate::pod::environment::{FileContent, ProgramEnvironment, TokenWanted};
 use crate::shell::ScriptEnvironment;
@@ -135,8 +135,9 @@ impl PlayedContainer {
 fn fixed_setup(environment: &ProgramEnvironment, links: BTreeMap<String, String>) -> Result<ContainerSetup, String> {
     let container = &environment.plan.containers[environment.index];
     let mut variables = environment.variables_over(links);
+    let mut budget = BUDGET;
     let arguments = container.argv.iter().skip(usize::from(container.has_command));
-    let arguments = arguments.map(|text| expand(text, |name| variables.get(name).cloned())).collect();
+    let arguments = arguments.map(|text| expand(text, &mut budget, |name| variables.get(name).cloned())).collect();
     variables.entry("HOSTNAME".into()).or_insert_with(|| environment.hostname());
 
     let mut mounts = Vec::new();

@@ -170,7 +170,7 @@ impl PortRequest {
         self.0.writer.finish().await;
     }
 
-    /// Passes the bytes on in both directions, until the process closes its socket.
+    /// Passes the bytes on in both directions, until one side has closed the connection.
     pub async fn relay(self, mut socket: TcpStream) {
         let Stream { mut reader, writer, .. } = self.0;
         let (mut input, mut output) = socket.split();
@@ -179,7 +179,8 @@ impl PortRequest {
                 let Ok(Ok(())) = tokio::time::timeout(STALL_TIMEOUT, output.write_all(&data)).await else { return };
             }
             let _ = output.shutdown().await;
-            std::future::pending().await
+            // The client may be gone, and then the node drops whatever the process still sends.
+            tokio::time::sleep(STALL_TIMEOUT).await;
         };
         let send = async {
             let mut buffer = vec![0; BUFFER];

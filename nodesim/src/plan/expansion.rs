@@ -1,11 +1,12 @@
 //! References of the form `$(NAME)` in variables, arguments and paths.
 
-/// Linux refuses a longer variable or argument. References stay as they are beyond it, so that variables that repeat
-/// each other cannot grow exponentially.
-const MAX_LENGTH: usize = 128 << 10;
+/// Bytes that references may add to the variables, or to the arguments, of a container: Linux' usual limit for both.
+/// Variables that repeat each other would grow exponentially without it.
+pub(crate) const BUDGET: usize = 2 << 20;
 
 /// Replaces the references that `lookup` knows, and `$$` with `$`. Values are not searched for references.
-pub(crate) fn expand(text: &str, mut lookup: impl FnMut(&str) -> Option<String>) -> String {
+/// Each is subtracted from `budget`, and references stay as they are once that is used up.
+pub(crate) fn expand(text: &str, budget: &mut usize, mut lookup: impl FnMut(&str) -> Option<String>) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
     // Without this bound each unclosed reference would search the whole rest.
@@ -19,7 +20,8 @@ pub(crate) fn expand(text: &str, mut lookup: impl FnMut(&str) -> Option<String>)
             continue;
         };
 
-        let value = lookup(name).filter(|value| expanded.len() + value.len() <= MAX_LENGTH);
+        let value = if *budget > 0 { lookup(name) } else { None };
+        *budget = budget.saturating_sub(value.as_ref().map_or(0, String::len));
         expanded.push_str(&value.unwrap_or_else(|| format!("$({name})")));
         rest = tail;
     }
@@ -33,15 +35,18 @@ mod tests {
     #[test]
     fn known_references_are_replaced_once() {
         let lookup = |name: &str| (name == "A").then(|| "$(A)!".to_string());
-        assert_eq!(expand("$(A) $$(A) $$$(A) $(B) $A $() $(A $", lookup), "$(A)! $(A) $$(A)! $(B) $A $() $(A $");
-        assert_eq!(expand("$(A)$(A)", |_| Some("x".repeat(MAX_LENGTH))).len(), MAX_LENGTH + 4);
+        assert_eq!(
+            expand("$(A) $$(A) $$$(A) $(B) $A $() $(A $", &mut 99, lookup),
+            "$(A)! $(A) $$(A)! $(B) $A $() $(A $"
+        );
+        assert_eq!(expand("$(A)$(A)", &mut 5, lookup), "$(A)!$(A)");
     }
 
     proptest::proptest! {
         #[test]
         fn escaped_text_is_unchanged_and_other_text_never_grows_without_values(text in "[$()Aü]{0,24}") {
-            assert_eq!(expand(&text.replace('$', "$$"), |_| Some("x".into())), text);
-            assert!(expand(&text, |_| None).len() <= text.len());
+            assert_eq!(expand(&text.replace('$', "$$"), &mut 99, |_| Some("x".into())), text);
+            assert!(expand(&text, &mut 99, |_| None).len() <= text.len());
         }
     }
 }

@@ -93,6 +93,7 @@ impl Pod {
     ) {
         let plan = self.plan.clone();
         let plan = &plan.containers[index];
+        let was_guessed = self.was_guessed;
         let restarts = u32::try_from(known.restart_count.max(0)).unwrap_or(u32::MAX);
         let level = u8::try_from(restarts.min(32)).unwrap_or(32);
         let last = known.last_state.terminated.as_ref().map(|state| termination(state, now));
@@ -131,7 +132,10 @@ impl Pod {
             let environment = ProgramEnvironment::new(self, index, ended.started, node, timings);
             self.begin_run(&environment, settings, timings, ended.reason == NOT_SIMULATED);
         }
-        container.behavior = self.containers[index].behavior.take();
+        // Variables and files are not known yet, so a script may seem to guess. The status says whether it has.
+        let behavior = self.containers[index].behavior.take();
+        container.behavior = behavior.filter(|behavior| was_guessed || behavior.guess.is_none());
+        self.was_guessed = was_guessed;
         self.containers[index] = container;
     }
 }

@@ -11,7 +11,7 @@ use crate::config::Timings;
 use crate::inline_volume::source_key;
 use crate::node::Node;
 use crate::node::written_files::WrittenFiles;
-use crate::plan::expansion::expand;
+use crate::plan::expansion::{BUDGET, expand};
 use crate::plan::resources::ResourceAmounts;
 use crate::plan::variables::{DownwardField, EnvObjects, EnvValue};
 use crate::plan::volumes::{FileSource, Mount, VolumeContent};
@@ -139,10 +139,10 @@ impl ProgramEnvironment {
         Some(String::from_utf8_lossy(value).into_owned())
     }
 
-    fn value(&self, value: &EnvValue, earlier: &BTreeMap<String, String>) -> Option<String> {
+    fn value(&self, value: &EnvValue, earlier: &BTreeMap<String, String>, budget: &mut usize) -> Option<String> {
         match value {
             EnvValue::Text(text) => Some(text.to_string()),
-            EnvValue::Template(text) => Some(expand(text, |name| earlier.get(name).cloned())),
+            EnvValue::Template(text) => Some(expand(text, budget, |name| earlier.get(name).cloned())),
             EnvValue::Field(field) => Some(self.field(field)),
             EnvValue::Key { object, key, .. } => self.key(*object, key),
         }
@@ -162,8 +162,9 @@ impl ProgramEnvironment {
                 variables.insert(format!("{}{key}", from.prefix), String::from_utf8_lossy(value).into_owned());
             }
         }
+        let mut budget = BUDGET;
         for (name, value) in &env.variables {
-            let value = self.value(value, &variables);
+            let value = self.value(value, &variables, &mut budget);
             variables.extend(value.map(|value| (name.to_string(), value)));
         }
         variables
@@ -178,7 +179,8 @@ impl ProgramEnvironment {
             return Ok(mount.sub_path.to_string());
         }
         let mut missing = BTreeSet::new();
-        let path = expand(&mount.sub_path, |name| {
+        let mut budget = BUDGET;
+        let path = expand(&mount.sub_path, &mut budget, |name| {
             let value = self.variable(name).filter(|value| !value.is_empty());
             missing.extend(value.is_none().then(|| name.to_owned()));
             value
@@ -318,7 +320,7 @@ impl ScriptEnvironment for ProgramEnvironment {
                 EnvValue::Template(_) => {
                     self.expanded.get_or_init(|| self.variables_over(BTreeMap::new())).get(name).cloned()
                 }
-                value => self.value(value, &BTreeMap::new()),
+                value => self.value(value, &BTreeMap::new(), &mut 0),
             };
         }
         env.from.iter().rev().find_map(|from| self.key(from.object, name.strip_prefix(&*from.prefix)?))

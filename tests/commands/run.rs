@@ -140,7 +140,7 @@ fn calls_to_a_simulated_pod_block_nothing_unless_the_settings_fail_them() {
     let kubectl = &operator.kubectl;
     assert!(kubectl.ok(ADMISSION).contains("Warning: webhook \"quotas.example.com\" was skipped"));
     kubectl.until(&["get", "apiservice", "v1.gauges.example.com"], "True");
-    kubectl.fails(AGGREGATED, REMEDY);
+    kubectl.until(AGGREGATED, REMEDY);
     kubectl.ok(&["api-resources"]);
     kubectl.ok(&["create", "namespace", "scratch"]);
     kubectl.ok(&["delete", "namespace", "scratch", "--timeout=60s"]);

@@ -8,6 +8,7 @@ mod envtest;
 mod forward_proxy;
 mod image;
 mod kind;
+mod run;
 mod self_managed;
 mod tutorials;
 

@@ -8,8 +8,10 @@ use anyhow::{Context, Result};
 use clap::Args;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::{Election, PrivateKeyPem, SigningAuthority};
+use tokio_util::sync::CancellationToken;
 
 use crate::client::ClientOptions;
+use crate::standalone::{controller_features, wait_for_gates};
 use crate::{components, listen, shutdown, status};
 
 #[derive(Args)]
@@ -59,7 +61,11 @@ pub async fn run(options: ControllersOptions) -> Result<()> {
     }
     let election = Election::new(client.clone(), "kube-controller-manager", &components::identity());
     tasks.start("controllers", async move {
-        election.lead(token, |token| kelson_controllers::run(client, settings, token)).await
+        let run = |token: CancellationToken| async move {
+            let Some(gates) = token.run_until_cancelled(wait_for_gates(&client)).await else { return Ok(()) };
+            kelson_controllers::run_with(client, settings, controller_features(gates), token).await
+        };
+        election.lead(token, run).await
     });
     shutdown::until_stopped(stop, tasks).await
 }

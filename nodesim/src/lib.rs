@@ -50,6 +50,7 @@ pub use logs::collector::{LogCollector, LogLine, LogSource};
 pub use simulation::simulation_config_map;
 pub use surplus::delete_surplus_nodes;
 pub use vm::class::{NodeClass, NodeTaint, VmOptions};
+pub use vm::features::KUBELET_GATES;
 pub use vm::provider::{Provider, ProviderError, Vm, VmRequest};
 pub use vm::size::{CATALOGUE, DEFAULT_SIZE, DiskKind, VmSize, find as find_size};
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kelson_wire::kube::meta::StringMap;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
@@ -21,6 +22,8 @@ pub(crate) enum SourceKind {
     Driver,
     /// NetworkPolicy. Pods wait for all of them at once, by the empty key.
     Policy,
+    /// ClusterTrustBundle. Pods wait for a change of any, by the empty key.
+    TrustBundle,
     /// Content of an inline volume. It comes from the CSI driver in place of a watch.
     Inline,
     /// Attachment of a volume to a node: `NODE/VOLUME`. It is part of the node's status and needs no watch.
@@ -28,13 +31,14 @@ pub(crate) enum SourceKind {
 }
 
 /// Resources that are watched, in the order of [`SourceKind`].
-pub(crate) const WATCHED: [SourceKind; 6] = [
+pub(crate) const WATCHED: [SourceKind; 7] = [
     SourceKind::ConfigMap,
     SourceKind::Secret,
     SourceKind::Claim,
     SourceKind::Volume,
     SourceKind::Driver,
     SourceKind::Policy,
+    SourceKind::TrustBundle,
 ];
 
 impl SourceKind {
@@ -47,6 +51,7 @@ impl SourceKind {
             SourceKind::Volume => "persistentvolume",
             SourceKind::Driver => "csidriver",
             SourceKind::Policy => "networkpolicy",
+            SourceKind::TrustBundle => "clustertrustbundle.certificates.k8s.io",
             SourceKind::Inline => "volume",
             SourceKind::Attachment => "volumeattachment",
         }
@@ -64,6 +69,8 @@ pub(crate) enum Source {
     Volume(Option<(Box<str>, Box<str>)>),
     /// Whether volumes of the driver must be attached before a node mounts them.
     Driver { attach: bool },
+    /// A ClusterTrustBundle.
+    TrustBundle { signer: Box<str>, labels: StringMap, pem: Box<str> },
     /// Why the driver has no content for an inline volume.
     Failure(Box<str>),
 }
@@ -75,6 +82,7 @@ impl std::fmt::Debug for Source {
             Source::Data(data) => formatter.debug_set().entries(data.keys()).finish(),
             Source::Claim(volume) => formatter.debug_tuple("Claim").field(volume).finish(),
             Source::Volume(volume) => formatter.debug_tuple("Volume").field(volume).finish(),
+            Source::TrustBundle { signer, .. } => formatter.debug_tuple("TrustBundle").field(signer).finish(),
             Source::Failure(reason) => formatter.debug_tuple("Failure").field(reason).finish(),
             Source::Driver { attach } => formatter.debug_struct("Driver").field("attach", attach).finish(),
         }
@@ -129,6 +137,14 @@ struct Table {
 pub(crate) struct SourceTable(RwLock<Table>);
 
 impl SourceTable {
+    /// Returns the objects of a resource with their keys. `None` until its first list is complete.
+    pub fn all(&self, kind: SourceKind) -> Option<Vec<(Arc<str>, Arc<Source>)>> {
+        let table = self.0.read();
+        let of_kind = table.objects.iter().filter(|((found, _), _)| *found == kind);
+        let is_synced = table.states.get(kind as usize) == Some(&WatchState::Synced);
+        is_synced.then(|| of_kind.map(|((_, key), source)| (key.clone(), source.clone())).collect())
+    }
+
     /// Returns an object.
     pub fn get(&self, kind: SourceKind, key: &str) -> Found {
         let table = self.0.read();
@@ -202,7 +218,11 @@ impl Sources {
             Some(source) => self.table.0.write().objects.insert(entry.clone(), Arc::new(source)),
             None => self.table.0.write().objects.remove(&entry),
         };
-        self.waiting.remove(&entry).unwrap_or_default()
+        if kind == SourceKind::TrustBundle {
+            self.wake(kind, "")
+        } else {
+            self.waiting.remove(&entry).unwrap_or_default()
+        }
     }
 
     /// Returns the pods that wait for an object, and forgets them.

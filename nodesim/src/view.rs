@@ -80,6 +80,14 @@ view! {
         secret: Option<ObjectSource>,
         #[serde(rename = "downwardAPI")] downward_api: Option<DownwardApi>,
         service_account_token: Option<TokenSource>,
+        cluster_trust_bundle: Option<BundleSource>,
+    }
+    BundleSource {
+        path: String,
+        name: String,
+        signer_name: String,
+        label_selector: Option<kelson_wire::kube::LabelSelector>,
+        optional: bool,
     }
     TokenSource { path: String, audience: String, expiration_seconds: Option<i64>, }
     DownwardApi { items: Vec<DownwardItem>, default_mode: Option<i64>, }
@@ -101,6 +109,7 @@ view! {
         volume_mounts: Vec<VolumeMount>,
         image_pull_policy: String,
         restart_policy: String,
+        restart_policy_rules: Vec<RestartRule>,
         ports: Vec<Port>,
         resources: Resources,
         resize_policy: Vec<ResizePolicy>,
@@ -118,6 +127,8 @@ view! {
         config_map_key_ref: Option<KeyRef>,
         secret_key_ref: Option<KeyRef>,
     }
+    RestartRule { action: String, exit_codes: ExitCodes, }
+    ExitCodes { operator: String, values: Vec<i32>, }
     ResizePolicy { resource_name: String, restart_policy: String, }
     KeyRef { name: String, key: String, optional: bool, }
     EnvFromSource { prefix: String, config_map_ref: Option<KeyRef>, secret_ref: Option<KeyRef>, }

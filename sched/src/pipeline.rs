@@ -54,6 +54,7 @@ impl FilterPipeline {
         match looked {
             // `NodeDeclaredFeatures` is the last filter, so the other filters run first.
             Ok(_) | Err(NodeRejection::Features) => {}
+            Err(NodeRejection::Taint) => return vec![filter::taint_reason(state, class, state.node(id))],
             Err(barred) => return filter::reason(barred).into_iter().collect(),
         }
         let shortages = filter::missing_resources(state, class, id);

@@ -197,6 +197,18 @@ impl FilterSet {
     /// All filters. Used for failures that no filter caused.
     pub const ALL: FilterSet = FilterSet(0x3fff);
 
+    /// Bit above those of the filters.
+    const NO_STORAGE_SCORE: u16 = 1 << 15;
+
+    /// Lets `VolumeBinding` only filter. Its score is a result of its filter, and has no weight to configure.
+    pub fn disable_storage_score(&mut self) {
+        self.0 |= FilterSet::NO_STORAGE_SCORE;
+    }
+
+    pub(crate) fn has_storage_score(self) -> bool {
+        self.0 & FilterSet::NO_STORAGE_SCORE == 0
+    }
+
     /// Adds a filter.
     pub fn insert(&mut self, filter: Filter) {
         self.0 |= 1 << filter as u8;

@@ -13,6 +13,7 @@ use crate::nodes::taint::Taint;
 use crate::pods::class::PodClass;
 use crate::pods::resources::Resources;
 use crate::queue::ClusterEvents;
+use crate::release::ReleaseRules;
 use crate::topology::pod_counts::PodCounts;
 use crate::volumes::state::VolumeState;
 
@@ -54,6 +55,7 @@ pub(crate) struct Node {
 /// Data that all workers share. During a batch they write only to the ledger and the journal.
 #[derive(Debug)]
 pub(crate) struct ClusterState {
+    pub rules: ReleaseRules,
     pub ledger: ResourceLedger,
     pub columns: ResourceColumns,
     pub journal: ChangeJournal,
@@ -85,6 +87,7 @@ impl ClusterState {
         let mut taint_sets = Interner::<[Taint]>::default();
         taint_sets.acquire(&[]);
         ClusterState {
+            rules: ReleaseRules::default(),
             ledger,
             columns,
             journal: ChangeJournal::new(),

@@ -40,6 +40,8 @@ struct ScannedNode {
     node_local: i64,
     /// Raw score of `DynamicResources`.
     devices: i64,
+    /// Score of `VolumeBinding`.
+    storage: Option<i64>,
 }
 
 impl PlacementWorker {
@@ -161,7 +163,8 @@ impl PlacementWorker {
         let mut equals = 0;
         for (at, (candidate, key)) in scan.nodes.iter().zip(scan.keys().map(|(key, _)| key)).enumerate() {
             let devices = weights.dynamic_resources * plugins::normalized_devices(candidate.devices, max_devices);
-            let total = candidate.node_local + devices + self.normalizer.normalized(at, key).total(weights);
+            let storage = candidate.storage.unwrap_or(0);
+            let total = candidate.node_local + devices + storage + self.normalizer.normalized(at, key).total(weights);
             if total > best_total {
                 (best_total, best, equals) = (total, Some(candidate.id), 1);
             } else if total == best_total {
@@ -252,9 +255,7 @@ fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipel
         }
         let node = state.node(id);
         let Ok(shape) = node_filter.check(state, class, node) else { return };
-        if volume_filter.as_ref().is_some_and(|volume_filter| volume_filter.check(state, id).is_err()) {
-            return;
-        }
+        let Ok(storage) = volume_filter.as_ref().map_or(Ok(None), |filter| filter.score(state, id)) else { return };
         let before = into.keys.len();
         into.keys.extend([i64::from(shape.soft_taints), shape.affinity_weight]);
         topology.cells(id, &mut into.keys);
@@ -265,7 +266,7 @@ fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipel
             return;
         };
         let node_local = plugins::node_local(&state.ledger, id, class, node_filter.image_score(class, node));
-        into.nodes.push(ScannedNode { id, node_local, devices });
+        into.nodes.push(ScannedNode { id, node_local, devices, storage });
     };
     match &class.node_names {
         Some(names) => names.iter().filter_map(|name| state.find(name)).for_each(&mut look),
@@ -284,6 +285,8 @@ pub(crate) struct RawPluginScores {
     pub affinity_score: Option<i64>,
     /// `None` if the pod has no claims.
     pub devices: Option<i64>,
+    /// Score of `VolumeBinding`, which has the weight 1. `None` if it is off, or the pod has no unbound claims.
+    pub storage: Option<i64>,
 }
 
 /// Returns the scores of all feasible nodes, in row order.
@@ -309,8 +312,14 @@ pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, 
         };
         let (spread_score, affinity_score) = normalizer.raw(at);
         let devices = pipeline.device_filter.as_ref().map(|_| candidate.devices);
-        let raw =
-            RawPluginScores { soft_taints: key[0], affinity_weight: key[1], spread_score, affinity_score, devices };
+        let raw = RawPluginScores {
+            soft_taints: key[0],
+            affinity_weight: key[1],
+            spread_score,
+            affinity_score,
+            devices,
+            storage: candidate.storage,
+        };
         (candidate.id, scores, raw)
     };
     let mut scored: Vec<_> = scan.nodes.iter().zip(scan.keys()).enumerate().map(scores).collect();

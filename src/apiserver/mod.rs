@@ -4,7 +4,7 @@ mod access;
 mod certificates;
 mod embedded;
 
-mod features;
+pub(crate) mod features;
 pub mod files;
 mod flags;
 

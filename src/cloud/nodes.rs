@@ -161,6 +161,7 @@ impl Vms {
             let created = vm.node.created;
             let class = Arc::new(class(vm.node));
 
+            handle.allow_sysctls(&class.pool, vm.allowed_sysctls);
             let applied = match self.created.get(&name) {
                 Some((_, known)) if *known == class => continue,
                 Some(_) => handle.set_class(&name, class.clone()),

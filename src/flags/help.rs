@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn version_is_upstreams() {
-        assert_eq!(version("true").unwrap(), "Kubernetes v1.36.3\n");
+        assert_eq!(version("true").unwrap(), "Kubernetes v1.37.3\n");
         assert_eq!(version(""), None);
     }
 

@@ -77,7 +77,10 @@ pub struct SchedulerReasons;
 impl Explain for SchedulerReasons {
     async fn explain(&self, user: &Arc<dyn Transport>, namespace: &str, pod: &str) -> Result<Vec<Reason>, String> {
         let client = Client::new(user.clone(), "kelson-portal");
-        let explained = kelson_scheduler::explain(&client, namespace, pod).await.map_err(|error| error.to_string())?;
+        let features = scheduler_features(served_gates(&client).await.unwrap_or_default());
+        let explained = kelson_scheduler::explain_with(&client, features, namespace, pod)
+            .await
+            .map_err(|error| error.to_string())?;
         let mut reasons: HashMap<String, Reason> = HashMap::new();
         for node in explained.nodes {
             let text: String = node.rejected.map_or("takes the pod".into(), |rejection| rejection.reasons.join(", "));

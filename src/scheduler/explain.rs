@@ -6,10 +6,11 @@ use std::io::IsTerminal;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use comfy_table::{Attribute, Cell, CellAlignment, Color, Table, presets};
-use kelson_scheduler::{Explanation, NodeVerdict, explain};
+use kelson_scheduler::{Explanation, NodeVerdict, explain_with};
 
 use crate::client::{self, ClientOptions};
 use crate::output::OutputFormat;
+use crate::standalone::{scheduler_features, served_gates};
 
 /// What to explain.
 #[derive(Subcommand)]
@@ -42,7 +43,8 @@ pub async fn run(what: Explain) -> Result<()> {
     let context = options.client.context()?;
     let client = client::new(&context, "kelson-explain")?;
     let namespace = options.namespace.unwrap_or(context.namespace);
-    let explained = explain(&client, &namespace, &options.name).await;
+    let features = scheduler_features(served_gates(&client).await.unwrap_or_default());
+    let explained = explain_with(&client, features, &namespace, &options.name).await;
     let explained = explained.with_context(|| format!("pod {namespace}/{}", options.name))?;
     match options.output {
         OutputFormat::Json => println!("{}", serde_json::to_string_pretty(&explained)?),

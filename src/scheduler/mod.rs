@@ -12,16 +12,19 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::Election;
+use kelson_kube::FeatureGates;
 use kelson_scheduler::configuration::{self, Configuration, LeaderElection};
 use kelson_scheduler::{Config, Metrics};
 use kelson_wire::kube::Client;
 use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
 use crate::client::ClientOptions;
 use crate::components;
 use crate::interval;
 use crate::listen;
 use crate::shutdown;
+use crate::standalone::{scheduler_features, wait_for_gates};
 use crate::status;
 
 pub use explain::{Explain, run as explain};
@@ -97,14 +100,23 @@ pub fn candidate(client: &Client, lead: &LeaderElection) -> Option<Election> {
 }
 
 /// Starts the scheduler as one of `tasks`, and returns its metrics. With an election it works only while it leads.
-pub fn start(client: Client, file: Configuration, election: Option<Election>, tasks: &mut Tasks) -> status::Metrics {
+/// Without `gates` it follows the version of the API server.
+pub fn start(
+    client: Client,
+    file: Configuration,
+    gates: Option<FeatureGates>,
+    election: Option<Election>,
+    tasks: &mut Tasks,
+) -> status::Metrics {
     let metrics = Metrics::of(file.profiles.iter().map(|profile| &*profile.core.name));
     let counted = metrics.clone();
     let token = tasks.token();
     let settings = Config { profiles: file.profiles, waits: file.waits, ..Config::default() };
     tasks.start("scheduler", async move {
-        let schedule = |token| async move {
-            kelson_scheduler::run(client, settings, counted, token).await;
+        let schedule = |token: CancellationToken| async move {
+            let gates = if gates.is_some() { gates } else { token.run_until_cancelled(wait_for_gates(&client)).await };
+            let Some(features) = gates.map(scheduler_features) else { return Ok(()) };
+            kelson_scheduler::run_with(client, settings, features, counted, token).await;
             Ok(())
         };
         match election {
@@ -145,7 +157,7 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
     let listener = options.metrics_listen.map(|address| listen::on(address, "--metrics-listen")).transpose()?;
     let mut tasks = Tasks::default();
     let election = candidate(&client, &lead);
-    let metrics = start(client, file, election, &mut tasks);
+    let metrics = start(client, file, None, election, &mut tasks);
     if let Some(listener) = listener {
         println!("metrics on http://{}/metrics", listener.local_addr()?);
         tasks.start("metrics", status::serve(listener, metrics, tasks.token()));

@@ -11,6 +11,7 @@ use kelson_wire::kube::Client;
 
 use super::connection::{election, kubeconfig};
 use super::controller_flags::{FLAGS, WORKER_FLAGS};
+use super::features::{self, controller_features, is_controller_gate};
 use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
@@ -35,8 +36,19 @@ const SIGNERS: [(&str, &str); 4] = [
     ("legacy-unknown", "kubernetes.io/legacy-unknown"),
 ];
 
+/// The gates that are also fields of [`Config`].
+const SETTING_GATES: [&str; 6] = [
+    "ClusterTrustBundle",
+    "JobManagedBy",
+    "JobPodReplacementPolicy",
+    "PodCertificateRequest",
+    "PodDeletionCost",
+    "StorageVersionMigrator",
+];
+
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(values: &FlagValues) -> Result<()> {
+    let gates = features::from_flags(values, is_controller_gate)?;
     let mut settings = settings(values)?;
     let context = kubeconfig(values, &values.text("kubeconfig"))?;
     if settings.root_ca_pem.is_empty() {
@@ -52,11 +64,11 @@ pub async fn run(values: &FlagValues) -> Result<()> {
             "apiVersion": "kubecontrollermanager.config.k8s.io/v1alpha1", "kind": "KubeControllerManagerConfiguration",
             "Generic": {"Controllers": values.list("controllers")},
         }});
-        server.start(Arc::new(kelson_controllers::metrics), Pages::new(values, &configuration), &mut tasks);
+        server.start(Arc::new(kelson_controllers::metrics), Pages::new(values, gates, &configuration), &mut tasks);
     }
     let token = tasks.token();
     tasks.start("controllers", async move {
-        let run = |token| kelson_controllers::run_as(credentials, settings, token);
+        let run = |token| kelson_controllers::run_as_with(credentials, settings, controller_features(gates), token);
         match election {
             Some(election) => election.lead(token, run).await,
             None => run(token).await,
@@ -79,15 +91,22 @@ pub(super) fn settings(values: &FlagValues) -> Result<Config> {
     let at_least_zero = |flag: &str| usize::try_from(values.number(flag)).unwrap_or(0);
     let gates = values.pairs("feature-gates");
     let is_on = |gate: &str| gates.get(gate).is_none_or(|value| parse_bool(value) == Some(true));
-    let is_turned_on = |gate: &str| gates.contains_key(gate) && is_on(gate);
+    let [
+        cluster_trust_bundle,
+        job_managed_by,
+        job_pod_replacement_policy,
+        pod_certificate_request,
+        pod_deletion_cost,
+        storage_version_migrator,
+    ] = SETTING_GATES.map(is_on);
     Ok(Config {
-        cluster_trust_bundle: is_turned_on("ClusterTrustBundle"),
-        pod_certificate_request: is_turned_on("PodCertificateRequest"),
+        cluster_trust_bundle,
+        job_managed_by,
+        job_pod_replacement_policy,
+        pod_certificate_request,
+        pod_deletion_cost,
+        storage_version_migrator,
         pod_certificate_request_lifetime: values.duration("pod-certificate-request-lifetime"),
-        storage_version_migrator: is_turned_on("StorageVersionMigrator"),
-        pod_deletion_cost: is_on("PodDeletionCost"),
-        job_managed_by: is_on("JobManagedBy"),
-        job_pod_replacement_policy: is_on("JobPodReplacementPolicy"),
         controllers: selection(values)?,
         workers: workers(values)?,
         root_ca_pem: content(values, "root-ca-file")?.unwrap_or_default(),
@@ -145,14 +164,6 @@ fn selection(values: &FlagValues) -> Result<Vec<String>> {
     }
     if !values.switch("enable-garbage-collector") {
         selection.insert(0, "-garbage-collector-controller".into());
-    }
-    // Without this gate, evictions are a part of the node life cycle.
-    if values.pairs("feature-gates").get("SeparateTaintEvictionController").and_then(|value| parse_bool(value))
-        == Some(false)
-    {
-        let evicts =
-            ControllerName::find("node-lifecycle-controller").is_some_and(|found| found.is_selected(&selection));
-        selection.insert(0, format!("{}taint-eviction-controller", if evicts { "" } else { "-" }));
     }
     Ok(selection)
 }

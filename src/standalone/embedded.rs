@@ -23,7 +23,7 @@ const OWNED: &[&str] = &[
 ];
 
 fn is_owned(name: &str) -> bool {
-    embedded::is_among(name, OWNED) || SHARED_FLAGS.iter().any(|flag| flag.name == name)
+    embedded::is_among(name, OWNED) || name != "feature-gates" && SHARED_FLAGS.iter().any(|flag| flag.name == name)
 }
 
 /// Checks that one flag of the controllers, as `NAME=VALUE`, may be given and has an effect.
@@ -38,7 +38,7 @@ pub fn check_scheduler_flag(flag: String) -> Result<()> {
 
 /// The controllers' settings with these flags, each as `NAME=VALUE`.
 pub fn controllers_config(flags: &[String]) -> Result<kelson_controllers::Config> {
-    let values = embedded::parse(controller_manager::PROGRAM, flags, |name| name != "feature-gates" && is_owned(name))?;
+    let values = embedded::parse(controller_manager::PROGRAM, flags, is_owned)?;
     check(&values)?;
     let mut config = controller_manager::settings(&values)?;
     // Expired join tokens are deleted, unless an earlier entry says otherwise.

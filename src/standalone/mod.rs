@@ -5,6 +5,7 @@ mod connection;
 mod controller_flags;
 mod controller_manager;
 mod embedded;
+mod features;
 mod pages;
 mod scheduler;
 mod serving;
@@ -14,6 +15,9 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 pub use embedded::{check_controller_flag, check_scheduler_flag, controllers_config, scheduler_config};
+pub use features::{
+    component_gates, controller_features, kubelet_gates, reads_gate, scheduler_features, served_gates, wait_for_gates,
+};
 
 use crate::flags::run::{run_as_upstream, with_flags};
 use crate::flags::table::{FlagEffect, Program};

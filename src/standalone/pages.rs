@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use kelson_generic::zpages::{Component, NOT_ACCEPTABLE};
+use kelson_kube::{FeatureGates, Gate};
 use serde_json::Value;
 
 use crate::flags::values::FlagValues;
@@ -18,17 +19,19 @@ pub struct Pages {
     name: &'static str,
     started: SystemTime,
     version: (u32, u32, u32),
+    gates: FeatureGates,
     flags: BTreeMap<String, String>,
     configuration: Bytes,
 }
 
 impl Pages {
     /// `configuration` is the content of `/configz`.
-    pub fn new(values: &FlagValues, configuration: &Value) -> Pages {
+    pub fn new(values: &FlagValues, gates: FeatureGates, configuration: &Value) -> Pages {
         Pages {
             name: values.program.command,
             started: SystemTime::now(),
             version: kelson_kube::Config::default().version,
+            gates,
             flags: values.all(),
             configuration: configuration.to_string().into(),
         }
@@ -41,14 +44,14 @@ impl Pages {
             name: self.name,
             started: self.started,
             binary_version: format!("{major}.{minor}.{patch}"),
-            emulation_version: format!("{major}.{minor}"),
+            emulation_version: format!("{major}.{}", self.gates.emulated_minor()),
             paths: PATHS,
             flags: &self.flags,
         };
         let accept = request.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let page = match (&request.method, request.uri.path()) {
-            (&Method::GET, "/flagz") => component.flagz(accept),
-            (&Method::GET, "/statusz") => component.statusz(accept),
+            (&Method::GET, "/flagz") if self.gates.is_on(Gate::ComponentFlagz) => component.flagz(accept),
+            (&Method::GET, "/statusz") if self.gates.is_on(Gate::ComponentStatusz) => component.statusz(accept),
             (&Method::GET, "/configz") => {
                 let mut response = Response::new(self.configuration.clone());
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

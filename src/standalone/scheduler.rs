@@ -7,6 +7,7 @@ use kelson_common::tasks::Tasks;
 use serde_json::json;
 
 use super::connection::{election, kubeconfig};
+use super::features::{self, is_scheduler_gate};
 use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
@@ -37,10 +38,11 @@ const FLAGS: &[Flag] = &[
 
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(values: &FlagValues) -> Result<()> {
+    let gates = features::from_flags(values, is_scheduler_gate)?;
     let named = values.text("config");
     let path = Some(Path::new(&named)).filter(|_| !named.is_empty());
     let mut file = scheduler::configuration(path)?;
-    let pages = Pages::new(values, &json!({"componentconfig": scheduler::configuration_tree(path)?}));
+    let pages = Pages::new(values, gates, &json!({"componentconfig": scheduler::configuration_tree(path)?}));
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
     file.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
     let config = kubeconfig(values, &file.kubeconfig.clone().unwrap_or_else(|| values.text("kubeconfig")))?;
@@ -49,7 +51,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let stop = shutdown::token()?;
     let server = SecureServer::open(values).await?;
     let mut tasks = Tasks::default();
-    let metrics = scheduler::start(client, file, election, &mut tasks);
+    let metrics = scheduler::start(client, file, Some(gates), election, &mut tasks);
     if let Some(server) = server {
         server.start(metrics, pages, &mut tasks);
     }

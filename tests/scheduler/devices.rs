@@ -111,7 +111,7 @@ fn two_of_three(upstream: &Upstream) {
     upstream.told(
         "three",
         "Unschedulable",
-        "0/2 nodes are available: 2 cannot allocate all claims. still not schedulable, preemption: 0/2 nodes are \
+        "0/2 nodes are available: 2 cannot allocate all claims. preemption: 0/2 nodes are \
          available: 2 Preemption is not helpful for scheduling.",
     );
     pod(upstream, "four", "nobodys");

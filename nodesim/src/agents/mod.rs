@@ -36,6 +36,7 @@ use crate::simulation::SimulationSettings;
 use crate::sources::Sources;
 use crate::view;
 use crate::vm::class::NodeClass;
+use crate::vm::features::DeclaredFeatures;
 use crate::vm::size::VmSize;
 
 /// Initial and maximum delay after a failed call, in milliseconds.
@@ -133,8 +134,11 @@ impl PodRuntime {
 pub(crate) struct Agents {
     pub runtime: PodRuntime,
     pub settings: ClusterSettings,
-    /// Most pods of nodes without a class of their own.
-    max_pods: u32,
+    /// Class of nodes without one of their own, apart from the pool.
+    default_class: NodeClass,
+    features: DeclaredFeatures,
+    /// Names and patterns of unsafe sysctls, for the pools that allow any.
+    allowed_sysctls: FxHashMap<String, Vec<String>>,
     capacity: usize,
     pub(crate) nodes: Slab<Node>,
     pub(crate) names: FxHashMap<Arc<str>, Slot>,
@@ -170,7 +174,9 @@ impl Agents {
                 port,
                 pod_network: config.pod_network,
             },
-            max_pods: config.max_pods,
+            default_class: NodeClass { max_pods: config.max_pods, ..NodeClass::default() },
+            features: DeclaredFeatures::default(),
+            allowed_sysctls: FxHashMap::default(),
             capacity: config.nodes,
             nodes: Slab::new(),
             names: FxHashMap::default(),
@@ -195,7 +201,7 @@ impl Agents {
 
     /// The class of VMs that name nothing but their pool.
     pub(crate) fn class_of(&self, pool: &str) -> Arc<NodeClass> {
-        Arc::new(NodeClass { pool: pool.into(), max_pods: self.max_pods, ..NodeClass::default() })
+        Arc::new(NodeClass { pool: pool.into(), ..self.default_class.clone() })
     }
 
     fn add(&mut self, name: &str, size: &'static VmSize, class: Arc<NodeClass>, zone: Arc<str>, now: Millis) -> Slot {
@@ -203,6 +209,7 @@ impl Agents {
         let mut node = Node::new(name, size, class, zone);
         (node.network, node.prefix) = network(slot.index, self.capacity.max(1 << 12), self.settings.pod_network);
         node.booted = now;
+        node.features = self.features.of(&node.class);
         node.address = self.settings.address.clone();
         node.sources = self.runtime.sources.table.clone();
         self.names.insert(node.name.clone(), slot);

@@ -101,7 +101,8 @@ impl Agents {
         let known =
             pod.adopt(object, node, &mut self.runtime.images, &self.runtime.timings, &self.runtime.simulation, now);
         if !known {
-            if let Some(failure) = admission::check(object, &plan, node, &self.settings) {
+            let sysctls = self.allowed_sysctls.get(&node.class.pool).map_or(&[][..], Vec::as_slice);
+            if let Some(failure) = admission::check(object, &plan, node, sysctls, &self.settings) {
                 *self.counts.rejections.entry(failure.reason.clone()).or_default() += 1;
                 let reason = failure.reason.clone();
                 let message = failure.message.clone();

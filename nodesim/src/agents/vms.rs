@@ -8,6 +8,7 @@ use crate::config::MAX_NODES;
 use crate::node::{Mode, Node};
 use crate::view;
 use crate::vm::class::{NodeClass, VmOptions};
+use crate::vm::features::{DeclaredFeatures, GateLookup};
 use crate::vm::provider::{ProviderError, Vm, VmRequest};
 use crate::vm::size;
 use crate::vm::size::VmSize;
@@ -103,8 +104,41 @@ impl Agents {
     /// Returns an error if the VM does not exist.
     pub fn set_class(&mut self, name: &str, class: Arc<NodeClass>) -> Result<(), ProviderError> {
         let node = self.names.get(name).and_then(|slot| self.nodes.get_mut(*slot));
-        node.ok_or_else(|| ProviderError::NotFound(name.into()))?.set_class(class, &self.settings);
+        let node = node.ok_or_else(|| ProviderError::NotFound(name.into()))?;
+        node.features = self.features.of(&class);
+        node.set_class(class, &self.settings);
         Ok(())
+    }
+
+    /// Sets the feature gates. It must come before the first call of an agent.
+    pub fn set_gates(&mut self, lookup: GateLookup) {
+        self.features = DeclaredFeatures::new(lookup);
+        for slot in self.names.values() {
+            let Some(node) = self.nodes.get_mut(*slot) else { continue };
+            node.features = self.features.of(&node.class);
+        }
+    }
+
+    /// Sets the version of the VMs without a class of their own. It must come before the first call of an agent.
+    pub fn set_kubelet_version(&mut self, version: &str) {
+        let configured = self.nodes().next().map(|node| self.class_of(&node.class.pool));
+        self.default_class.kubelet_version = version.into();
+        let Some(before) = configured else { return };
+        let after = self.class_of(&before.pool);
+        for slot in self.names.values() {
+            let Some(node) = self.nodes.get_mut(*slot).filter(|node| node.class == before) else { continue };
+            node.features = self.features.of(&after);
+            node.class = after.clone();
+        }
+    }
+
+    /// See [`crate::Handle::allow_sysctls`].
+    pub fn allow_sysctls(&mut self, pool: &str, patterns: Vec<String>) {
+        if patterns.is_empty() {
+            self.allowed_sysctls.remove(pool);
+        } else {
+            self.allowed_sysctls.insert(pool.into(), patterns);
+        }
     }
 
     /// Deletes a VM with all its pods.

@@ -118,6 +118,11 @@ impl Handle {
         self.shared.update_agents(|agents, _| agents.set_class(name, class)).unwrap_or(Ok(()))
     }
 
+    /// Sets `allowedUnsafeSysctls` for the new pods of a pool: names, and prefixes that end with `*`.
+    pub fn allow_sysctls(&self, pool: &str, patterns: Vec<String>) {
+        self.shared.core.lock().agents.allow_sysctls(pool, patterns);
+    }
+
     fn set_mode(&self, node: &str, mode: Mode) -> Result<(), ProviderError> {
         self.shared.update_agents(|agents, now| agents.set_mode(node, mode, now)).unwrap_or(Ok(()))
     }

@@ -94,6 +94,21 @@ impl Simulator {
         self
     }
 
+    /// Takes the values of [`KUBELET_GATES`](crate::KUBELET_GATES) from `is_on`, which gets the minor version of a
+    /// node's kubelet and the name of a gate. Without it they are on.
+    #[must_use]
+    pub fn with_gates(self, is_on: impl Fn(u32, &str) -> bool + Send + Sync + 'static) -> Simulator {
+        self.shared.core.lock().agents.set_gates(Box::new(is_on));
+        self
+    }
+
+    /// Sets the version of the nodes of the configuration and of the provider, without a leading `v`.
+    #[must_use]
+    pub fn with_kubelet_version(self, version: &str) -> Simulator {
+        self.shared.core.lock().agents.set_kubelet_version(version);
+        self
+    }
+
     /// Runs until `shutdown`. Failed calls are retried without limit.
     pub async fn run(self, shutdown: CancellationToken) {
         self.simulate(shutdown).await

@@ -16,6 +16,8 @@ const CLAIMS: Gvr = Gvr { resource: "persistentvolumeclaims", kind: "PersistentV
 const VOLUMES: Gvr = Gvr { resource: "persistentvolumes", kind: "PersistentVolume", ..Gvr::NODES };
 const DRIVERS: Gvr =
     Gvr { group: "storage.k8s.io", version: "v1", resource: "csidrivers", kind: "CSIDriver", namespaced: false };
+const BUNDLES: Gvr =
+    Gvr { group: "certificates.k8s.io", resource: "clustertrustbundles", kind: "ClusterTrustBundle", ..DRIVERS };
 const POLICIES: Gvr = Gvr { group: "networking.k8s.io", resource: "networkpolicies", kind: "NetworkPolicy", ..CLAIMS };
 
 /// Any of the watched objects, in the part that pods use.
@@ -40,6 +42,8 @@ struct SourceSpec {
     #[serde(deserialize_with = "null_default")]
     volume_name: String,
     csi: Option<Csi>,
+    signer_name: Option<Box<str>>,
+    trust_bundle: Option<Box<str>>,
     attach_required: Option<bool>,
 }
 
@@ -79,6 +83,11 @@ impl SourceObject {
                 let name = format!("kubernetes.io/csi/{}^{}", csi.driver, csi.volume_handle);
                 (csi.driver.into(), name.into())
             })),
+            SourceKind::TrustBundle => Source::TrustBundle {
+                signer: self.spec.signer_name.unwrap_or_default(),
+                labels: self.metadata.labels,
+                pem: self.spec.trust_bundle.unwrap_or_default(),
+            },
             SourceKind::Driver => Source::Driver { attach: self.spec.attach_required.unwrap_or(true) },
             SourceKind::ConfigMap | SourceKind::Inline | SourceKind::Attachment | SourceKind::Policy => {
                 let text = self.data.into_iter().map(|(key, value)| (key.into(), value.into_bytes().into()));
@@ -97,6 +106,7 @@ fn resource(kind: SourceKind) -> (Gvr, &'static str) {
         SourceKind::Volume => (VOLUMES, ""),
         SourceKind::Driver => (DRIVERS, ""),
         SourceKind::Policy => (POLICIES, ""),
+        SourceKind::TrustBundle => (BUNDLES, ""),
     }
 }
 
@@ -105,7 +115,15 @@ pub(crate) async fn run(shared: Arc<SimulatorState>, kind: SourceKind) {
     if kind == SourceKind::Inline {
         return super::inline_volumes::run(shared).await;
     }
-    let (gvr, field_selector) = resource(kind);
+    let (mut gvr, field_selector) = resource(kind);
+    if kind == SourceKind::TrustBundle {
+        // The resource is stable from Kubernetes 1.37.
+        let page = ListParams { limit: 1, ..ListParams::default() };
+        if shared.client.list::<serde::de::IgnoredAny>(&gvr, "", &page).await.is_err_and(|error| error.is_not_found()) {
+            gvr.version = "v1beta1";
+        }
+    }
+
     let params = ListParams { field_selector: field_selector.into(), ..ListParams::default() };
     let cache = Cache::new();
     let reflector = Reflector { params, ..Reflector::all(shared.client.clone(), gvr) };

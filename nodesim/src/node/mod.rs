@@ -53,6 +53,8 @@ pub(crate) struct Node {
     pub size: &'static VmSize,
     pub class: Arc<NodeClass>,
     pub options: VmOptions,
+    /// `status.declaredFeatures`.
+    pub features: Arc<[&'static str]>,
     /// Time at which a pod installed the network plugin that `options` asks for.
     pub plugin_installed: Option<Millis>,
     pub zone: Arc<str>,
@@ -110,6 +112,7 @@ impl Node {
             size,
             class,
             options: VmOptions::default(),
+            features: Arc::default(),
             plugin_installed: None,
             zone,
             mode: Mode::Up,
@@ -358,7 +361,7 @@ impl Node {
             "nodeInfo": self.info(settings),
             "images": self.image_list(images, now),
             // Admission lets a pod's ordinary init container be resized only on a node that declares it.
-            "declaredFeatures": ["InPlacePodVerticalScalingInitContainers"],
+            "declaredFeatures": (!self.features.is_empty()).then_some(&*self.features),
         });
         if self.volumes.is_reported {
             *NodeStatus::of_mut(&mut status).volumes_in_use_mut() = json!(self.volumes.in_use()).into();

@@ -1,6 +1,7 @@
 //! Checks that a kubelet makes on the spec of a pod. The messages are the kubelet's, because users search for them.
 
 use crate::view;
+use crate::vm::class::NodeClass;
 
 /// Sysctls that a kubelet allows without `allowedUnsafeSysctls`.
 const SAFE_SYSCTLS: [&str; 12] = [
@@ -17,16 +18,24 @@ const SAFE_SYSCTLS: [&str; 12] = [
     "net.ipv4.tcp_syncookies",
     "net.ipv4.tcp_wmem",
 ];
+/// Further ones, each with the first minor version that allows it.
+const LATER_SAFE_SYSCTLS: [(&str, u32); 2] =
+    [("net.ipv4.tcp_notsent_lowat", 37), ("net.ipv4.tcp_slow_start_after_idle", 37)];
 /// Longest host name of Linux, in bytes.
 const MAX_FQDN: usize = 64;
 /// Longest DNS label. A longer name of a pod is cut.
 const MAX_LABEL: usize = 63;
 
-/// Reason and message if a node with this operating system rejects the pod.
-pub(crate) fn rejection(pod: &view::Pod, os: &str) -> Option<(&'static str, String)> {
+/// Reason and message if a node of this class rejects the pod.
+pub(crate) fn rejection(
+    pod: &view::Pod,
+    class: &NodeClass,
+    allowed_sysctls: &[String],
+) -> Option<(&'static str, String)> {
+    let os = class.os.as_str();
     // The API server has refused the sysctls of namespaces that the pod shares with its node.
     let mut sysctls = pod.spec.security_context.sysctls.iter().map(|sysctl| dotted(&sysctl.name));
-    if let Some(name) = sysctls.find(|name| !SAFE_SYSCTLS.contains(&name.as_str())) {
+    if let Some(name) = sysctls.find(|name| !is_allowed(name, class.minor(), allowed_sysctls)) {
         return Some(("SysctlForbidden", format!("forbidden sysctl: {name:?} not allowlisted")));
     }
     if pod.metadata.labels.get("kubernetes.io/os").is_some_and(|label| label != os) {
@@ -35,6 +44,14 @@ pub(crate) fn rejection(pod: &view::Pod, os: &str) -> Option<(&'static str, Stri
     }
     let has_other_os = pod.spec.os.as_ref().is_some_and(|wanted| wanted.name != os);
     has_other_os.then(|| ("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS".into()))
+}
+
+fn is_allowed(sysctl: &str, minor: u32, patterns: &[String]) -> bool {
+    let matches =
+        |pattern: String| pattern.strip_suffix('*').map_or(pattern == sysctl, |start| sysctl.starts_with(start));
+    SAFE_SYSCTLS.contains(&sysctl)
+        || LATER_SAFE_SYSCTLS.iter().any(|(name, since)| *name == sysctl && minor >= *since)
+        || patterns.iter().map(|pattern| dotted(pattern)).any(matches)
 }
 
 /// A name whose first separator is a slash has the roles of dots and slashes exchanged.

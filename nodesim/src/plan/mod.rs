@@ -8,6 +8,7 @@ mod network_client;
 pub(crate) mod probe;
 pub(crate) mod program;
 pub(crate) mod resources;
+pub(crate) mod trust_bundle;
 pub(crate) mod usage;
 pub(crate) mod variables;
 pub(crate) mod volumes;
@@ -30,6 +31,28 @@ use crate::view;
 
 /// Prefix of annotations that set probe results: `sim.kelson.dev/readiness`, or `sim.kelson.dev/readiness.<container>`.
 pub(crate) const ANNOTATION: &str = "sim.kelson.dev/";
+
+/// An entry of `restartPolicyRules`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct RestartRule {
+    pub restarts_all: bool,
+    is_negated: bool,
+    exit_codes: Box<[i32]>,
+}
+
+impl RestartRule {
+    fn of(rule: &view::RestartRule) -> RestartRule {
+        RestartRule {
+            restarts_all: rule.action == "RestartAllContainers",
+            is_negated: rule.exit_codes.operator == "NotIn",
+            exit_codes: rule.exit_codes.values.as_slice().into(),
+        }
+    }
+
+    pub fn matches(&self, exit_code: i32) -> bool {
+        self.exit_codes.contains(&exit_code) != self.is_negated
+    }
+}
 
 /// Restart policy of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -99,6 +122,7 @@ pub(crate) struct ContainerPlan {
     pub resize_restarts: Box<[Box<str>]>,
     pub usage: Usage,
     pub restart: RestartPolicy,
+    pub restart_rules: Box<[RestartRule]>,
     /// Init container with `restartPolicy: Always`.
     pub sidecar: bool,
     pub probes: Box<[Probe]>,
@@ -259,6 +283,7 @@ fn container_plan(
         mounts: container.volume_mounts.iter().filter_map(mount).collect(),
         usage: Usage::of(&container.name, &resources, &pod.metadata.annotations),
         resources,
+        restart_rules: container.restart_policy_rules.iter().map(RestartRule::of).collect(),
         resize_restarts: restarting.map(|policy| policy.resource_name.as_str().into()).collect(),
         restart,
         sidecar,

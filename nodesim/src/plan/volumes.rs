@@ -2,6 +2,7 @@
 
 use kelson_wire::kube::ObjectMeta;
 
+use crate::plan::trust_bundle::BundleFile;
 use crate::plan::variables::DownwardField;
 use crate::sources::SourceKind;
 use crate::view;
@@ -47,6 +48,7 @@ pub(crate) enum FileSource {
         path: Box<str>,
         field: DownwardField,
     },
+    TrustBundle(BundleFile),
     Token {
         path: Box<str>,
         audience: Box<str>,
@@ -116,6 +118,7 @@ impl VolumePlan {
             files.extend(source.config_map.as_ref().map(|source| object(SourceKind::ConfigMap, source)));
             files.extend(source.secret.as_ref().map(|source| object(SourceKind::Secret, source)));
             files.extend(source.downward_api.iter().flat_map(|source| fields(source, meta)));
+            files.extend(source.cluster_trust_bundle.as_ref().map(BundleFile::of).map(FileSource::TrustBundle));
             files.extend(source.service_account_token.as_ref().map(|token| FileSource::Token {
                 path: token.path.as_str().into(),
                 audience: token.audience.as_str().into(),
@@ -158,7 +161,9 @@ impl VolumePlan {
     /// Whether a node needs other objects to mount the volume.
     pub fn has_sources(&self) -> bool {
         match &self.content {
-            VolumeContent::Files(files) => files.iter().any(|file| matches!(file, FileSource::Object { .. })),
+            VolumeContent::Files(files) => {
+                files.iter().any(|file| matches!(file, FileSource::Object { .. } | FileSource::TrustBundle(_)))
+            }
             VolumeContent::Claim(_) | VolumeContent::EphemeralClaim | VolumeContent::Inline(_) => true,
             VolumeContent::EmptyDir | VolumeContent::HostPath(_) | VolumeContent::Other => false,
         }

@@ -7,11 +7,17 @@ use crate::pod::Failure;
 use crate::view::{Pod, Taint};
 
 /// Returns the reason why the node rejects the pod. `None` if it accepts it.
-pub(crate) fn check(pod: &Pod, plan: &Plan, node: &Node, settings: &ClusterSettings) -> Option<Failure> {
+pub(crate) fn check(
+    pod: &Pod,
+    plan: &Plan,
+    node: &Node,
+    allowed_sysctls: &[String],
+    settings: &ClusterSettings,
+) -> Option<Failure> {
     let rejected = |reason: &str, message: String| {
         Some(Failure { reason: reason.into(), message: format!("Pod was rejected: {message}") })
     };
-    if let Some((reason, message)) = checks::rejection(pod, &node.class.os) {
+    if let Some((reason, message)) = checks::rejection(pod, &node.class, allowed_sysctls) {
         return rejected(reason, message);
     }
 
@@ -89,7 +95,7 @@ mod tests {
         prepare(&mut node);
         let pod: crate::view::Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
         let plan = Plan::of(&pod, &Timings::default());
-        check(&pod, &plan, &node, &settings).map(|failure| failure.reason)
+        check(&pod, &plan, &node, &[], &settings).map(|failure| failure.reason)
     }
 
     fn requesting(requests: serde_json::Value) -> serde_json::Value {

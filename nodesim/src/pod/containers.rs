@@ -296,16 +296,38 @@ impl Pod {
         }
     }
 
+    /// Kills the containers beside the one that has ended, and begins again with the init containers after `pause`.
+    fn restart_all(&mut self, cause: usize, pause: Millis, context: &mut StepContext) {
+        let now = context.now;
+        for index in 0..self.plan.main_end {
+            if let Some(started) = self.containers[index].running_since().filter(|_| index != cause) {
+                let ended = Termination { started, finished: now, code: KILLED, reason: "RestartingAllContainers" };
+                self.keep_files(index, &ended, context);
+                self.containers[index].exited = Some(Box::new(ended));
+            }
+            let container = &mut self.containers[index];
+            container.ready = false;
+            container.started = false;
+            container.probe_states = Box::default();
+            container.stage = Stage::Waiting;
+        }
+        // `Initialized` is otherwise kept once it is true.
+        self.conditions[1] = (false, now);
+        self.sandbox_at = now + pause;
+    }
+
     pub(super) fn finish(&mut self, index: usize, ended: Termination, context: &mut StepContext) {
         let now = context.now;
         let policy = self.plan.containers[index].restart;
+        let rules = &self.plan.containers[index].restart_rules;
+        let restarts_all = rules.iter().find(|rule| rule.matches(ended.code)).map(|rule| rule.restarts_all);
         self.keep_files(index, &ended, context);
         let container = &mut self.containers[index];
         container.exited = Some(Box::new(ended));
         (container.ready, container.started) = (false, false);
         container.probe_states = Box::default();
         let restart_requested = std::mem::take(&mut container.restart_requested);
-        let again = restart_requested || policy.restarts_after(ended.code);
+        let again = restart_requested || restarts_all.is_some() || policy.restarts_after(ended.code);
         if self.stopping.is_some() || !again {
             container.stage = Stage::Ended;
             return;
@@ -319,6 +341,13 @@ impl Pod {
         // The first restart has no delay, and the delay of later ones grows.
         let level = container.level;
         container.level = level.saturating_add(1);
+        // A sidecar that is stopped after the regular containers starts nothing again.
+        let is_over = index < self.plan.init_count && self.regular_containers().all(|one| one.stage == Stage::Ended);
+        if restarts_all == Some(true) && !is_over {
+            let pause = level.checked_sub(1).map_or(0, |level| backoff_duration(level, context.timings));
+            return self.restart_all(index, pause, context);
+        }
+        let container = &mut self.containers[index];
         if level == 0 {
             container.stage = Stage::Creating { until: now + context.timings.start };
             return;

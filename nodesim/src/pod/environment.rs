@@ -201,6 +201,9 @@ impl ProgramEnvironment {
     /// Whether the required objects and keys of a volume exist.
     pub fn has_all(&self, sources: &[FileSource]) -> bool {
         sources.iter().all(|source| {
+            if let FileSource::TrustBundle(bundle) = source {
+                return bundle.content(&self.sources).is_ok();
+            }
             let FileSource::Object { kind, name, items, optional } = source else { return true };
             match self.sources.get(*kind, &format!("{}/{name}", self.pod_key().namespace)) {
                 Found::Unknown => false,
@@ -252,6 +255,10 @@ impl ProgramEnvironment {
             match source {
                 FileSource::Field { path, field } => {
                     files.insert(path.to_string(), FileContent::Text(self.field(field).into_bytes()));
+                }
+                FileSource::TrustBundle(bundle) => {
+                    let content = bundle.content(&self.sources).ok();
+                    files.extend(content.map(|pem| (bundle.path.to_string(), FileContent::Text(pem.into_bytes()))));
                 }
                 FileSource::Token { path, audience, expiration_seconds } => {
                     let wanted = TokenWanted { audience: audience.clone(), expiration_seconds: *expiration_seconds };

@@ -15,6 +15,13 @@ const SECRET_REMEDY: &str =
 
 /// Checks a source of files.
 fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Result<(), SourceError> {
+    if let FileSource::TrustBundle(bundle) = file {
+        sources.request(SourceKind::TrustBundle);
+        return bundle
+            .content(&sources.table)
+            .map(drop)
+            .inspect_err(|_| sources.wait(SourceKind::TrustBundle, "", pod));
+    }
     let FileSource::Object { kind, name, items, optional } = file else { return Ok(()) };
     let namespace = ObjectKey::parse(pod).namespace;
     let key = format!("{namespace}/{name}");

@@ -27,7 +27,7 @@ async fn configure(cluster: &Cluster, map: &Value) {
     cluster.client.create::<Value>(&Gvr::CONFIG_MAPS, "kube-system", map).await.unwrap();
 }
 
-async fn shows(cluster: &Cluster, name: &str, text: &str) -> Value {
+pub(super) async fn shows(cluster: &Cluster, name: &str, text: &str) -> Value {
     cluster.wait(name, text, |pod| pod["status"].to_string().contains(text)).await
 }
 

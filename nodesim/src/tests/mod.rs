@@ -6,3 +6,4 @@ mod guesses;
 mod poll;
 mod skips;
 mod stories;
+mod versions;

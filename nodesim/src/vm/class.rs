@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// Version of the kubelet on VMs without a class of their own.
-const KUBELET_VERSION: &str = "1.36.3";
+const KUBELET_VERSION: &str = "1.37.3";
 /// Memory that Windows itself takes from pods, in bytes.
 const WINDOWS_MEMORY: i64 = 2 << 30;
 
@@ -65,6 +65,11 @@ impl Default for NodeClass {
 }
 
 impl NodeClass {
+    /// Minor version of the kubelet. One that cannot be read counts as the newest.
+    pub(crate) fn minor(&self) -> u32 {
+        self.kubelet_version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX)
+    }
+
     /// Memory that the operating system takes from pods beyond the usual reservation, in bytes.
     pub(crate) fn system_memory(&self) -> i64 {
         if self.os == "windows" { WINDOWS_MEMORY } else { 0 }

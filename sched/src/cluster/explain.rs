@@ -76,7 +76,7 @@ impl Cluster {
             let mut node =
                 NodeExplanation { node: id, filters: filter_results(&mut pipeline, state, class, id), scores: None };
             if let Some((_, scores, raw)) = scored.next_if(|(scored, ..)| *scored == id) {
-                let total = scores.total(&class.profile.weights);
+                let total = scores.total(&class.profile.weights) + raw.storage.unwrap_or(0);
                 node.scores = Some((plugin_scores(class, &scores, &raw), total));
                 if total > best_total {
                     (best_total, explanation.best) = (total, Vec::new());
@@ -95,6 +95,12 @@ impl Cluster {
 fn plugin_scores(class: &PodClass, scores: &NodeScores, raw: &RawPluginScores) -> Vec<PluginScore> {
     let normalized = scores.to_array();
     let weights = class.profile.weights.to_array();
+    let storage = raw.storage.map(|score| PluginScore {
+        plugin: "VolumeBinding",
+        raw: Some(score),
+        normalized: score,
+        weight: 1,
+    });
     let raw = [
         Some(scores.fit),
         Some(scores.balanced_allocation),
@@ -111,7 +117,7 @@ fn plugin_scores(class: &PodClass, scores: &NodeScores, raw: &RawPluginScores) -
         normalized: normalized[at],
         weight: weights[at],
     };
-    (0..SCORE_PLUGINS.len()).filter(|at| weights[*at] != 0).map(score).collect()
+    (0..SCORE_PLUGINS.len()).filter(|at| weights[*at] != 0).map(score).chain(storage).collect()
 }
 
 /// Runs all enabled filters on a node, including those after the first that rejects.
@@ -138,7 +144,7 @@ fn filter_results(
         }
         Filter::TaintToleration => when(
             pipeline.node_filter.check_taints(state, class, node.taints) == TaintVerdict::Untolerated,
-            Reason::Untolerated,
+            filter::taint_reason(state, class, node),
         ),
         Filter::NodeAffinity => match pipeline.node_filter.check_affinity(state, node) {
             Err(barred) => filter::reason(barred).into_iter().collect(),
@@ -147,9 +153,7 @@ fn filter_results(
         Filter::NodePorts => when(filter::has_port_conflict(state, class, id), Reason::Ports),
         Filter::NodeResourcesFit => filter::insufficient_resources(state, class, id),
         Filter::VolumeRestrictions => Vec::from_iter(volumes.and_then(|all| all.check_restrictions(state, id).err())),
-        Filter::NodeVolumeLimits => {
-            when(volumes.is_some_and(|all| all.exceeds_limits(state, id)), Reason::TooManyVolumes)
-        }
+        Filter::NodeVolumeLimits => Vec::from_iter(volumes.and_then(|all| all.check_limits(state, id).err())),
         Filter::VolumeBinding => volumes.and_then(|all| all.plan(state, id).err()).unwrap_or_default(),
         Filter::VolumeZone => when(volumes.is_some_and(|all| all.is_outside_zones(state, id)), Reason::VolumeZone),
         Filter::PodTopologySpread => pipeline.topology.check_spread(class, &cells).err().into_iter().collect(),

@@ -23,6 +23,7 @@ use crate::pods::template::{PodId, PodTemplate};
 use crate::profile::Profile;
 use crate::queue::ClusterEvents;
 use crate::reason::{Diagnosis, Reason};
+use crate::release::ReleaseRules;
 use crate::scoring::plugins::{CustomScoring, NodeScores};
 use crate::state::{ClusterState, NodeSpec};
 use crate::topology::constraints::Labels;
@@ -123,6 +124,13 @@ impl Cluster {
         }
     }
 
+    /// Follows another release than the newest. Call it before the first pod class is created.
+    #[must_use]
+    pub fn with_rules(mut self, rules: ReleaseRules) -> Cluster {
+        self.state.rules = rules;
+        self
+    }
+
     /// Adds or updates a node. Returns the events that may make pending pods schedulable. Most updates return none.
     pub fn upsert_node(&mut self, node: &NodeSpec) -> ClusterEvents {
         self.state.upsert(node)
@@ -181,7 +189,7 @@ impl Cluster {
             ClassParts {
                 split_demand: state.columns.split(&demand, profile, &device_backed),
                 device_backed,
-                custom_scoring: CustomScoring::of(profile, &template.requests, &demand, &state.columns),
+                custom_scoring: CustomScoring::of(profile, &template.requests, &demand, &state.columns, state.rules),
                 pod_terms: PodTerms::acquire(template, profile, &mut state.pod_counts, &mut state.labels),
                 profile: profile.clone(),
                 demand,

@@ -153,7 +153,8 @@ impl Cluster {
     /// Claims the best node that stays feasible with its nominated pods. All nodes are examined.
     pub(crate) fn place_beside_nominees(&mut self, class: &PodClass) -> Option<NodeId> {
         let mut feasible = score_all(&self.state, class);
-        feasible.sort_by_key(|(_, scores, _)| Reverse(scores.total(&class.profile.weights)));
+        feasible
+            .sort_by_key(|(_, scores, raw)| Reverse(scores.total(&class.profile.weights) + raw.storage.unwrap_or(0)));
         let mut pipeline = FilterPipeline::new(&self.state, class);
         let mut nodes = feasible.into_iter().map(|(node, ..)| node);
         nodes.find(|node| self.rejections(&mut pipeline, class, *node).is_empty() && self.state.claim(*node, class))

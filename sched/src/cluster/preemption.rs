@@ -297,7 +297,8 @@ impl Cluster {
         let state = &self.state;
         let beyond =
             |take: &ColumnAmount| take.column != PODS && take.amount > state.ledger.capacity(take.column, node);
-        filter::amounts_on(state, class, node).any(beyond)
+        state.rules.skips_small_nodes
+            && filter::amounts_on(state, class, node).any(beyond)
             && !filter::missing_resources(state, class, node).contains(&Reason::Ports)
     }
 

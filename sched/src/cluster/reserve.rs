@@ -62,6 +62,21 @@ impl Cluster {
         self.state.volumes.set_capacity((namespace.clone(), name.clone()), capacity)
     }
 
+    /// Sets `capacity` of a CSIStorageCapacity in bytes, for the score of `VolumeBinding`. `None` removes it.
+    pub fn set_free_storage(&mut self, namespace: &Arc<str>, name: &Arc<str>, bytes: Option<i64>) {
+        self.state.volumes.set_free_storage((namespace.clone(), name.clone()), bytes);
+    }
+
+    /// Sets whether a CSIDriver has `spec.preventPodSchedulingIfMissing`.
+    pub fn set_csi_driver_required(&mut self, name: &Arc<str>, is_required: bool) -> ClusterEvents {
+        self.state.volumes.set_driver_required(name.clone(), is_required)
+    }
+
+    /// Sets the names of the drivers of a CSINode. `None` removes them.
+    pub fn set_node_drivers(&mut self, node: &Arc<str>, drivers: Option<Vec<Arc<str>>>) -> ClusterEvents {
+        self.state.volumes.set_node_drivers(node.clone(), drivers)
+    }
+
     /// Sets the volume limits of a CSINode: `allocatable.count` by driver. `None` removes them.
     pub fn set_volume_limits(&mut self, node: &Arc<str>, limits: Option<Vec<(Arc<str>, i64)>>) -> ClusterEvents {
         self.state.volumes.set_limits(node.clone(), limits)

@@ -114,6 +114,7 @@ impl<'a> Allocator<'a> {
         let mut views = Vec::new();
         for (key, pool) in self.inventory.pools_of(&node.name) {
             let concerns = |slice: &ResourceSlice| match slice.reach {
+                _ if state.rules.has_global_counters && !slice.counters.is_empty() => true,
                 NodeSelection::PerDevice => {
                     slice.devices.iter().any(|device| device.reach.as_ref().is_some_and(is_usable))
                 }

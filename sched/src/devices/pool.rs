@@ -217,18 +217,16 @@ impl Pool {
         })
     }
 
-    /// Whether the pool has an error that also affects nodes without devices of the pool. Shared counters are not bound
+    /// Whether the pool has an error that can also affect nodes without devices of the pool. Shared counters are not bound
     /// to nodes.
     pub fn affects_all_nodes(&self) -> bool {
         !self.valid && self.slices.values().any(Slice::has_counters)
     }
 
-    /// Returns the part of the pool for a node; `for_node` selects its slices. Slices with counters are always
-    /// included. Only the newest generation among the selected slices counts. Returns `None` if that generation is
-    /// incomplete and the pool has a newer one.
+    /// Returns the part of the pool for a node; `for_node` selects its slices. Only the newest generation among
+    /// them counts. Returns `None` if that generation is incomplete and the pool has a newer one.
     pub fn view_for(&self, for_node: impl Fn(&ResourceSlice) -> bool) -> Option<PoolView<'_>> {
-        let mut visible: Vec<&Slice> =
-            self.slices.values().filter(|slice| slice.has_counters() || for_node(&slice.spec)).collect();
+        let mut visible: Vec<&Slice> = self.slices.values().filter(|slice| for_node(&slice.spec)).collect();
         if self.valid {
             let counting = self.slices.values().collect();
             return Some(PoolView { slices: devices_of(&visible), counting, error: None, valid: true });
@@ -363,7 +361,7 @@ mod tests {
 
     /// Returns the device names and the error that a node gets from slices with this selection.
     fn view(pool: &Pool, for_node: &NodeSelection) -> Option<(Vec<String>, Option<PoolError>)> {
-        let view = pool.view_for(|slice| slice.reach == *for_node)?;
+        let view = pool.view_for(|slice| !slice.counters.is_empty() || slice.reach == *for_node)?;
         let devices = view.slices.iter().flat_map(|slice| &slice.spec.devices);
         Some((devices.map(|device| device.name.to_string()).collect(), view.error))
     }

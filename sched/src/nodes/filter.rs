@@ -146,6 +146,18 @@ pub(crate) fn declares(node: &Node, features: &[Arc<str>]) -> bool {
     features.iter().all(|feature| node.features.contains(feature))
 }
 
+/// Returns the reason for a node with a taint that the class does not tolerate.
+pub(crate) fn taint_reason(state: &ClusterState, class: &PodClass, node: &Node) -> Reason {
+    let named = if state.rules.names_taints { state.taints(node.taints) } else { &[] };
+    let tolerations = &class.template.tolerations;
+    let first =
+        named.iter().find(|one| taint::check(std::slice::from_ref(one), tolerations) == TaintVerdict::Untolerated);
+    first.map_or(Reason::Untolerated, |taint| {
+        let message = format!("node(s) had untolerated taint {{{}: {}}}", taint.key, taint.value);
+        Reason::Refused(Filter::TaintToleration, message.into())
+    })
+}
+
 /// Converts a rejection to a reason. `None` for an absent node.
 pub(crate) fn reason(barred: NodeRejection) -> Option<Reason> {
     match barred {

@@ -12,6 +12,7 @@ use crate::nodes::ledger::{NodeId, ResourceLedger};
 use crate::pods::class::PodClass;
 use crate::pods::resources::PodRequests;
 use crate::profile::{FitStrategy, Profile, SCORE_PLUGINS, ScoreWeights};
+use crate::release::ReleaseRules;
 
 /// Maximum score of a plugin.
 pub const MAX_SCORE: i64 = 100;
@@ -78,6 +79,7 @@ pub(crate) struct CustomScoring {
     fit: Vec<ScoredResource>,
     balanced: Vec<ScoredResource>,
     weights: ScoreWeights,
+    scores_balance_change: bool,
 }
 
 impl CustomScoring {
@@ -87,6 +89,7 @@ impl CustomScoring {
         requests: &PodRequests,
         demand: &PodDemand,
         columns: &ResourceColumns,
+        rules: ReleaseRules,
     ) -> Option<Box<CustomScoring>> {
         let default = Profile::default();
         let own = |profile: &Profile| {
@@ -94,6 +97,7 @@ impl CustomScoring {
             (weights.fit, weights.balanced_allocation, weights.image_locality)
         };
         if own(profile) == own(&default)
+            && rules.scores_balance_change
             && profile.fit == default.fit
             && profile.fit_resources == default.fit_resources
             && profile.balanced_resources == default.balanced_resources
@@ -125,6 +129,7 @@ impl CustomScoring {
             fit: fit.collect(),
             balanced: balanced.collect(),
             weights: profile.weights,
+            scores_balance_change: rules.scores_balance_change,
         }))
     }
 
@@ -172,6 +177,9 @@ impl CustomScoring {
             let fractions: Vec<f64> = self.balanced.iter().filter_map(fraction).collect();
             ((1.0 - deviation(&fractions)) * MAX_SCORE as f64) as i64
         };
+        if !self.scores_balance_change {
+            return balance(true);
+        }
         MAX_SCORE / 2 + (MAX_SCORE / 2 + balance(true) - balance(false)) / 2
     }
 }
@@ -292,6 +300,14 @@ pub(crate) fn image_locality(bytes: i64, containers: usize) -> i64 {
     }
     let most = MAX_IMAGE_BYTES.saturating_mul(containers as i64);
     MAX_SCORE * (bytes.clamp(MIN_IMAGE_BYTES, most) - MIN_IMAGE_BYTES) / (most - MIN_IMAGE_BYTES)
+}
+
+/// Mean of the shares that stay free, from the requested and the available bytes of each storage class.
+pub(crate) fn free_storage(classes: impl ExactSizeIterator<Item = (i128, i128)>) -> i64 {
+    let count = classes.len().max(1);
+    let fitting = classes.filter(|(requested, capacity)| *capacity > 0 && requested <= capacity);
+    let sum: i128 = fitting.map(|(requested, capacity)| 100 - 100 * requested / capacity).sum();
+    (sum as f64 / count as f64).round() as i64
 }
 
 /// Nodes with fewer untolerated `PreferNoSchedule` taints score higher.

@@ -1,6 +1,7 @@
 //! Filters `VolumeRestrictions`, `NodeVolumeLimits`, `VolumeBinding` and `VolumeZone` for one pod class. Everything
 //! that does not depend on the node is computed once.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::interner::{Interner, Symbol};
@@ -8,6 +9,7 @@ use crate::nodes::ledger::NodeId;
 use crate::nodes::selector::{CompiledTerm, NodeSelectorTerm};
 use crate::pods::class::PodClass;
 use crate::reason::{Filter, Reason};
+use crate::scoring::plugins;
 use crate::state::{ClusterState, Node};
 use crate::topology::constraints::LabelSelector;
 use crate::volumes::objects::{Disk, PodVolume, StorageClass, Volume, VolumeClaim, VolumePlan};
@@ -63,14 +65,15 @@ struct VolumeCandidate {
 #[derive(Debug)]
 struct Provisioning {
     nodes: NodeLabelFilter,
-    /// Nodes where the CSI driver reports enough capacity. `None` if the driver does not track capacity.
-    capacities: Option<Vec<NodeLabelFilter>>,
+    /// Nodes where the CSI driver reports enough capacity, with the free bytes. `None` if it does not track capacity.
+    capacities: Option<Vec<(NodeLabelFilter, i64)>>,
 }
 
 /// Claim without a volume, in a storage class with `WaitForFirstConsumer`.
 #[derive(Debug, Default)]
 struct UnboundClaim {
     claim: Arc<str>,
+    class: Arc<str>,
     size: i64,
     /// Node on which a volume is being provisioned, by name.
     selected: Option<Arc<str>>,
@@ -100,6 +103,7 @@ pub(crate) struct VolumeFilter {
     unbound: Vec<UnboundClaim>,
     zones: Vec<ZoneRequirement>,
     zone_keys: Vec<Symbol>,
+    is_scored: bool,
 }
 
 impl VolumeFilter {
@@ -115,6 +119,8 @@ impl VolumeFilter {
             .and_then(|()| if on(Filter::VolumeBinding) { filter.collect_claims(state, class) } else { Ok(()) })
             .and_then(|()| if on(Filter::VolumeZone) { filter.collect_zones(state, class) } else { Ok(()) });
         filter.refusal = result.err();
+        filter.is_scored =
+            state.rules.scores_storage && class.profile.filters.has_storage_score() && !filter.unbound.is_empty();
         Some(filter)
     }
 
@@ -245,14 +251,38 @@ impl VolumeFilter {
     /// Runs the four filters on a node. Returns the volumes to bind or provision.
     pub fn check(&self, state: &ClusterState, id: NodeId) -> Result<VolumePlan, Vec<Reason>> {
         self.check_restrictions(state, id).map_err(|reason| vec![reason])?;
-        if self.exceeds_limits(state, id) {
-            return Err(vec![Reason::TooManyVolumes]);
-        }
+        self.check_limits(state, id).map_err(|reason| vec![reason])?;
         let plan = self.plan(state, id)?;
         if self.is_outside_zones(state, id) {
             return Err(vec![Reason::VolumeZone]);
         }
         Ok(plan)
+    }
+
+    /// Like [`VolumeFilter::check`], but returns the score of `VolumeBinding`, if it applies. Existing volumes count if
+    /// the node binds any, and otherwise the capacities for new ones.
+    pub fn score(&self, state: &ClusterState, id: NodeId) -> Result<Option<i64>, Vec<Reason>> {
+        let plan = self.check(state, id)?;
+        if !self.is_scored {
+            return Ok(None);
+        }
+
+        let mut by_class: BTreeMap<&str, (i128, i128)> = BTreeMap::new();
+        for unbound in &self.unbound {
+            let bytes = if plan.bind.is_empty() {
+                let capacities = unbound.provision.iter().flat_map(|provision| provision.capacities.iter().flatten());
+                capacities.filter(|(nodes, _)| nodes.holds(state, state.node(id))).map(|(_, free)| *free).max()
+            } else {
+                let chosen = plan.bind.iter().find(|(claim, _)| *claim == unbound.claim);
+                chosen.and_then(|(_, name)| state.volumes.volume(name)).map(|volume| volume.capacity)
+            };
+            let Some(bytes) = bytes.map(i128::from) else { continue };
+            let (requested, capacity) = by_class.entry(&unbound.class).or_default();
+            *requested += i128::from(unbound.size);
+            // New volumes of one class share a capacity.
+            *capacity = if plan.bind.is_empty() { bytes } else { *capacity + bytes };
+        }
+        Ok(Some(plugins::free_storage(by_class.into_values())))
     }
 
     /// Filter `VolumeRestrictions`.
@@ -267,8 +297,13 @@ impl VolumeFilter {
     }
 
     /// Filter `NodeVolumeLimits`.
-    pub fn exceeds_limits(&self, state: &ClusterState, id: NodeId) -> bool {
-        state.volumes.exceeds_limits(id, &state.node(id).name, &self.handles)
+    pub fn check_limits(&self, state: &ClusterState, id: NodeId) -> Result<(), Reason> {
+        let node = &state.node(id).name;
+        if let Some((driver, _)) = self.handles.iter().find(|(driver, _)| state.volumes.lacks_driver(node, driver)) {
+            let message = format!("{driver} CSI driver is not installed on the node");
+            return Err(Reason::Refused(Filter::NodeVolumeLimits, message.into()));
+        }
+        if state.volumes.exceeds_limits(id, node, &self.handles) { Err(Reason::TooManyVolumes) } else { Ok(()) }
     }
 
     /// Filter `VolumeZone`.
@@ -331,7 +366,7 @@ impl VolumeFilter {
         for unbound in to_provision {
             let provision = unbound.provision.as_ref().filter(|provision| provision.nodes.holds(state, node));
             let capacities = provision.ok_or(Reason::NoVolumeToBind)?.capacities.as_ref();
-            if capacities.is_some_and(|capacities| !capacities.iter().any(|nodes| nodes.holds(state, node))) {
+            if capacities.is_some_and(|capacities| !capacities.iter().any(|(nodes, _)| nodes.holds(state, node))) {
                 return Err(Reason::NotEnoughStorage);
             }
             plan.provision.push(unbound.claim.clone());
@@ -368,7 +403,8 @@ fn unbound(state: &ClusterState, key: &Key, claim: &VolumeClaim, class: &Storage
         _ => None,
     });
     let size = claim.size.unwrap_or(0);
-    let mut unbound = UnboundClaim { claim: key.1.clone(), size, selected, ..UnboundClaim::default() };
+    let mut unbound =
+        UnboundClaim { claim: key.1.clone(), class: claim.class.clone(), size, selected, ..UnboundClaim::default() };
     if let Some(VolumeReservation::Volume(name)) = reservation {
         // A claim that several pods use keeps the volume that was reserved for the first pod.
         let nodes = |volume: &Volume| NodeLabelFilter::of_volume(volume, state);
@@ -399,9 +435,9 @@ fn unbound(state: &ClusterState, key: &Key, claim: &VolumeClaim, class: &Storage
         let topologies = Some(class.allowed_topologies.as_slice()).filter(|terms| !terms.is_empty());
         let capacities = claim.size.and_then(|size| {
             let capacities = storage.capacities(&claim.class, &class.provisioner)?;
-            let enough = capacities.into_iter().filter(move |one| one.limit.is_some_and(|limit| limit >= size));
-            let selectors = enough.filter_map(|one| one.topology.as_ref());
-            Some(selectors.map(|selector| NodeLabelFilter::selected(selector, &state.labels)).collect())
+            let enough = capacities.into_iter().filter(move |(one, _)| one.limit.is_some_and(|limit| limit >= size));
+            let selectors = enough.filter_map(|(one, free)| Some((one.topology.as_ref()?, free)));
+            Some(selectors.map(|(selector, free)| (NodeLabelFilter::selected(selector, &state.labels), free)).collect())
         });
         unbound.provision = Some(Provisioning { nodes: NodeLabelFilter::new(topologies, &state.labels), capacities });
     }

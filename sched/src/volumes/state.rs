@@ -50,6 +50,12 @@ pub(crate) struct VolumeState {
     /// CSI drivers that report their capacity.
     drivers_with_capacity: FxHashSet<Arc<str>>,
     capacities: FxHashMap<Key, StorageCapacity>,
+    /// Free bytes of the capacities that report them.
+    free_storage: FxHashMap<Key, i64>,
+    /// CSI drivers that a node must have to get pods with their volumes.
+    required_drivers: FxHashSet<Arc<str>>,
+    /// Installed CSI drivers, by node name.
+    node_drivers: FxHashMap<Arc<str>, Vec<Arc<str>>>,
     /// Maximum number of volumes per driver, by node name.
     limits: FxHashMap<Arc<str>, Vec<(Arc<str>, i64)>>,
     attachments: FxHashMap<Arc<str>, VolumeAttachment>,
@@ -133,6 +139,25 @@ impl VolumeState {
         events_if(put(&mut self.capacities, key, capacity), ClusterEvents::VOLUMES)
     }
 
+    pub fn set_free_storage(&mut self, key: Key, bytes: Option<i64>) {
+        put(&mut self.free_storage, key, bytes);
+    }
+
+    pub fn set_driver_required(&mut self, name: Arc<str>, is_required: bool) -> ClusterEvents {
+        let changed =
+            if is_required { self.required_drivers.insert(name) } else { self.required_drivers.remove(&name) };
+        events_if(changed, ClusterEvents::VOLUME_LIMITS)
+    }
+
+    pub fn set_node_drivers(&mut self, node: Arc<str>, drivers: Option<Vec<Arc<str>>>) -> ClusterEvents {
+        events_if(put(&mut self.node_drivers, node, drivers), ClusterEvents::VOLUME_LIMITS)
+    }
+
+    /// Whether a driver is required, and not installed on a node.
+    pub fn lacks_driver(&self, node: &str, driver: &Arc<str>) -> bool {
+        self.required_drivers.contains(driver) && self.node_drivers.get(node).is_none_or(|all| !all.contains(driver))
+    }
+
     pub fn set_limits(&mut self, node: Arc<str>, limits: Option<Vec<(Arc<str>, i64)>>) -> ClusterEvents {
         events_if(put(&mut self.limits, node, limits), ClusterEvents::VOLUME_LIMITS)
     }
@@ -170,13 +195,12 @@ impl VolumeState {
         names.filter_map(|(_, name)| Some((name, self.volumes.get(name)?)))
     }
 
-    /// Returns the reported capacities of a storage class. `None` if the driver does not report any; volumes can then
-    /// be provisioned everywhere.
-    pub fn capacities(&self, class_name: &str, provisioner: &str) -> Option<Vec<&StorageCapacity>> {
-        let of_storage_class = |capacity: &&StorageCapacity| *capacity.class == *class_name;
-        self.drivers_with_capacity
-            .contains(provisioner)
-            .then(|| self.capacities.values().filter(of_storage_class).collect())
+    /// Returns the reported capacities of a storage class, each with its free bytes. `None` if the driver does not
+    /// report any; volumes can then be provisioned everywhere.
+    pub fn capacities(&self, class_name: &str, provisioner: &str) -> Option<Vec<(&StorageCapacity, i64)>> {
+        let of_class = self.capacities.iter().filter(|(_, capacity)| *capacity.class == *class_name);
+        let sized = of_class.map(|(key, capacity)| (capacity, self.free_storage.get(key).copied().unwrap_or(0)));
+        self.drivers_with_capacity.contains(provisioner).then(|| sized.collect())
     }
 
     /// Returns the volume limits of a node. Empty if there are none.

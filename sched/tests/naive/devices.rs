@@ -96,9 +96,7 @@ fn sight<'a>(pool: &[&'a ResourceSlice], node: &NodeSpec) -> Option<Result<(Slic
     let concerns = |slice: &ResourceSlice| {
         let some_device =
             || slice.devices.iter().any(|one| one.reach.as_ref().is_some_and(|reach| reaches(reach, node)));
-        !slice.counters.is_empty()
-            || reaches(&slice.reach, node)
-            || slice.reach == NodeSelection::PerDevice && some_device()
+        reaches(&slice.reach, node) || slice.reach == NodeSelection::PerDevice && some_device()
     };
     let newest = pool.iter().filter(|slice| concerns(slice)).map(|slice| slice.generation).max()?;
     let of_generation: Slices<'a> = pool.iter().copied().filter(|slice| slice.generation == newest).collect();

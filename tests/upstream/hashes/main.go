@@ -1,23 +1,25 @@
 // Command hashes writes what Kelson needs to hash pod templates as Kubernetes does: the layout of the Go types, and
-// samples with their hashes. Its argument is the folder api/kubernetes/controllers.
+// samples with their hashes. Its arguments are the folder api/kubernetes/controllers and the minor version that it is
+// built with. It appends to the files, so versions are recorded oldest first.
 package main
 
 import (
 	"encoding/json"
 	"fmt"
+	"hash/fnv"
 	"log"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 
-	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/kubernetes/pkg/controller"
-	"k8s.io/kubernetes/pkg/controller/history"
+	"k8s.io/apimachinery/pkg/util/rand"
+	hashutil "k8s.io/kubernetes/pkg/util/hash"
 )
 
 // The JSON of these types does not have their fields.
@@ -110,6 +112,21 @@ func fill(value reflect.Value) {
 	}
 }
 
+// templateHash and revisionHash stand for controller.ComputeHash and history.HashControllerRevision, whose packages
+// take minutes to compile for each version.
+func templateHash(template core.PodTemplateSpec, collisions []byte) string {
+	hasher := fnv.New32a()
+	hashutil.DeepHashObject(hasher, template)
+	hasher.Write(collisions)
+	return rand.SafeEncodeString(fmt.Sprint(hasher.Sum32()))
+}
+
+func revisionHash(patch []byte, collisions int) string {
+	hasher := fnv.New32()
+	fmt.Fprintf(hasher, "%s%d", patch, collisions)
+	return rand.SafeEncodeString(fmt.Sprint(hasher.Sum32()))
+}
+
 // record returns a template with its hashes, without a collision and after two.
 func record(template core.PodTemplateSpec) string {
 	text := must(json.Marshal(template))
@@ -119,28 +136,35 @@ func record(template core.PodTemplateSpec) string {
 	must(0, json.Unmarshal(text, &decoded))
 	must(0, json.Unmarshal(text, &members))
 	members["$patch"] = "replace"
-	var revision apps.ControllerRevision
-	revision.Data.Raw = must(json.Marshal(map[string]any{"spec": map[string]any{"template": members}}))
-	none, two := int32(0), int32(2)
+	patch := must(json.Marshal(map[string]any{"spec": map[string]any{"template": members}}))
 	return string(must(json.Marshal(map[string]any{
-		"template": json.RawMessage(text),
-		"hashes":   []string{controller.ComputeHash(&decoded, nil), controller.ComputeHash(&decoded, &two)},
-		"revisionHashes": []string{
-			history.HashControllerRevision(&revision, &none), history.HashControllerRevision(&revision, &two),
-		},
+		"template":       json.RawMessage(text),
+		"hashes":         []string{templateHash(decoded, nil), templateHash(decoded, []byte{2, 7: 0})},
+		"revisionHashes": []string{revisionHash(patch, 0), revisionHash(patch, 2)},
 	})))
 }
 
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: hashes FOLDER")
+	if len(os.Args) != 3 {
+		log.Fatal("usage: hashes FOLDER MINOR")
 	}
 	write := func(path string, lines []string) {
-		must(0, os.WriteFile(filepath.Join(os.Args[1], path), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
+		path = filepath.Join(os.Args[1], path)
+		text := must(os.ReadFile(path))
+		for _, line := range lines {
+			text = fmt.Appendln(text, os.Args[2], line)
+		}
+		must(0, os.WriteFile(path, text, 0o644))
 	}
+	latest := map[string]string{}
+	for line := range strings.Lines(string(must(os.ReadFile(filepath.Join(os.Args[1], "src/view/go_types.txt"))))) {
+		words := strings.Fields(line)
+		latest[words[1]] = strings.Join(words[1:], " ")
+	}
+	isKnown := func(line string) bool { return latest[strings.Fields(line)[0]] == line }
 	var layout []string
 	describe(reflect.TypeFor[core.PodTemplateSpec](), map[string]reflect.Type{}, &layout)
-	write("src/view/go_types.txt", layout)
+	write("src/view/go_types.txt", slices.DeleteFunc(layout, isKnown))
 	var full core.PodTemplateSpec
 	fill(reflect.ValueOf(&full).Elem())
 	records := []string{record(full)}

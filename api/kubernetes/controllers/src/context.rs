@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::controller::{spawn, spawn_supervised};
 use crate::dependents::DependentIndex;
 use crate::discovery::Discovery;
+use crate::features::Features;
 use crate::kinds::{
     API_SERVICES, CLUSTER_ROLES, CRON_JOBS, CUSTOM_RESOURCE_DEFINITIONS, DISRUPTION_BUDGETS, REPLICATION_CONTROLLERS,
     STATEFUL_SETS, VOLUME_CLAIMS,
@@ -33,6 +34,7 @@ pub(crate) type ByNamespace<T> = Arc<Index<Arc<str>, T>>;
 #[derive(Clone)]
 pub(crate) struct ControllerContext {
     pub client: Client,
+    pub features: Features,
     pub discovery: Arc<Discovery>,
     pub definitions: Arc<Informer<PartialObject>>,
     pub api_services: Arc<Informer<PartialObject>>,
@@ -88,7 +90,7 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 impl ControllerContext {
     /// Creates the informers with empty caches.
-    pub(crate) fn new(client: Client) -> ControllerContext {
+    pub(crate) fn new(client: Client, features: Features) -> ControllerContext {
         let pods = Informer::<Pod>::new(Gvr::PODS);
         let replica_sets = Informer::<ReplicaSet>::new(Gvr::REPLICA_SETS);
         let deployments = Informer::<Deployment>::new(Gvr::DEPLOYMENTS);
@@ -108,6 +110,7 @@ impl ControllerContext {
         });
         ControllerContext {
             client,
+            features,
             discovery,
             definitions,
             api_services,

@@ -39,10 +39,17 @@ pub(crate) const CUSTOM_RESOURCE_DEFINITIONS: Gvr =
     cluster_scoped("apiextensions.k8s.io", "customresourcedefinitions", "CustomResourceDefinition");
 pub(crate) const API_SERVICES: Gvr = cluster_scoped("apiregistration.k8s.io", "apiservices", "APIService");
 pub(crate) const TRUST_BUNDLES: Gvr =
-    Gvr { version: "v1beta1", ..cluster_scoped("certificates.k8s.io", "clustertrustbundles", "ClusterTrustBundle") };
+    cluster_scoped("certificates.k8s.io", "clustertrustbundles", "ClusterTrustBundle");
 pub(crate) const POD_CERTIFICATE_REQUESTS: Gvr =
-    Gvr { version: "v1beta1", ..namespaced("certificates.k8s.io", "podcertificaterequests", "PodCertificateRequest") };
-pub(crate) const STORAGE_MIGRATIONS: Gvr = Gvr {
-    version: "v1beta1",
-    ..cluster_scoped("storagemigration.k8s.io", "storageversionmigrations", "StorageVersionMigration")
-};
+    namespaced("certificates.k8s.io", "podcertificaterequests", "PodCertificateRequest");
+pub(crate) const STORAGE_MIGRATIONS: Gvr =
+    cluster_scoped("storagemigration.k8s.io", "storageversionmigrations", "StorageVersionMigration");
+pub(crate) const DEVICE_TAINT_RULES: Gvr = cluster_scoped("resource.k8s.io", "devicetaintrules", "DeviceTaintRule");
+
+/// Resources with the minor version of Kubernetes in which they became stable, and their API version before it.
+pub(crate) const PROMOTIONS: [(Gvr, u32, &str); 4] = [
+    (TRUST_BUNDLES, 37, "v1beta1"),
+    (POD_CERTIFICATE_REQUESTS, 37, "v1beta1"),
+    (STORAGE_MIGRATIONS, 37, "v1beta1"),
+    (DEVICE_TAINT_RULES, 37, "v1beta2"),
+];

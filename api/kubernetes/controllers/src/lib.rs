@@ -24,6 +24,7 @@ mod endpoint;
 mod error;
 mod events;
 mod expectation;
+mod features;
 mod garbage_collector;
 mod job;
 mod kinds;
@@ -57,7 +58,8 @@ pub use config::{Config, PrivateKeyPem, SigningAuthority};
 pub use credentials::Credentials;
 pub use deprecated::*;
 pub use error::Error;
-pub use manager::{Election, metrics, run, run_as};
+pub use features::Features;
+pub use manager::{Election, metrics, run, run_as, run_as_with, run_with};
 pub use names::{Availability, CONTROLLERS, ControllerName};
 
 #[cfg(test)]

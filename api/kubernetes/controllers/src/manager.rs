@@ -26,6 +26,7 @@ use crate::device_taint::DeviceTaintEviction;
 use crate::disruption::{Disruptions, StaleDisruptions};
 use crate::endpoint::{EndpointMirror, EndpointWriter};
 use crate::error::Error;
+use crate::features::Features;
 use crate::garbage_collector::GarbageCollector;
 use crate::job::{FinishedJobs, Jobs};
 use crate::legacy_token::LegacyTokenCleaner;
@@ -87,8 +88,12 @@ fn workloads(startup: &mut Startup<'_>) {
     startup.add("horizontal-pod-autoscaler-controller", reads!(shared: pods), |context| {
         Autoscalers::new(context, &config)
     });
-    startup.add("resourceclaim-controller", reads!(shared: pods), ResourceClaims::new);
-    startup.add("device-taint-eviction-controller", reads!(shared: pods), DeviceTaintEviction::new);
+    if shared.features.dynamic_resources {
+        startup.add("resourceclaim-controller", reads!(shared: pods), ResourceClaims::new);
+    }
+    if shared.features.device_taints {
+        startup.add("device-taint-eviction-controller", reads!(shared: pods), DeviceTaintEviction::new);
+    }
     if let Some(context) = startup.context("resourcequota-controller") {
         let quotas = ResourceQuotas::new(&context, &config);
         let workers = startup.workers("resourcequota-controller", WORKERS);
@@ -156,7 +161,7 @@ fn network(startup: &mut Startup<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Creates the controllers of features that are off by default.
+/// Creates the controllers of trust bundles, pod certificates and storage migrations.
 fn gated(startup: &mut Startup<'_>) {
     let config = startup.config.clone();
     if config.cluster_trust_bundle && !config.root_ca_pem.is_empty() {
@@ -186,8 +191,13 @@ struct Controllers {
 
 impl Controllers {
     /// Handlers are registered before the first list, so that they are called for all objects.
-    fn new(connect: &dyn Fn(&'static str) -> Client, config: Config) -> Result<Controllers, Error> {
-        let context = Arc::new(ControllerContext::new(connect("")));
+    fn new(
+        connect: &dyn Fn(&'static str) -> Client,
+        mut config: Config,
+        features: Features,
+    ) -> Result<Controllers, Error> {
+        features.restrict(&mut config);
+        let context = Arc::new(ControllerContext::new(connect(""), features));
         let mut startup = Startup { shared: context.clone(), config: Arc::new(config), connect, waiting: Vec::new() };
         workloads(&mut startup);
         storage::add_controllers(&mut startup);
@@ -213,7 +223,21 @@ impl Controllers {
 /// Returns an error if a key or address range of the configuration is invalid. Errors of the API server are retried
 /// without limit. A panic skips its object, which is retried with backoff.
 pub async fn run(client: Client, config: Config, shutdown: CancellationToken) -> Result<(), Error> {
-    let controllers = Controllers::new(&|_| client.clone(), config)?;
+    run_with(client, config, Features::default(), shutdown).await
+}
+
+/// Like [`run`], for another version of Kubernetes or other feature gates. A gate that is also a field of [`Config`]
+/// must be on in both.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_with(
+    client: Client,
+    config: Config,
+    features: Features,
+    shutdown: CancellationToken,
+) -> Result<(), Error> {
+    let controllers = Controllers::new(&|_| client.clone(), config, features)?;
     supervise(controllers, shutdown).await
 }
 
@@ -222,8 +246,21 @@ pub async fn run(client: Client, config: Config, shutdown: CancellationToken) ->
 /// # Errors
 /// See [`run`].
 pub async fn run_as(credentials: Credentials, config: Config, shutdown: CancellationToken) -> Result<(), Error> {
+    run_as_with(credentials, config, Features::default(), shutdown).await
+}
+
+/// Like [`run_as`], with the features of [`run_with`].
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_as_with(
+    credentials: Credentials,
+    config: Config,
+    features: Features,
+    shutdown: CancellationToken,
+) -> Result<(), Error> {
     let recent = Arc::new(RecentObjects::default());
-    let controllers = Controllers::new(&|account| credentials.client(account, &recent), config)?;
+    let controllers = Controllers::new(&|account| credentials.client(account, &recent), config, features)?;
     supervise(controllers, shutdown).await
 }
 

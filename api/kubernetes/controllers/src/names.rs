@@ -52,10 +52,10 @@ const fn row(
     ControllerName { name, alias, account, availability }
 }
 
-const GATED: Availability = Absent("its feature gate is off in Kubernetes 1.36");
+const GATED: Availability = Absent("its feature gate is off in Kubernetes 1.37");
 const CLOUD: Availability = Absent("it belongs to a cloud-controller-manager");
 
-/// All controllers of kube-controller-manager 1.36.
+/// All controllers of kube-controller-manager 1.37.
 #[rustfmt::skip]
 pub const CONTROLLERS: &[ControllerName] = &[
     row("bootstrap-signer-controller", "bootstrapsigner", "bootstrap-signer", Optional),

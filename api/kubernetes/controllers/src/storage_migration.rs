@@ -12,7 +12,7 @@ use kelson_objects::meta::Condition;
 use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{ApiError, ApplyOptions, Gvr, ListParams, ObjectMeta, timestamp};
+use kelson_wire::kube::{ApiError, ApplyOptions, Gvr, ListParams, ObjectMeta, PatchKind, timestamp};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ pub(crate) struct StorageMigrator {
 
 impl StorageMigrator {
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<StorageMigrator> {
-        let migrations = context.watch(STORAGE_MIGRATIONS, ListParams::default());
+        let migrations = context.watch(context.features.served(STORAGE_MIGRATIONS), ListParams::default());
         let this =
             Arc::new(StorageMigrator { context: context.clone(), migrations, queue: WorkQueue::new(Duration::ZERO) });
         this.on_change(&this.migrations, |this, delta| this.queue.add(delta.latest().resource().into()));
@@ -138,7 +138,8 @@ impl StorageMigrator {
         }
         let object = json!({"metadata": migration.metadata, "spec": migration.spec, "status": status});
         let name = &migration.metadata.name;
-        self.context.client.update::<IgnoredAny>(&STORAGE_MIGRATIONS, "", name, "status", &object).await?;
+        let gvr = self.context.features.served(STORAGE_MIGRATIONS);
+        self.context.client.update::<IgnoredAny>(&gvr, "", name, "status", &object).await?;
         Ok(())
     }
 
@@ -162,7 +163,7 @@ impl StorageMigrator {
     async fn finish(&self, migration: &Migration, failure: Option<String>) -> Result<(), Error> {
         self.mark_definition(migration, Some(failure.is_none())).await?;
         let outcome = match failure {
-            None => condition("Succeeded", true, "StorageVersionMigrationSucceeded", ""),
+            None => condition("Succeeded", true, "StorageVersionMigrationSucceeded", "Migration completed"),
             Some(why) => condition("Failed", true, "StorageVersionMigrationFailed", &why),
         };
         let ended = condition("Running", false, "MigrationCompleted", "Migration completed");
@@ -212,15 +213,11 @@ impl StorageMigrator {
                 if metadata.resource_version.parse().is_ok_and(|version: u64| version > newest) {
                     continue;
                 }
-                // With the uid, the apply cannot create an object that was deleted.
-                let unchanged = json!({
-                    "apiVersion": gvr.api_version(), "kind": gvr.kind,
-                    "metadata": control::guard(&metadata),
-                });
-                let path = gvr.path(&metadata.namespace, &metadata.name, "");
-                match client.apply(&path, ApplyOptions { manager: MIGRATOR, force: false }, &unchanged).await {
-                    Err(error) if error.is_conflict() => {}
-                    outcome => outcome?,
+                let unchanged = json!({"metadata": {"resourceVersion": metadata.resource_version}});
+                let ObjectMeta { namespace, name, .. } = &metadata;
+                match client.patch::<IgnoredAny>(gvr, namespace, name, "", PatchKind::Merge, &unchanged).await {
+                    Err(error) if !error.is_conflict() && !error.is_not_found() => return Err(error),
+                    _ => {}
                 }
             }
             if page.metadata.continue_token.is_empty() {

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::binding::{BindingCycle, BindingResult, BindingStep, DEFAULT_SCHEDULER, Eviction, PodBinding, StatusReport};
 use crate::devices::prebind::WrittenClaims;
 use crate::devices::view::ResourceClaimView;
+use crate::features::Features;
 use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
 use crate::quarantine::Quarantine;
@@ -84,11 +85,19 @@ impl Driver {
     pub fn new(
         client: Client,
         config: Config,
+        features: Features,
         metrics: Arc<Metrics>,
         inbox: Arc<Updates>,
         recovery: Recovery,
     ) -> Driver {
-        let model = Model::new(config.profiles.clone(), config.workers, config.seed, config.waits, metrics.clone());
+        let model = Model::with_features(
+            features,
+            config.profiles.clone(),
+            config.workers,
+            config.seed,
+            config.waits,
+            metrics.clone(),
+        );
         Driver {
             recovery,
             model,
@@ -175,6 +184,7 @@ impl Driver {
         // Order matters: volumes, then the claims that refer to them, then the pods that refer to claims.
         quarantine.apply(&inbox.volumes, |delta| model.volume_changed(delta, now));
         quarantine.apply(&inbox.claims, |delta| model.claim_changed(delta, now));
+        quarantine.apply(&inbox.taint_rules, |delta| model.taint_rule_changed(delta, now));
         // Order matters: slices and classes, then the claims that refer to them.
         quarantine.apply(&inbox.resource_slices, |delta| model.resource_slice_changed(delta, now));
         quarantine.apply(&inbox.device_classes, |delta| model.device_class_changed(delta, now));

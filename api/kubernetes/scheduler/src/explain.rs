@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use std::sync::Arc;
 
 use crate::configuration::ProfileSettings;
+use crate::features::Features;
 use crate::kinds::{
     ATTACHMENTS, BUDGETS, CAPACITIES, CLAIMS, CSI_DRIVERS, CSI_NODES, DEVICE_CLASSES, REPLICATION_CONTROLLERS,
     RESOURCE_CLAIMS, RESOURCE_SLICES, STATEFUL_SETS, STORAGE_CLASSES, VOLUMES,
@@ -78,22 +79,35 @@ pub struct Score {
 /// # Errors
 /// Returns the error of the API server. The code is 404 if the pod does not exist.
 pub async fn explain(client: &Client, namespace: &str, name: &str) -> Result<Explanation, ApiError> {
-    boxed_explain(client, namespace, name).await
+    explain_with(client, Features::default(), namespace, name).await
 }
 
-/// Boxed, so that only this crate compiles it.
+/// Like [`explain`], for another version of Kubernetes or other feature gates.
 #[inline(never)]
-fn boxed_explain<'a>(
+pub fn explain_with<'a>(
     client: &'a Client,
+    features: Features,
     namespace: &'a str,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Explanation, ApiError>> {
-    Box::pin(load_and_explain(client, namespace, name))
+    Box::pin(load_and_explain(client, features, namespace, name))
 }
 
-async fn load_and_explain(client: &Client, namespace: &str, name: &str) -> Result<Explanation, ApiError> {
+async fn load_and_explain(
+    client: &Client,
+    features: Features,
+    namespace: &str,
+    name: &str,
+) -> Result<Explanation, ApiError> {
     let pod: PodView = client.get(&Gvr::PODS, namespace, name).await?;
-    let mut model = Model::new(vec![ProfileSettings::default()], 1, 0, QueueConfig::default(), Metrics::new(""));
+    let mut model = Model::with_features(
+        features,
+        vec![ProfileSettings::default()],
+        1,
+        0,
+        QueueConfig::default(),
+        Metrics::new(""),
+    );
     let no = 0;
     all(client, &BUDGETS).await?.iter().for_each(|delta| model.budget_changed(delta));
     all(client, &Gvr::SERVICES).await?.iter().for_each(|delta| model.default_spread.service_changed(delta));
@@ -154,6 +168,17 @@ impl Model {
         all(client, &ATTACHMENTS).await?.iter().for_each(|delta| self.attachment_changed(delta, 0));
         all(client, &VOLUMES).await?.iter().for_each(|delta| self.volume_changed(delta, 0));
         all(client, &CLAIMS).await?.iter().for_each(|delta| self.claim_changed(delta, 0));
+        if !self.features.dynamic_resources {
+            return Ok(());
+        }
+
+        if let Some(rules) = self.features.taint_rules() {
+            match all(client, &rules).await {
+                // The roles of older versions do not have this right.
+                Err(ApiError::Status { code: 403, .. }) => {}
+                listed => listed?.iter().for_each(|delta| self.taint_rule_changed(delta, 0)),
+            }
+        }
         all(client, &RESOURCE_SLICES).await?.iter().for_each(|delta| self.resource_slice_changed(delta, 0));
         all(client, &DEVICE_CLASSES).await?.iter().for_each(|delta| self.device_class_changed(delta, 0));
         all(client, &RESOURCE_CLAIMS).await?.iter().for_each(|delta| self.resource_claim_changed(delta, 0));

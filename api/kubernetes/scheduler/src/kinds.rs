@@ -23,4 +23,5 @@ pub const ATTACHMENTS: Gvr = cluster_wide("storage.k8s.io", "volumeattachments",
 pub const RESOURCE_CLAIMS: Gvr = namespaced("resource.k8s.io", "v1", "resourceclaims", "ResourceClaim");
 pub const RESOURCE_SLICES: Gvr = cluster_wide("resource.k8s.io", "resourceslices", "ResourceSlice");
 pub const DEVICE_CLASSES: Gvr = cluster_wide("resource.k8s.io", "deviceclasses", "DeviceClass");
+pub const DEVICE_TAINT_RULES: Gvr = cluster_wide("resource.k8s.io", "devicetaintrules", "DeviceTaintRule");
 pub const POD_GROUPS: Gvr = namespaced("scheduling.x-k8s.io", "v1alpha1", "podgroups", "PodGroup");

@@ -14,6 +14,7 @@ mod default_spread;
 mod devices;
 mod driver;
 mod explain;
+mod features;
 mod kinds;
 mod metrics;
 mod model;
@@ -44,7 +45,8 @@ use tokio_util::sync::CancellationToken;
 pub use crate::binding::DEFAULT_SCHEDULER;
 use crate::configuration::ProfileSettings;
 use crate::driver::{Driver, Recovery};
-pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain};
+pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain, explain_with};
+pub use crate::features::Features;
 use crate::kinds::{
     ATTACHMENTS, BUDGETS, CAPACITIES, CLAIMS, CSI_DRIVERS, CSI_NODES, DEVICE_CLASSES, POD_GROUPS,
     REPLICATION_CONTROLLERS, RESOURCE_CLAIMS, RESOURCE_SLICES, STATEFUL_SETS, STORAGE_CLASSES, VOLUMES,
@@ -98,23 +100,40 @@ impl Default for Config {
 
 /// Runs the scheduler until `shutdown`, then waits up to 5 seconds for answers to bindings. After a panic it starts
 /// again without the object that caused it.
-#[inline(never)]
 pub fn run(
     client: Client,
     config: Config,
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(supervise(client, config, metrics, shutdown))
+    run_with(client, config, Features::default(), metrics, shutdown)
 }
 
-async fn supervise(client: Client, config: Config, metrics: Arc<Metrics>, shutdown: CancellationToken) {
+/// Like [`run`], for another version of Kubernetes or other feature gates.
+#[inline(never)]
+pub fn run_with(
+    client: Client,
+    config: Config,
+    features: Features,
+    metrics: Arc<Metrics>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(supervise(client, config, features, metrics, shutdown))
+}
+
+async fn supervise(
+    client: Client,
+    config: Config,
+    features: Features,
+    metrics: Arc<Metrics>,
+    shutdown: CancellationToken,
+) {
     let quarantine = Arc::new(Quarantine::default());
     let mut starts = 0;
     panics::supervise(COMPONENT, || {
         starts += 1;
         let recovery = Recovery { quarantine: quarantine.clone(), is_searching: starts > 1 };
-        run_once(client.clone(), config.clone(), metrics.clone(), recovery, shutdown.clone())
+        run_once(client.clone(), config.clone(), features, metrics.clone(), recovery, shutdown.clone())
     })
     .await;
 }
@@ -122,6 +141,7 @@ async fn supervise(client: Client, config: Config, metrics: Arc<Metrics>, shutdo
 async fn run_once(
     client: Client,
     config: Config,
+    features: Features,
     metrics: Arc<Metrics>,
     recovery: Recovery,
     shutdown: CancellationToken,
@@ -145,9 +165,14 @@ async fn run_once(
         sources.follow_if_served(ATTACHMENTS, &inbox.attachments).await;
         sources.follow_if_served(VOLUMES, &inbox.volumes).await;
         sources.follow_if_served(CLAIMS, &inbox.claims).await;
-        sources.follow_if_served(RESOURCE_SLICES, &inbox.resource_slices).await;
-        sources.follow_if_served(DEVICE_CLASSES, &inbox.device_classes).await;
-        sources.follow_if_served(RESOURCE_CLAIMS, &inbox.resource_claims).await;
+        if let Some(rules) = features.taint_rules() {
+            sources.follow_if_served(rules, &inbox.taint_rules).await;
+        }
+        if features.dynamic_resources {
+            sources.follow_if_served(RESOURCE_SLICES, &inbox.resource_slices).await;
+            sources.follow_if_served(DEVICE_CLASSES, &inbox.device_classes).await;
+            sources.follow_if_served(RESOURCE_CLAIMS, &inbox.resource_claims).await;
+        }
         // Scheduling with an incomplete state would use capacity that is already taken.
         sources.synced().await;
     };
@@ -156,6 +181,6 @@ async fn run_once(
     }
     tracing::info!("scheduler started");
     metrics.set_leading(true);
-    Driver::new(client, config, metrics.clone(), inbox, recovery).run(shutdown).await;
+    Driver::new(client, config, features, metrics.clone(), inbox, recovery).run(shutdown).await;
     metrics.set_leading(false);
 }

@@ -211,6 +211,7 @@ pub struct Container<'a> {
     pub name: Text<'a>,
     pub image: Text<'a>,
     pub restart_policy: Text<'a>,
+    pub restart_policy_rules: List<core::ContainerRestartRule>,
     #[serde(deserialize_with = "null_default")]
     pub resources: Requirements<'a>,
     #[serde(deserialize_with = "null_default")]
@@ -322,6 +323,8 @@ pub struct NodeStatus<'a> {
     pub allocatable: StringMap<'a>,
     #[serde(deserialize_with = "null_default")]
     pub images: Vec<Image<'a>>,
+    #[serde(deserialize_with = "null_default")]
+    pub declared_features: Vec<Text<'a>>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -100,7 +100,10 @@ pub struct Simulation {
 
 impl Default for Simulation {
     fn default() -> Simulation {
-        let model = Model::new(vec![ProfileSettings::default()], 1, 0, QueueConfig::default(), Metrics::new(""));
+        // Nodes that do not exist yet have declared no features.
+        let mut profile = ProfileSettings::default();
+        profile.core.filters.remove(kelson_sched::Filter::NodeDeclaredFeatures);
+        let model = Model::new(vec![profile], 1, 0, QueueConfig::default(), Metrics::new(""));
         let (nodes, by_node) = Default::default();
         Simulation { model, nodes, pods: Vec::new(), by_node, log: Vec::new() }
     }

@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use crate::default_spread::{PairsView, SelectorView};
+use crate::devices::taint_rule::TaintRuleView;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
 use crate::pod_groups::PodGroupView;
 use crate::view::{BudgetView, NamespaceView, NodeView, PodView};
@@ -81,6 +82,7 @@ kinds! {
     attachments: AttachmentView,
     volumes: VolumeView,
     claims: ClaimView,
+    taint_rules: TaintRuleView,
     resource_slices: ResourceSliceView,
     device_classes: DeviceClassView,
     resource_claims: ResourceClaimView,

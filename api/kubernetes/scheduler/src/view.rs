@@ -297,6 +297,13 @@ fn template(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>, status: &raw::PodStat
         images: spec.init_containers.iter().chain(&spec.containers).map(|one| one.image.as_str().into()).collect(),
         ..pod_constraints::template(meta, spec)
     };
+    let volume_images = spec.volumes.iter().map(|volume| volume.image().reference()).filter(|name| !name.is_empty());
+    template.images.extend(volume_images.map(Into::into));
+    let mut restart_rules =
+        spec.init_containers.iter().chain(&spec.containers).flat_map(|one| &one.restart_policy_rules);
+    if restart_rules.any(|rule| rule.action() == "RestartAllContainers") {
+        template.features.push("RestartAllContainersOnContainerExits".into());
+    }
     volumes::view::complete(&mut template, meta, spec);
     devices::view::complete(&mut template, meta, spec, status);
     template
@@ -396,7 +403,7 @@ impl From<raw::Node<'_>> for NodeView {
                 taints: node.spec.taints.iter().filter_map(taint).collect(),
                 unschedulable: node.spec.unschedulable,
                 images: images.collect(),
-                features: Vec::new(),
+                features: node.status.declared_features.iter().map(shared).collect(),
             },
             meta,
         }

@@ -74,7 +74,8 @@ pub fn of_pod(object: &AnyObject) -> Cause {
     let scheduled = object.condition("PodScheduled").filter(|condition| condition.status() == "False");
     if let Some(condition) = scheduled {
         // What preemption would not change is of no use to a reader.
-        let text = condition.message().split(" preemption: ").next().unwrap_or_default().to_string();
+        let text = condition.message().split(" preemption: ").next().unwrap_or_default();
+        let text = text.trim_end_matches(" no new claims to deallocate,").to_string();
         return Cause { text, since: changed(scheduled), ..Cause::default() };
     }
 

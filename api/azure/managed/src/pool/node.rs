@@ -112,11 +112,14 @@ pub struct SimulatedVm {
     pub os_disk_gib: Option<u32>,
     /// Whether its node is not ready until the user installs a network plugin.
     pub needs_network_plugin: bool,
+    /// Names and patterns of the unsafe sysctls that pods may set.
+    #[serde(default)]
+    pub allowed_sysctls: Vec<String>,
 }
 
 impl From<NodeSpec> for SimulatedVm {
     fn from(node: NodeSpec) -> SimulatedVm {
-        SimulatedVm { node, os_disk_gib: None, needs_network_plugin: false }
+        SimulatedVm { node, os_disk_gib: None, needs_network_plugin: false, allowed_sysctls: Vec::new() }
     }
 }
 
@@ -126,8 +129,18 @@ impl SimulatedVm {
             node: NodeSpec { taints: pool.registration_taints(), ..node },
             os_disk_gib: Some(pool.os_disk_size_gb).filter(|gib| *gib > 0),
             needs_network_plugin: !cluster.has_network_plugin(),
+            allowed_sysctls: allowed_sysctls(pool, cluster),
         }
     }
+}
+
+/// `kubeletConfig.allowedUnsafeSysctls` of a pool, from Azure's API or from a cluster file.
+fn allowed_sysctls(pool: &Pool, cluster: &Cluster) -> Vec<String> {
+    let profile = cluster.test_profile();
+    let of_file = profile.as_ref().and_then(|all| all.pools.get(&pool.name)).map(|own| &own.kubelet_config);
+    let of_api = pool.rest.get("kubeletConfig").and_then(|config| config.as_object());
+    let lists = of_file.into_iter().chain(of_api).filter_map(|config| config.get("allowedUnsafeSysctls")?.as_array());
+    lists.flatten().filter_map(|name| name.as_str()).map(String::from).collect()
 }
 
 /// The name of a node: that of its scale set and its number in base 36, as AKS has them.

@@ -28,11 +28,15 @@ use crate::events::Events;
 use crate::kinds::AUTOSCALERS;
 use crate::selector_text;
 use crate::view::{
-    Autoscaler, AutoscalerStatus, Condition, MetricSpec, MetricTarget, Phase, Pod, ResourceMetric, rfc3339, since_epoch,
+    Autoscaler, AutoscalerStatus, Condition, MetricSpec, MetricTarget, Phase, Pod, ResourceMetric, condition, rfc3339,
+    since_epoch,
 };
 use behavior::{History, Limits};
 use metrics::{MetricsClient, RequestCache, requests};
 use replicas::{PodState, Proposal, Startup, Target, Tolerance, Workload};
+
+/// Condition that tells a workload which the autoscaler has stopped from one which a user has paused.
+const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// The `scale` subresource of a workload.
 #[derive(Debug, Default, Deserialize)]
@@ -107,6 +111,11 @@ fn set_condition(status: &mut AutoscalerStatus, kind: &str, value: bool, reason:
         Some(at) => status.conditions[at] = condition,
         None => status.conditions.push(condition),
     }
+}
+
+/// Whether an autoscaler has a metric that exists without pods.
+fn has_outside_metric(autoscaler: &Autoscaler) -> bool {
+    autoscaler.spec.metrics.iter().any(|metric| metric.object.is_some() || metric.external.is_some())
 }
 
 fn state_of(pod: &Pod) -> PodState {
@@ -448,7 +457,9 @@ impl Autoscalers {
         let spec = &autoscaler.spec;
         let current = scale.spec.replicas;
         let min = spec.min_replicas.unwrap_or(1);
-        if current == 0 {
+        let has_stopped = condition(&status.conditions, SCALED_TO_ZERO).is_some_and(|one| one.status == "True");
+        let may_restart = has_stopped && (min > 0 || has_outside_metric(autoscaler));
+        if current == 0 && !may_restart {
             let message = "scaling is disabled since the replica count of the target is zero";
             set_condition(status, "ScalingActive", false, "ScalingDisabled", message);
             return None;
@@ -500,7 +511,10 @@ impl Autoscalers {
             return Ok(());
         }
         let meta = &autoscaler.metadata;
-        let patch = json!({"metadata": {"uid": meta.uid}, "status": status});
+        // A write from a late cache would remove `ScaledToZero`, and the workload would never start again.
+        let is_at_zero = status.current_replicas == 0 && status.desired_replicas == 0;
+        let guard = if is_at_zero { control::guard(meta) } else { json!({"uid": meta.uid}) };
+        let patch = json!({"metadata": guard, "status": status});
         control::patch_status(&self.context.client, &AUTOSCALERS, meta, &patch).await
     }
 
@@ -548,6 +562,14 @@ impl Autoscalers {
         set_condition(status, "AbleToScale", true, "SucceededRescale", &message);
         let message = format!("New size: {wanted}; reason: {reason}");
         self.events.normal(&AUTOSCALERS, meta, "SuccessfulRescale", &message);
+        if self.context.features.scale_to_zero {
+            let is_stopped = wanted == 0 && has_outside_metric(autoscaler);
+            let (reason, message) = match is_stopped {
+                true => (SCALED_TO_ZERO, "the HPA controller scaled the workload to zero"),
+                false => ("NotScaledToZero", "the HPA controller did not scale the workload to zero"),
+            };
+            set_condition(status, SCALED_TO_ZERO, is_stopped, reason, message);
+        }
         self.histories.lock().entry(key.clone()).or_default().scaled(current, wanted, now);
         (status.desired_replicas, status.last_scale_time) = (wanted, Some(rfc3339(now)));
         Ok(())
@@ -564,7 +586,9 @@ impl Controller for Autoscalers {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(autoscaler) = self.autoscalers.get(key) else { return Ok(None) };
         let mut status = autoscaler.status.clone();
-        status.observed_generation = autoscaler.metadata.generation;
+        let features = self.context.features;
+        status.observed_generation = autoscaler.metadata.generation.filter(|_| features.autoscaler_generation);
+        status.conditions.retain(|one| features.scale_to_zero || one.kind != SCALED_TO_ZERO);
         let outcome = self.reconcile(key, &autoscaler, &mut status).await;
         match self.write_status(&autoscaler, &status).await {
             Err(error) if error.is_not_found() => return Ok(None),

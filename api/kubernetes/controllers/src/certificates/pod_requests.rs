@@ -24,7 +24,7 @@ pub(crate) struct PodRequestCleaner {
 
 impl PodRequestCleaner {
     pub(crate) fn new(context: &Arc<ControllerContext>, lifetime: Duration) -> Arc<PodRequestCleaner> {
-        let requests = context.watch(POD_CERTIFICATE_REQUESTS, ListParams::default());
+        let requests = context.watch(context.features.served(POD_CERTIFICATE_REQUESTS), ListParams::default());
         let queue = WorkQueue::new(Duration::ZERO);
         let this = Arc::new(PodRequestCleaner { context: context.clone(), requests, queue, lifetime });
         this.on_change(&this.requests, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
@@ -48,6 +48,7 @@ impl Controller for PodRequestCleaner {
         if age < self.lifetime {
             return Ok(Some(self.lifetime - age));
         }
-        control::delete(&self.context.client, &POD_CERTIFICATE_REQUESTS, &request.metadata).await.map(|()| None)
+        let gvr = self.context.features.served(POD_CERTIFICATE_REQUESTS);
+        control::delete(&self.context.client, &gvr, &request.metadata).await.map(|()| None)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{ListParams, ObjectMeta};
+use kelson_wire::kube::{ApiError, ListParams, ObjectMeta};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -22,6 +22,8 @@ use crate::view::keyed;
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 /// Bytes of the hash of the certificates in the name of the bundle.
 const NAME_HASH: usize = 12;
+/// Time between attempts on an API server that lacks the resource or the role.
+const UNSERVED_RETRY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -45,7 +47,7 @@ impl TrustBundlePublisher {
         let params = ListParams { field_selector: format!("spec.signerName={SIGNER}"), ..ListParams::default() };
         let this = Arc::new(TrustBundlePublisher {
             context: context.clone(),
-            bundles: context.watch(TRUST_BUNDLES, params),
+            bundles: context.watch(context.features.served(TRUST_BUNDLES), params),
             queue: WorkQueue::new(Duration::ZERO),
             authority_pem: authority_pem.into(),
         });
@@ -69,6 +71,7 @@ impl Controller for TrustBundlePublisher {
 
     async fn sync(&self, name: &Key) -> Result<Option<Duration>, Error> {
         let client = &self.context.client;
+        let gvr = &self.context.features.served(TRUST_BUNDLES);
         let spec = json!({"signerName": SIGNER, "trustBundle": self.authority_pem});
         let (own, others): (Vec<_>, Vec<_>) =
             self.bundles.all().into_iter().partition(|one| one.metadata.name == *name);
@@ -76,16 +79,21 @@ impl Controller for TrustBundlePublisher {
             Some(bundle) if bundle.spec == spec => {}
             Some(bundle) => {
                 let bundle = json!({"metadata": bundle.metadata, "spec": spec});
-                client.update::<IgnoredAny>(&TRUST_BUNDLES, "", name, "", &bundle).await?;
+                client.update::<IgnoredAny>(gvr, "", name, "", &bundle).await?;
             }
             None => {
-                client
-                    .create::<IgnoredAny>(&TRUST_BUNDLES, "", &json!({"metadata": {"name": name}, "spec": spec}))
-                    .await?;
+                let bundle = json!({"metadata": {"name": name}, "spec": spec});
+                match client.create::<IgnoredAny>(gvr, "", &bundle).await {
+                    Err(ApiError::Status { code: 403 | 404, message, .. }) => {
+                        tracing::debug!(%message, "trust bundle not published");
+                        return Ok(Some(UNSERVED_RETRY));
+                    }
+                    created => created?,
+                };
             }
         }
         for other in others.iter().filter(|other| !other.metadata.is_terminating()) {
-            control::delete(client, &TRUST_BUNDLES, &other.metadata).await?;
+            control::delete(client, gvr, &other.metadata).await?;
         }
         Ok(None)
     }

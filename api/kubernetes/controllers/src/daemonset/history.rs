@@ -26,7 +26,12 @@ pub(super) struct History {
 }
 
 /// Finds the revision of the current template. `revisions` are those of this DaemonSet.
-pub(super) fn plan(set: &DaemonSet, mut revisions: Vec<Arc<ControllerRevision>>, pods: &[Arc<Pod>]) -> History {
+pub(super) fn plan(
+    set: &DaemonSet,
+    mut revisions: Vec<Arc<ControllerRevision>>,
+    pods: &[Arc<Pod>],
+    minor: u32,
+) -> History {
     sort::by_key(&mut revisions, |revision| revision.revision);
     let newest = revisions.last().map_or(0, |revision| revision.revision);
     let current = revisions.iter().rposition(|revision| is_current(set, revision));
@@ -34,14 +39,15 @@ pub(super) fn plan(set: &DaemonSet, mut revisions: Vec<Arc<ControllerRevision>>,
     match current {
         Some(at) => {
             let revision = revisions.remove(at);
-            history.hash = hash_of(&revision).unwrap_or_else(|| set.spec.template.hash(set.status.collision_count));
+            history.hash =
+                hash_of(&revision).unwrap_or_else(|| set.spec.template.hash(set.status.collision_count, minor));
             history.duplicates = revisions.extract_if(.., |other| is_current(set, other)).collect();
             if revision.revision < newest {
                 history.renumber = Some((revision, newest + 1));
             }
         }
         None => {
-            history.hash = set.spec.template.hash(set.status.collision_count);
+            history.hash = set.spec.template.hash(set.status.collision_count, minor);
             history.create = Some(newest + 1);
         }
     }
@@ -84,7 +90,7 @@ mod tests {
 
     fn revision(image: &str, number: i64) -> Arc<ControllerRevision> {
         let set = set(image);
-        let hash = set.spec.template.hash(None);
+        let hash = set.spec.template.hash(None, 37);
         let text = json!({
             "metadata": {"name": format!("d-{hash}"), "labels": {REVISION_LABEL: hash}},
             "data": set.spec.template.restoring_patch(), "revision": number,
@@ -94,14 +100,14 @@ mod tests {
 
     #[test]
     fn templates_become_revisions_and_old_ones_are_used_again() {
-        let first = plan(&set("v1"), vec![], &[]);
+        let first = plan(&set("v1"), vec![], &[], 37);
         assert_eq!(first.create, Some(1));
         let one = revision("v1", 1);
         let two = revision("v2", 2);
         assert!(is_current(&set("v1"), &one) && !is_current(&set("v1"), &two));
-        let steady = plan(&set("v2"), vec![one.clone(), two.clone()], &[]);
+        let steady = plan(&set("v2"), vec![one.clone(), two.clone()], &[], 37);
         assert!(steady.create.is_none() && steady.renumber.is_none() && steady.remove.is_empty());
-        let back = plan(&set("v1"), vec![one.clone(), two.clone()], &[]);
+        let back = plan(&set("v1"), vec![one.clone(), two.clone()], &[], 37);
         assert_eq!(back.renumber.map(|(revision, number)| (revision.revision, number)), Some((1, 3)));
         assert_eq!(back.hash, first.hash);
     }
@@ -110,7 +116,7 @@ mod tests {
     fn old_revisions_go_unless_a_pod_runs_them() {
         let revisions = vec![revision("v1", 1), revision("v2", 2), revision("v3", 3)];
         let gone = |pods: &[Arc<Pod>]| -> Vec<i64> {
-            plan(&set("v3"), revisions.clone(), pods).remove.iter().map(|revision| revision.revision).collect()
+            plan(&set("v3"), revisions.clone(), pods, 37).remove.iter().map(|revision| revision.revision).collect()
         };
         assert_eq!(gone(&[]), [1]);
         let label = [(REVISION_LABEL.to_string(), hash_of(&revisions[0]).unwrap())];

@@ -139,7 +139,8 @@ impl DaemonSets {
             ownership::revisions(&self.context, &Gvr::DAEMON_SETS, &set.metadata, &set.spec.selector).await?;
         let newest = revisions.last().cloned();
         let created = revisions.iter().map(|one| seconds(one.metadata.creation_timestamp.as_deref())).max();
-        let History { mut hash, create, renumber, remove, duplicates } = history::plan(set, revisions, pods);
+        let History { mut hash, create, renumber, remove, duplicates } =
+            history::plan(set, revisions, pods, self.context.features.minor);
         let age = u64::try_from(since_epoch(SystemTime::now()) - created.unwrap_or(0)).unwrap_or(0);
         if age > DUPLICATE_GRACE.as_secs() {
             self.merge_duplicates(&duplicates, pods, &hash).await?;
@@ -210,7 +211,7 @@ impl DaemonSets {
     async fn create_revision(&self, set: &DaemonSet, hash: &str, number: i64) -> Result<bool, Error> {
         let template = &set.spec.template;
         let collisions = set.status.collision_count;
-        let name = format!("{}-{}", set.metadata.name, template.hash(collisions));
+        let name = format!("{}-{}", set.metadata.name, template.hash(collisions, self.context.features.minor));
         let new = NewRevision { name: &name, number, template, hash_label: (REVISION_LABEL, hash), collisions };
         revision::create(&self.context.client, &Gvr::DAEMON_SETS, &set.metadata, new).await
     }

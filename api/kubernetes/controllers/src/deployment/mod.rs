@@ -284,14 +284,14 @@ impl Controller for Deployments {
         let has_live_pods =
             |set: &ReplicaSet| self.context.pods_by_owner.get(&set.metadata.uid).iter().any(|pod| !pod.is_finished());
         let now = since_epoch(SystemTime::now());
-        let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, now);
+        let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, self.context.features, now);
         if let Some(delay) = self.set_writes.until_observed(key, &plan.basis().unwrap_or_default()) {
             return Ok(Some(delay));
         }
         if plan.is_new_template
             && let Some((current, sets)) = control::or_absent(self.with_defaults(&deployment, &sets).await)?
         {
-            plan = plan::plan(&current, sets, &has_live_pods, now);
+            plan = plan::plan(&current, sets, &has_live_pods, self.context.features, now);
             deployment = current;
         }
         // Ignores a deleted object. Its deletion causes the next run.

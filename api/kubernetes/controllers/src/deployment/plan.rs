@@ -10,6 +10,7 @@ use kelson_common::sort;
 
 use super::planner::{DESIRED, MAX, NewSet, Planner, ReplicaSetPlan};
 use super::{revision, rolling, scaling, status};
+use crate::features::Features;
 use crate::view::{Canonical, Deployment, DeploymentStatus, ReplicaSet, Seconds};
 
 /// Result of planning.
@@ -44,9 +45,10 @@ pub(super) fn plan(
     deployment: &Deployment,
     sets: Vec<Arc<ReplicaSet>>,
     has_live_pods: &dyn Fn(&ReplicaSet) -> bool,
+    features: Features,
     now: Seconds,
 ) -> Plan {
-    let mut planner = Planner::new(deployment, sets, now);
+    let mut planner = Planner::new(deployment, sets, features, now);
     if deployment.metadata.is_terminating() {
         return planner.finish();
     }
@@ -85,7 +87,7 @@ impl Planner<'_> {
             self.keep_revision();
             return self.new;
         }
-        let hash = self.deployment.spec.template.hash(self.deployment.status.collision_count);
+        let hash = self.deployment.spec.template.hash(self.deployment.status.collision_count, self.features.minor);
         let name = set_name(&self.deployment.metadata.name, &hash);
         let replicas = rolling::new_replicas(self, 0);
         let revision = revision::next(self);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kelson_common::sort;
 use kelson_wire::kube::meta::StringMap;
 
+use crate::features::Features;
 use crate::view::{Deployment, DeploymentStatus, ReplicaSet, Seconds};
 
 /// Annotation of a ReplicaSet: replicas of the Deployment when the set was last scaled.
@@ -56,6 +57,7 @@ pub(super) struct NewSet {
 /// State of planning.
 pub(super) struct Planner<'a> {
     pub deployment: &'a Deployment,
+    pub features: Features,
     pub now: Seconds,
     /// ReplicaSets, oldest first.
     pub members: Vec<ReplicaSetPlan>,
@@ -70,7 +72,12 @@ pub(super) struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(deployment: &'a Deployment, mut sets: Vec<Arc<ReplicaSet>>, now: Seconds) -> Planner<'a> {
+    pub(super) fn new(
+        deployment: &'a Deployment,
+        mut sets: Vec<Arc<ReplicaSet>>,
+        features: Features,
+        now: Seconds,
+    ) -> Planner<'a> {
         sort::by(&mut sets, |a, b| {
             let age = |set: &Arc<ReplicaSet>| set.metadata.creation_timestamp.clone();
             age(a).cmp(&age(b)).then_with(|| a.metadata.name.cmp(&b.metadata.name))
@@ -84,6 +91,7 @@ impl<'a> Planner<'a> {
             set,
         });
         Planner {
+            features,
             deployment,
             now,
             members: members.collect(),

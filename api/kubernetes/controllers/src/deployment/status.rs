@@ -91,7 +91,8 @@ fn count(planner: &mut Planner) {
     let replicas = sum(|status| status.replicas);
     let ready = sum(|status| status.ready_replicas);
     let available = sum(|status| status.available_replicas);
-    let terminating = planner.members.iter().map(|member| member.set.status.terminating_replicas).sum();
+    let terminating = planner.members.iter().map(|member| member.set.status.terminating_replicas);
+    let terminating = if planner.features.terminating_replicas { terminating.sum() } else { None };
     let updated = planner.new.map_or(0, |new| planner.members[new].set.status.replicas);
     let (_, max_unavailable) = deployment.surge_and_unavailable();
     let unavailable = (planner.total() - available).max(0);

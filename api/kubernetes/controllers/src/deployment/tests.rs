@@ -51,7 +51,7 @@ impl Model {
         let sets = self.sets.iter().cloned().map(Arc::new).collect();
         let live = |set: &ReplicaSet| set.status.replicas > 0;
         let Plan { create, members, mut remove, revision, status, events, .. } =
-            plan(&self.deployment, sets, &live, self.now);
+            plan(&self.deployment, sets, &live, crate::Features::default(), self.now);
         let mut changed = status != self.deployment.status || create.is_some() || !remove.is_empty();
         for member in members.iter().filter(|member| member.is_changed()) {
             changed = true;

@@ -223,6 +223,9 @@ impl Controller for Jobs {
         if !self.reads_replacement_policy && !plan::is_foreign(&job) && !plan::is_finished(&job) {
             plan.status.terminating = None;
         }
+        if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
+            plan.status.start_time.clone_from(&job.status.start_time);
+        }
         self.write_status(&job, &plan.status).await?;
         for (normal, reason, message) in &plan.events {
             if *normal {

@@ -57,7 +57,9 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
             spawn_supervised("pod garbage collector", tasks, shutdown, move || collector.clone().run());
         });
     }
-    startup.add("taint-eviction-controller", reads!(shared: pods nodes), TaintEviction::new);
+    let is_separate = shared.features.separate_taint_eviction;
+    let evicting = if is_separate { "taint-eviction-controller" } else { "node-lifecycle-controller" };
+    startup.add(evicting, reads!(shared: pods nodes), TaintEviction::new);
     startup.add("ttl-controller", reads!(shared: nodes), NodeTtl::new);
 }
 
@@ -193,6 +195,19 @@ impl Nodes {
         heartbeat.is_lost(node, &self.config, now)
     }
 
+    /// Whether the API has a renewal of a node's lease that the cache lacks. The node is then alive.
+    async fn is_cache_late(&self, node: &Node, now: Seconds) -> Result<bool, Error> {
+        if !self.context.features.reads_live_leases {
+            return Ok(false);
+        }
+        let name = &node.metadata.name;
+        let live = control::get_live::<Lease>(&self.context.client, &Gvr::LEASES, LEASE_NAMESPACE, name).await?;
+        if let Some(heartbeat) = self.known.lock().heartbeats.get_mut(name) {
+            heartbeat.observe(node, live.map_or(0, |lease| lease.renewed), now);
+        }
+        Ok(!self.is_lost(node, now))
+    }
+
     fn eviction(&self, name: &str) -> Eviction {
         let known = self.known.lock();
         match (known.eviction_queue.suspended, known.allowed.contains_key(name)) {
@@ -241,7 +256,7 @@ impl Controller for Nodes {
         let now = since_epoch(SystemTime::now());
         if self.is_lost(&node, now) {
             let conditions = health::unknown_conditions(&node, now);
-            if !conditions.is_empty() {
+            if !conditions.is_empty() && !self.is_cache_late(&node, now).await? {
                 if health::readiness(&node) == "True" {
                     let message = format!("Node {key} status is now: NodeNotReady");
                     self.events.normal(&Gvr::NODES, &node.metadata, "NodeNotReady", &message);

@@ -228,7 +228,8 @@ impl Controller for ReplicaSets {
         }
         let now = SystemTime::now();
         let mut status = core::status(&set, &pods, scaled.as_ref().err(), now);
-        status.terminating_replicas = (self.gvr == Gvr::REPLICA_SETS).then_some(terminating as i64);
+        let counts_terminating = self.gvr == Gvr::REPLICA_SETS && self.context.features.terminating_replicas;
+        status.terminating_replicas = counts_terminating.then_some(terminating as i64);
         // The runs for a large ReplicaSet, and those after a failure, can be far apart.
         let may_wait = pause <= INTERVAL && scaled.is_ok();
         let delay = self.status_delay.remaining(key, may_wait && core::is_intermediate(&set, &status));

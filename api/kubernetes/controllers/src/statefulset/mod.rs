@@ -217,7 +217,7 @@ impl StatefulSets {
         let meta = &set.metadata;
         let template = &set.spec.template;
         let collisions = set.status.collision_count;
-        let hash = template.revision_hash(collisions);
+        let hash = template.revision_hash(collisions, self.context.features.minor);
         let name = format!("{}-{hash}", meta.name.get(..MAX_REVISION_PREFIX).unwrap_or(&meta.name));
         let hash_label = ("controller.kubernetes.io/hash", hash.as_str());
         let new = NewRevision { name: &name, number, template, hash_label, collisions };
@@ -380,7 +380,7 @@ impl Controller for StatefulSets {
         let may_write = self.expectations.satisfied(key) && !set.metadata.is_terminating();
         let pods = self.claimed(&set).await?;
         let Some(revisions) = self.revisions(&set, &pods).await? else { return Ok(None) };
-        let plan = plan::plan(&set, &pods, &revisions.names, since_epoch(SystemTime::now()));
+        let plan = plan::plan(&set, &pods, &revisions.names, self.context.features, since_epoch(SystemTime::now()));
         let mut carried = Ok(());
         if may_write {
             self.restore_identities(&set, &pods).await?;

@@ -1,7 +1,7 @@
 //! Plans one step for a StatefulSet, from its pods.
 //!
-//! With the policy `OrderedReady` each run makes at most one change. Pods are created in ascending order, each after
-//! its predecessors are available, and deleted in descending order.
+//! With the policy `OrderedReady` pods are created in ascending order, each after its predecessors are available, and
+//! deleted in descending order. Each run makes one change, except that an update deletes `maxUnavailable` pods.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use kelson_common::sort;
 use rustc_hash::FxHashMap;
 
 use crate::control::REVISION_LABEL;
+use crate::features::Features;
 use crate::view::{Phase, Pod, Seconds, StatefulSet, StatefulSetStatus};
 
 /// Maximum number of pods created per run.
@@ -42,10 +43,16 @@ pub(super) struct RevisionNames {
 }
 
 /// Plans one step.
-pub(super) fn plan(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, now: Seconds) -> Plan {
-    let mut plan = Plan { status: status(set, pods, revisions, now), ..Plan::default() };
+pub(super) fn plan(
+    set: &StatefulSet,
+    pods: &[Arc<Pod>],
+    revisions: &RevisionNames,
+    features: Features,
+    now: Seconds,
+) -> Plan {
+    let mut plan = Plan { status: status(set, pods, revisions, features, now), ..Plan::default() };
     if !set.metadata.is_terminating() {
-        plan_pods(set, pods, revisions, now, &mut plan);
+        plan_pods(set, pods, revisions, features, now, &mut plan);
     }
     plan.recheck = next_available(set, pods, now);
     plan
@@ -60,7 +67,14 @@ fn is_available(set: &StatefulSet, pod: &Pod, now: Seconds) -> bool {
     pod.phase == Phase::Running && pod.deleted == 0 && pod.is_available(set.spec.min_ready_seconds, now)
 }
 
-fn plan_pods(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, now: Seconds, plan: &mut Plan) {
+fn plan_pods(
+    set: &StatefulSet,
+    pods: &[Arc<Pod>],
+    revisions: &RevisionNames,
+    features: Features,
+    now: Seconds,
+    plan: &mut Plan,
+) {
     let is_ordered = set.spec.pod_management_policy != "Parallel";
     let start = set.spec.ordinals.start;
     let end = start + set.replicas();
@@ -110,7 +124,10 @@ fn plan_pods(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, no
     if set.spec.update_strategy.kind == "OnDelete" {
         return;
     }
-    // `maxUnavailable` has no effect: its feature gate is off in Kubernetes 1.36.
+    if features.max_unavailable {
+        let replicas: Vec<_> = (start..end).map(find).collect();
+        return update_within_budget(set, &replicas, &revisions.update, now, plan);
+    }
     for ordinal in (start + partition(set)..end).rev() {
         let Some(pod) = find(ordinal) else { return };
         if revision_of(pod) != revisions.update && pod.deleted == 0 {
@@ -123,6 +140,27 @@ fn plan_pods(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, no
             return;
         }
     }
+}
+
+/// Deletes outdated pods from the highest ordinal, while fewer than `maxUnavailable` are unavailable. Those that are
+/// unavailable already cost nothing. `replicas` has an entry for each ordinal.
+fn update_within_budget(
+    set: &StatefulSet,
+    replicas: &[Option<&Arc<Pod>>],
+    revision: &str,
+    now: Seconds,
+    plan: &mut Plan,
+) {
+    let stated = set.spec.update_strategy.rolling_update.as_ref().and_then(|rolling| rolling.max_unavailable.as_ref());
+    let limit = stated.map_or(1, |limit| limit.of(set.replicas(), false)).max(1);
+    let unavailable = replicas.iter().filter(|pod| !pod.is_some_and(|pod| is_available(set, pod, now))).count();
+    let budget = usize::try_from(limit).unwrap_or(1).saturating_sub(unavailable);
+
+    let updatable = replicas.iter().skip(usize::try_from(partition(set)).unwrap_or(0)).rev().flatten().copied();
+    // Finished pods are in the plan already.
+    let outdated = updatable.filter(|pod| revision_of(pod) != revision && pod.deleted == 0 && !pod.is_finished());
+    plan.delete.extend(outdated.clone().filter(|pod| !is_available(set, pod, now)).cloned());
+    plan.delete.extend(outdated.filter(|pod| is_available(set, pod, now)).take(budget).cloned());
 }
 
 fn partition(set: &StatefulSet) -> i64 {
@@ -140,7 +178,13 @@ fn is_updated(set: &StatefulSet, ordinal: i64, current: i64) -> bool {
     ordinal >= set.spec.ordinals.start + unchanged
 }
 
-fn status(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, now: Seconds) -> StatefulSetStatus {
+fn status(
+    set: &StatefulSet,
+    pods: &[Arc<Pod>],
+    revisions: &RevisionNames,
+    features: Features,
+    now: Seconds,
+) -> StatefulSetStatus {
     let count = |filter: &dyn Fn(&Pod) -> bool| {
         i64::try_from(pods.iter().filter(|pod| filter(pod)).count()).unwrap_or(i64::MAX)
     };
@@ -159,7 +203,7 @@ fn status(set: &StatefulSet, pods: &[Arc<Pod>], revisions: &RevisionNames, now: 
     };
     let wanted = set.replicas();
     let is_complete = [status.replicas, status.ready_replicas, status.updated_replicas] == [wanted; 3];
-    if is_complete && set.spec.update_strategy.kind != "OnDelete" {
+    if is_complete && (features.completes_on_delete() || set.spec.update_strategy.kind != "OnDelete") {
         status.current_replicas = status.updated_replicas;
         status.current_revision = status.update_revision.clone();
     }

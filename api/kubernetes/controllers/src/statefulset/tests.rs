@@ -8,12 +8,14 @@ use serde_json::json;
 use super::plan::{Plan, RevisionNames, plan, revision_of};
 use super::pod_body;
 use crate::control::REVISION_LABEL;
+use crate::features::Features;
 use crate::view::{Phase, Pod, StatefulSet};
 
 struct Model {
     set: StatefulSet,
     revisions: RevisionNames,
     pods: Vec<Pod>,
+    features: Features,
     made: usize,
     now: i64,
 }
@@ -25,13 +27,13 @@ fn set(spec: &serde_json::Value) -> StatefulSet {
 impl Model {
     fn new(spec: &serde_json::Value) -> Model {
         let revisions = RevisionNames { current: "v1".into(), update: "v1".into() };
-        Model { set: set(spec), revisions, pods: Vec::new(), made: 0, now: 1_000 }
+        Model { set: set(spec), revisions, pods: Vec::new(), features: Features::default(), made: 0, now: 1_000 }
     }
 
     /// Plans one run and executes it. Returns the number of changes.
     fn run(&mut self) -> usize {
         let pods: Vec<_> = self.pods.iter().cloned().map(Arc::new).collect();
-        let Plan { create, delete, status, .. } = plan(&self.set, &pods, &self.revisions, self.now);
+        let Plan { create, delete, status, .. } = plan(&self.set, &pods, &self.revisions, self.features, self.now);
         self.revisions.current.clone_from(&status.current_revision);
         self.set.status = status;
         for new in &create {
@@ -91,6 +93,54 @@ fn pods_are_created_and_deleted_in_order() {
     assert_eq!(model.run(), 0, "waits for the end of the pod");
     model.settle();
     assert_eq!(model.names(), ["db-0 v1"]);
+}
+
+#[test]
+fn an_update_takes_max_unavailable_pods_at_a_time_only_with_its_gate() {
+    for policy in ["OrderedReady", "Parallel"] {
+        for (limit, is_on, expected) in [
+            (json!(3), true, 3),
+            (json!("45%"), true, 2),
+            (json!("1%"), true, 1),
+            (json!(9), true, 5),
+            (json!(3), false, 1),
+        ] {
+            let strategy = json!({"rollingUpdate": {"partition": 1, "maxUnavailable": limit}});
+            let mut model =
+                Model::new(&json!({"replicas": 6, "podManagementPolicy": policy, "updateStrategy": strategy}));
+            model.features.max_unavailable = is_on;
+            model.settle();
+            model.revisions.update = "v2".into();
+            assert_eq!([model.run(), model.run()], [expected, 0], "{policy} {limit}");
+            for _ in 0..20 {
+                model.tick();
+                model.run();
+                assert!(model.pods.iter().filter(|pod| pod.ready && pod.deleted == 0).count() >= 6 - expected);
+            }
+            assert_eq!(model.set.status.updated_replicas, 5);
+        }
+    }
+}
+
+#[test]
+fn a_parallel_update_replaces_broken_pods_beyond_its_budget() {
+    let mut model = Model::new(&json!({"replicas": 3, "podManagementPolicy": "Parallel"}));
+    model.settle();
+    model.pods[..2].iter_mut().for_each(|pod| pod.ready = false);
+    model.revisions.update = "v2".into();
+    assert_eq!(model.run(), 2);
+    assert_eq!(model.pods[2].deleted, 0);
+}
+
+#[test]
+fn an_update_by_deletion_completes_from_1_37() {
+    for (minor, expected) in [(36, "v1"), (37, "v2")] {
+        let mut model = Model::new(&json!({"updateStrategy": {"type": "OnDelete"}}));
+        model.features.minor = minor;
+        model.revisions.update = "v2".into();
+        model.settle();
+        assert_eq!(model.set.status.current_revision, expected);
+    }
 }
 
 #[test]

@@ -228,12 +228,16 @@ impl Attachments {
         let others = attachments.iter().filter_map(|one| users.get(one.spec.node_name.as_str())).flatten();
         let mut others: Vec<&str> = others.map(|pod| &*pod.metadata.name).collect();
         others.sort_unstable();
+        let (title, outlook) = match self.storage.context.features.reports_multi_attach() {
+            true => ("Multi-Attach error", " and can't be attached to another"),
+            false => ("Waiting for detach", ", waiting on detach before it can be attached to another node"),
+        };
         let reason = if others.is_empty() {
-            "Volume is already exclusively attached to one node and can't be attached to another".to_string()
+            format!("Volume is already exclusively attached to one node{outlook}")
         } else {
             format!("Volume is already used by pod(s) {}", others.join(", "))
         };
-        let message = format!("Multi-Attach error for volume {volume:?} {reason}");
+        let message = format!("{title} for volume {volume:?} {reason}");
         for pod in blocked.iter().filter_map(|node| users.get(node)).flatten() {
             self.events.warning(&Gvr::PODS, &pod.metadata, "FailedAttachVolume", &message);
         }

@@ -9,6 +9,7 @@ mod informers;
 mod matching;
 mod protection;
 mod simulated;
+mod unused;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use expansion::Expansion;
 use informers::StorageInformers;
 use protection::{ClaimProtection, VolumeProtection};
 use simulated::SimulatedDriver;
+use unused::UnusedClaims;
 
 /// Creates the storage controllers, which share their informers.
 struct StorageStartup<'a, 'b> {
@@ -56,8 +58,13 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
     let mut all = StorageStartup { startup, storage, informers };
     all.add("persistentvolume-binder-controller", |storage| VolumeBinder::new(storage, config.dynamic_provisioning));
     all.add("persistentvolumeclaim-protection-controller", ClaimProtection::new);
+    if shared.features.unused_claims {
+        all.add("persistentvolumeclaim-protection-controller", UnusedClaims::new);
+    }
     all.add("persistentvolume-protection-controller", VolumeProtection::new);
-    all.add("volumeattributesclass-protection-controller", AttributesClassProtection::new);
+    if shared.features.attributes_classes {
+        all.add("volumeattributesclass-protection-controller", AttributesClassProtection::new);
+    }
     all.add("persistentvolume-expander-controller", Expansion::new);
     all.add("persistentvolume-attach-detach-controller", |storage| {
         Attachments::new(storage, config.force_detach_on_timeout)

@@ -7,7 +7,7 @@ use kelson_wire::kube::{Body, BoxError, Transport, full};
 use super::*;
 use crate::kinds::{AUTOSCALERS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS};
 
-/// API server with a metrics API: each pod uses `millicores` of CPU.
+/// API server with a metrics API: each pod uses `millicores` of CPU. That is also the value of external metrics.
 struct WithMetrics {
     api: Client,
     inner: Arc<dyn Transport>,
@@ -17,6 +17,10 @@ struct WithMetrics {
 #[async_trait::async_trait]
 impl Transport for WithMetrics {
     async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
+        if request.uri().path().starts_with("/apis/external.metrics.k8s.io/") {
+            let value = self.millicores.load(Ordering::Relaxed).to_string();
+            return Ok(Response::new(full(json!({"items": [{"value": value}]}).to_string())));
+        }
         if !request.uri().path().starts_with("/apis/metrics.k8s.io/") {
             return self.inner.call(request).await;
         }
@@ -33,8 +37,8 @@ impl Transport for WithMetrics {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_number_of_pods_follows_their_usage() {
+/// Returns a cluster, and the value of its metrics, which is 200 at first.
+async fn measured_cluster() -> (Cluster, Arc<AtomicUsize>) {
     let gateway = Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::default()).await.unwrap();
     let user = User::new("system:kube-controller-manager", &["system:masters", "system:authenticated"]);
     let inner = gateway.transport(user);
@@ -48,6 +52,34 @@ async fn the_number_of_pods_follows_their_usage() {
         ..Config::default()
     };
     let cluster = Cluster::on(Client::new(Arc::new(transport), "test"), 2, config).await;
+    (cluster, millicores)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workload_starts_from_zero_only_if_its_autoscaler_has_stopped_it() {
+    let (cluster, value) = measured_cluster().await;
+    cluster.create(&Gvr::DEPLOYMENTS, deployment(1)).await;
+    let metric = json!({"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "100"}});
+    let autoscaler = json!({"metadata": {"name": "web"}, "spec": {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+        "minReplicas": 0, "maxReplicas": 5, "metrics": [{"type": "External", "external": metric}],
+    }});
+    cluster.create(&AUTOSCALERS, autoscaler).await;
+    for (queued, replicas, is_stopped) in [(0, 0, "True"), (300, 3, "False")] {
+        value.store(queued, Ordering::Relaxed);
+        cluster.until(&Gvr::DEPLOYMENTS, "web", |found| found["spec"]["replicas"] == replicas).await;
+        cluster.until(&AUTOSCALERS, "web", |one| condition(one, "ScaledToZero") == is_stopped).await;
+    }
+
+    cluster.until(&AUTOSCALERS, "web", |one| one["status"]["currentReplicas"] == 3).await;
+    cluster.patch(&Gvr::DEPLOYMENTS, "web", json!({"spec": {"replicas": 0}})).await;
+    let paused = cluster.until(&AUTOSCALERS, "web", |one| condition(one, "ScalingActive") == "False").await;
+    assert_eq!(paused["status"]["observedGeneration"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_number_of_pods_follows_their_usage() {
+    let (cluster, millicores) = measured_cluster().await;
     let mut workload = deployment(1);
     workload["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
     cluster.create(&Gvr::DEPLOYMENTS, workload).await;

@@ -14,6 +14,7 @@ mod quota;
 mod roles;
 mod services;
 mod storage;
+mod versions;
 pub(crate) mod views;
 mod workloads;
 
@@ -31,10 +32,10 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::Config;
 use crate::controller::{Controller, start};
 use crate::error::Error;
 use crate::view::{Phase, Pod};
+use crate::{Config, Features};
 
 /// Cluster with all controllers. They stop when this is dropped.
 struct Cluster {
@@ -136,6 +137,10 @@ impl Cluster {
 
     /// Starts the controllers on an API server that may contain objects.
     async fn on(client: Client, nodes: usize, config: Config) -> Cluster {
+        Cluster::with_features(client, nodes, config, Features::default()).await
+    }
+
+    async fn with_features(client: Client, nodes: usize, config: Config, features: Features) -> Cluster {
         let shutdown = CancellationToken::new();
         let mut tasks = JoinSet::new();
         for number in 0..nodes {
@@ -170,7 +175,7 @@ impl Cluster {
         tasks.spawn(pods.run(client.clone()));
         let all = client.clone();
         let stop = shutdown.clone();
-        tasks.spawn(async move { crate::run(all, config, stop).await.unwrap() });
+        tasks.spawn(async move { crate::run_with(all, config, features, stop).await.unwrap() });
         Cluster { client, pods_made, shutdown, _tasks: tasks }
     }
 

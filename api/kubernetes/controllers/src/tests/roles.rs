@@ -35,7 +35,7 @@ impl Transport for Accounts {
 }
 
 /// Starts a cluster with one node and these controllers.
-async fn cluster(controllers: &str) -> Cluster {
+pub(super) async fn cluster(controllers: &str) -> Cluster {
     let config = kelson_kube::Config::without_controllers();
     let gateway = Gateway::start(Arc::new(ModelStore::new()), config).await.unwrap();
     let admin = Client::new(gateway.transport(User::new("admin", &["system:masters"])), "test");
@@ -61,7 +61,7 @@ fn stateful_set() -> Value {
     set
 }
 
-fn job_spec(exit: Option<&str>) -> Value {
+pub(super) fn job_spec(exit: Option<&str>) -> Value {
     let mut template = template("v1");
     template["metadata"]["labels"] = exit.map_or(json!({}), |code| json!({"exit": code}));
     template["spec"]["restartPolicy"] = json!("Never");

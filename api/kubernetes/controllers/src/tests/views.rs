@@ -30,6 +30,7 @@ fn read<T: Keyed>(gvr: Gvr) {
 #[test]
 fn views_accept_whatever_the_types_of_the_api_hold() {
     read::<Pod>(Gvr::PODS);
+    read::<crate::device_taint::rule::TaintRule>(crate::kinds::DEVICE_TAINT_RULES);
     read::<crate::device_taint::TaintedSlice>(crate::kinds::RESOURCE_SLICES);
     read::<ReplicaSet>(Gvr::REPLICA_SETS);
     read::<Deployment>(Gvr::DEPLOYMENTS);

@@ -331,7 +331,8 @@ impl SharedFields {
             has_running_containers: containers()
                 .chain(&status.ephemeral_container_statuses)
                 .any(|container| container.state.terminated.is_none() && container.state.waiting.is_none()),
-            is_changing: status.observed_generation < metadata.generation || status.conditions.iter().any(is_resizing),
+            is_changing: status.observed_generation.is_some_and(|seen| Some(seen) < metadata.generation)
+                || status.conditions.iter().any(is_resizing),
             is_evicted: status.reason.as_ref().is_some_and(|reason| reason.0 == "Evicted"),
             failure,
             has_resource_claims: !self.resource_claims.is_empty() || !resource_claims.is_empty(),

@@ -5,7 +5,7 @@ use kelson_wire::kube::{LabelSelector, ObjectMeta};
 use serde::{Deserialize, Serialize};
 
 use super::Template;
-use super::fields::Condition;
+use super::fields::{Condition, IntOrPercent};
 
 /// A StatefulSet.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -52,6 +52,7 @@ pub(crate) struct StatefulSetStrategy {
 pub(crate) struct RollingStatefulSet {
     /// Number of pods, from the lowest ordinal, that keep the current revision.
     pub partition: Option<i64>,
+    pub max_unavailable: Option<IntOrPercent>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -110,13 +110,13 @@ impl Template {
     }
 
     /// Returns the hash for a Deployment or DaemonSet. `collisions` is the number of names that were already used.
-    pub(crate) fn hash(&self, collisions: Option<i64>) -> String {
-        template_hash::of_structures(self.value(), collisions)
+    pub(crate) fn hash(&self, collisions: Option<i64>, minor: u32) -> String {
+        template_hash::of_structures(self.value(), collisions, minor)
     }
 
     /// Returns the hash for a StatefulSet. No count of collisions is the same as 0.
-    pub(crate) fn revision_hash(&self, collisions: Option<i64>) -> String {
-        template_hash::of_patch(&self.restoring_patch(), collisions.unwrap_or(0))
+    pub(crate) fn revision_hash(&self, collisions: Option<i64>, minor: u32) -> String {
+        template_hash::of_patch(self.restoring_patch(), collisions.unwrap_or(0), minor)
     }
 
     /// Returns the canonical form.

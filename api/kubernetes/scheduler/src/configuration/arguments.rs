@@ -26,8 +26,10 @@ fn head(name: &str, fields: &mut Fields<'_>) {
 pub fn bind_within(mut fields: Fields<'_>) -> Option<Duration> {
     head("VolumeBinding", &mut fields);
     let seconds = fields.number_in("bindTimeoutSeconds", 0, i64::MAX);
-    if !fields.take("shape").is_null() {
-        fields.say(format!("{}: Forbidden: scoring by volume capacity is not supported", fields.at("shape")));
+    let mut shape = Vec::new();
+    fields.each("shape", |mut point| shape.push(["utilization", "score"].map(|name| point.number(name).unwrap_or(0))));
+    if !shape.is_empty() && shape != [[0, 10], [100, 0]] {
+        fields.say(format!("{}: Forbidden: only the default shape is supported; remove it", fields.at("shape")));
     }
     seconds.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs)
 }

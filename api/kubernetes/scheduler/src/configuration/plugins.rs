@@ -40,6 +40,7 @@ const SCORING: &[&str] = &[
     "DynamicResources",
     "NodeResourcesBalancedAllocation",
     "ImageLocality",
+    "VolumeBinding",
 ];
 
 /// Extension points of a profile, each with the name of its plugins in error messages.
@@ -128,6 +129,11 @@ pub fn read(mut fields: Fields<'_>) -> Plugins {
         if !(sets["filter"].allows(filter.name(), everywhere) && sets["preFilter"].allows(filter.name(), true)) {
             filters.remove(filter);
         }
+    }
+    if weight("VolumeBinding") == 0 {
+        filters.disable_storage_score();
+    } else if sets["score"].weight("VolumeBinding").is_some_and(|weight| weight != 1) {
+        fields.say(format!("{}: Forbidden: the weight of VolumeBinding must be 1", fields.at("score")));
     }
     let everywhere = sets["multiPoint"].allows("DefaultPreemption", true);
     Plugins { filters, weights, preempts: sets["postFilter"].allows("DefaultPreemption", everywhere) }

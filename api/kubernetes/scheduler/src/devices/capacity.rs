@@ -30,6 +30,15 @@ pub fn of_device(name: &str, capacity: &resource::DeviceCapacity) -> DeviceCapac
     DeviceCapacity { name: name.into(), total, default: policy.default().map(millis), valid }
 }
 
+/// Rounds the start and the step of a range with steps up to whole units.
+pub fn round_range(capacity: &mut DeviceCapacity) {
+    if let ValidAmounts::Range { min, step: Some(step), .. } = &mut capacity.valid {
+        for millis in [min, step] {
+            *millis = millis.saturating_add(999) / 1000 * 1000;
+        }
+    }
+}
+
 /// Returns the shorter of the decimal and the binary form of an amount.
 pub fn shortest(millis: i64) -> String {
     const KIBI: i64 = 1024 * 1000;

@@ -6,6 +6,7 @@ pub mod cel;
 pub mod extended;
 pub mod prebind;
 pub mod readiness;
+pub mod taint_rule;
 pub mod view;
 
 use std::cmp::Reverse;
@@ -13,16 +14,20 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use crate::devices::view::{DeviceClassView, ResourceClaimView};
+use crate::devices::taint_rule::TaintRule;
+use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
 
 /// Namespace and name of a claim.
 pub type Key = (Arc<str>, Arc<str>);
 
-/// Latest known resource claims and device classes.
+/// Latest known objects of dynamic resource allocation.
 #[derive(Debug, Default)]
 pub struct DeviceObjects {
     pub claims: FxHashMap<Key, Arc<ResourceClaimView>>,
     pub classes: FxHashMap<Arc<str>, Arc<DeviceClassView>>,
+    /// Slices as their drivers publish them, without the taints of rules.
+    pub slices: FxHashMap<Arc<str>, Arc<ResourceSliceView>>,
+    pub taint_rules: FxHashMap<Arc<str>, TaintRule>,
     /// Claims that a scheduler created for extended resources, by the uid of their pod.
     pub extended_claims: FxHashMap<Arc<str>, Vec<Key>>,
 }

@@ -213,11 +213,13 @@ fn attribute(attribute: &resource::DeviceAttribute) -> Option<DeviceAttribute> {
     number.or(text).or(attribute.version().map(|text| DeviceAttribute::Version(text.into())))
 }
 
+/// Returns `None` for an effect that does not concern scheduling.
+pub fn taint(taint: &resource::DeviceTaint) -> Option<Taint> {
+    let effect = TaintEffect::parse(taint.effect()).filter(|effect| *effect != TaintEffect::PreferNoSchedule)?;
+    Some(Taint { key: taint.key().to_string(), value: taint.value().to_string(), effect })
+}
+
 fn device(device: &resource::Device, per_device: bool) -> Device {
-    let taint = |taint: &resource::DeviceTaint| {
-        let effect = TaintEffect::parse(taint.effect()).filter(|effect| *effect != TaintEffect::PreferNoSchedule)?;
-        Some(Taint { key: taint.key().to_string(), value: taint.value().to_string(), effect })
-    };
     let attributes = device.attributes().iter();
     let capacities = device.capacity();
     let consumed = device.consumes_counters().iter();
@@ -228,7 +230,9 @@ fn device(device: &resource::Device, per_device: bool) -> Device {
         taints: device.taints().iter().filter_map(taint).collect(),
         reach: per_device.then(|| reach(device.node_name(), device.all_nodes(), device.node_selector())),
         counters: consumed.flat_map(|set| counters(set.counter_set(), set.counters())).collect(),
-        unsupported: device.node_allocatable_resource_mappings().is_present(),
+        unsupported: device.node_allocatable_resource_mappings().is_present()
+            || device.node_allocatable_resources().is_present()
+            || device.consumes_counters().iter().any(|set| !set.compatibility_groups().is_empty()),
         is_shared: device.allow_multiple_allocations() == Some(true),
         consumable: capacities.iter().map(|(name, one)| capacity::of_device(name, one)).collect(),
         binds_to_node: device.binds_to_node() == Some(true),

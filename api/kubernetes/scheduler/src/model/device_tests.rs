@@ -133,7 +133,7 @@ fn a_device_is_allocated_to_one_claim() {
     assert!(world.schedule(1).bindings.is_empty());
     assert_eq!(
         world.on_report_done(),
-        "0/1 nodes are available: 1 cannot allocate all claims. still not schedulable, preemption: 0/1 nodes are \
+        "0/1 nodes are available: 1 cannot allocate all claims. preemption: 0/1 nodes are \
          available: 1 Preemption is not helpful for scheduling."
     );
     // The pod is deleted while the write is in flight, so the state of the claim is unknown.

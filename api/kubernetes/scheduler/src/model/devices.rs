@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use kelson_sched::{
     Allocation, ClusterEvents, DeviceBackedResource, DeviceReservation, Diagnosis, EXTENDED_RESOURCE_CLAIM, Filter,
-    Pod, PodId, PodResourceClaim, Reason,
+    Pod, PodId, PodResourceClaim, Reason, ResourceSlice,
 };
 use kelson_wire::kube::{Delta, Keyed};
 use serde::Deserialize;
 
 use crate::binding::PodBinding;
-use crate::devices::Key;
 use crate::devices::extended::{ExtendedClaim, ResourceRequests};
 use crate::devices::prebind::{ClaimAllocation, ClaimConsumer, ClaimWrites};
+use crate::devices::taint_rule::TaintRuleView;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
+use crate::devices::{Key, capacity};
 use crate::model::Model;
 use crate::view::PodView;
 
@@ -92,7 +93,7 @@ impl Model {
 
     /// Returns the extended resources of a pod that a DeviceClass provides, by name.
     pub(super) fn device_backed(&self, view: &PodView, profile: usize) -> Vec<DeviceBackedResource> {
-        if view.extended.is_empty() || !self.uses_devices(profile) {
+        if view.extended.is_empty() || !self.features.extended_resources || !self.uses_devices(profile) {
             return Vec::new();
         }
         let backed = |(name, _): &(Arc<str>, i64)| {
@@ -135,10 +136,51 @@ impl Model {
 
     /// Applies an update of a ResourceSlice.
     pub fn resource_slice_changed(&mut self, delta: &Delta<ResourceSliceView>, now: u64) {
-        let slice = delta.new.as_ref().map(|view| view.slice.clone());
-        let events = self.cluster.set_resource_slice(&delta.latest().meta().name, slice);
+        let name = &delta.latest().meta().name;
+        match &delta.new {
+            Some(view) => self.devices.slices.insert(name.clone(), view.clone()),
+            None => self.devices.slices.remove(name),
+        };
+        let slice = delta.new.as_ref().map(|view| self.effective_slice(view));
+        let events = self.cluster.set_resource_slice(name, slice);
         let what = if delta.old.is_none() { "ResourceSliceAdd" } else { "ResourceSliceUpdate" };
         self.wake_pods(what, events, now);
+    }
+
+    /// Applies an update of a DeviceTaintRule.
+    pub fn taint_rule_changed(&mut self, delta: &Delta<TaintRuleView>, now: u64) {
+        let name = &delta.latest().meta().name;
+        let rule = delta.new.as_ref().and_then(|view| view.rule.clone());
+        let before = match &rule {
+            Some(rule) => self.devices.taint_rules.insert(name.clone(), rule.clone()),
+            None => self.devices.taint_rules.remove(name),
+        };
+        if before == rule {
+            return;
+        }
+
+        let mut events = ClusterEvents::default();
+        for (name, view) in &self.devices.slices {
+            if before.iter().chain(&rule).any(|rule| rule.concerns(&view.slice)) {
+                events |= self.cluster.set_resource_slice(name, Some(self.effective_slice(view)));
+            }
+        }
+        self.wake_pods("ResourceSliceUpdate", events, now);
+    }
+
+    /// Returns a slice with the taints of all rules, and without what disabled gates exclude.
+    fn effective_slice(&self, view: &ResourceSliceView) -> ResourceSlice {
+        let mut slice = view.slice.clone();
+        self.devices.taint_rules.values().for_each(|rule| rule.apply(&mut slice));
+        for device in &mut slice.devices {
+            if !self.features.device_taints {
+                device.taints.clear();
+            }
+            if !self.features.fractional_ranges {
+                device.consumable.iter_mut().for_each(capacity::round_range);
+            }
+        }
+        slice
     }
 
     /// Returns the events that removing a pod causes for pods that wait for devices.
@@ -248,7 +290,7 @@ impl Model {
             return (Some(stale.clone()), Some("deletion of ResourceClaim completed"));
         }
         if template.claims.is_empty() && template.device_backed.is_empty() {
-            return (None, None);
+            return (None, Some("no new claims to deallocate").filter(|_| diagnosis.refusal.is_none()));
         }
         match &diagnosis.refusal {
             Some(refusal) if refusal.filter() == Filter::DynamicResources => {

@@ -27,6 +27,7 @@ use crate::configuration::ProfileSettings;
 use crate::default_spread::DefaultSpread;
 use crate::devices::DeviceObjects;
 use crate::devices::cel::Cel;
+use crate::features::Features;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
@@ -76,6 +77,7 @@ pub(super) struct TrackedPod {
 
 /// State of the scheduler.
 pub struct Model {
+    pub(super) features: Features,
     pub(super) cluster: Cluster,
     pub(super) queue: SchedulingQueue,
     pub(super) profiles: Vec<ProfileSettings>,
@@ -110,7 +112,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Creates an empty state.
+    /// Creates an empty state with the default features.
     pub fn new(
         profiles: Vec<ProfileSettings>,
         workers: usize,
@@ -118,10 +120,24 @@ impl Model {
         waits: QueueConfig,
         metrics: Arc<Metrics>,
     ) -> Model {
+        Model::with_features(Features::default(), profiles, workers, seed, waits, metrics)
+    }
+
+    /// Creates an empty state.
+    pub fn with_features(
+        features: Features,
+        mut profiles: Vec<ProfileSettings>,
+        workers: usize,
+        seed: u64,
+        waits: QueueConfig,
+        metrics: Arc<Metrics>,
+    ) -> Model {
+        profiles.iter_mut().for_each(|profile| features.restrict(&mut profile.core));
         let cores = profiles.iter().map(|profile| profile.core.clone()).collect();
-        let mut cluster = Cluster::with_profiles(workers, seed, cores);
+        let mut cluster = Cluster::with_profiles(workers, seed, cores).with_rules(features.core_rules());
         cluster.set_selector_language(Arc::new(Cel));
         Model {
+            features,
             cluster,
             queue: SchedulingQueue::new(waits),
             profiles,
@@ -422,6 +438,7 @@ impl Model {
                     // Preemption needs at least one node.
                     let room = if diagnosis.nodes == 0 { Err(None) } else { self.preempt(pod, now) };
                     let (deallocation, said) = self.find_deallocation(pod, &diagnosis);
+                    let said = said.filter(|_| deallocation.is_some() || self.features.reports_kept_claims());
                     batch.deallocations.extend(deallocation);
                     let before = self.queue.depths();
                     self.queue.reject(pod.id, diagnosis.filters(), now);
@@ -434,7 +451,11 @@ impl Model {
                         (diagnosis, text)
                     }));
                     let (text, nominated) = match room {
-                        Ok(node) => (text.clone(), Some(node)),
+                        Ok((node, victims)) if self.features.reports_victims() => {
+                            let found = format!("found a potential placement for pod on node {node}");
+                            (format!("{text} preemption: {found}, preempting {victims} victims").into(), Some(node))
+                        }
+                        Ok((node, _)) => (text.clone(), Some(node)),
                         Err(None) => (text.clone(), self.withdraw_nomination(pod.id)),
                         Err(Some(outlook)) => {
                             let said = said.map_or_else(String::new, |said| format!("{said}, "));
@@ -562,7 +583,8 @@ impl Model {
 
     /// Returns true once in a binding cycle: the caller then writes the node to `status.nominatedNodeName`.
     pub fn announce(&mut self, binding: &PodBinding) -> bool {
-        self.pods.get_mut(&binding.id).is_some_and(|pod| !std::mem::replace(&mut pod.is_announced, true))
+        self.features.announces_node
+            && self.pods.get_mut(&binding.id).is_some_and(|pod| !std::mem::replace(&mut pod.is_announced, true))
     }
 
     /// Whether a binding cycle is still running.
@@ -621,5 +643,7 @@ impl Model {
     }
 }
 
+#[cfg(test)]
+mod feature_tests;
 #[cfg(test)]
 mod tests;

@@ -14,11 +14,12 @@ use crate::view::{BudgetView, NamespaceView};
 const LEAVING: &str = "not eligible due to a terminating pod on the nominated node.";
 
 impl Model {
-    /// Finds the node where preemption costs least, nominates the pod to it, and queues the evictions.
+    /// Finds the node where preemption costs least, nominates the pod to it, and queues the evictions. Returns the node
+    /// and the number of victims.
     ///
     /// # Errors
     /// Returns why preemption is not possible. `None` if the pod's profile disables preemption.
-    pub(super) fn preempt(&mut self, pod: &Pod, now: u64) -> Result<Arc<str>, Option<PreemptionFailure>> {
+    pub(super) fn preempt(&mut self, pod: &Pod, now: u64) -> Result<(Arc<str>, usize), Option<PreemptionFailure>> {
         let tracked = self.pods.get(&pod.id).ok_or(None)?;
         let profile = self.profile(&tracked.view).and_then(|at| self.profiles.get(at));
         if profile.is_none_or(|profile| !profile.preempts) {
@@ -64,7 +65,7 @@ impl Model {
                 node: node.clone(),
             });
         }
-        Ok(node)
+        Ok((node, found.victims.len()))
     }
 
     /// Returns the next pod to evict. A pod is evicted for one other pod at a time.

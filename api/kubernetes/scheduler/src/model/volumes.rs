@@ -60,14 +60,19 @@ impl Model {
     /// Applies an update of a CSIDriver.
     pub fn driver_changed(&mut self, delta: &Delta<DriverView>, now: u64) {
         let tracks_capacity = delta.new.as_ref().is_some_and(|view| view.tracks_capacity);
-        let events = self.cluster.set_csi_driver(&delta.latest().meta().name, tracks_capacity);
+        let is_required = self.features.volume_limit_scaling && delta.new.as_ref().is_some_and(|view| view.is_required);
+        let name = &delta.latest().meta().name;
+        let events = self.cluster.set_csi_driver(name, tracks_capacity)
+            | self.cluster.set_csi_driver_required(name, is_required);
         self.wake_pods(event(events!("CSIDriver"), delta), events, now);
     }
 
     /// Applies an update of a CSINode.
     pub fn limits_changed(&mut self, delta: &Delta<LimitsView>, now: u64) {
         let limits = delta.new.as_ref().map(|view| view.limits.clone());
-        let events = self.cluster.set_volume_limits(&delta.latest().meta().name, limits);
+        let drivers = delta.new.as_ref().map(|view| view.drivers.clone());
+        let node = &delta.latest().meta().name;
+        let events = self.cluster.set_volume_limits(node, limits) | self.cluster.set_node_drivers(node, drivers);
         self.wake_pods(event(events!("CSINode"), delta), events, now);
     }
 
@@ -75,6 +80,7 @@ impl Model {
     pub fn capacity_changed(&mut self, delta: &Delta<CapacityView>, now: u64) {
         let meta = delta.latest().meta();
         let capacity = delta.new.as_ref().map(|view| view.capacity.clone());
+        self.cluster.set_free_storage(&meta.namespace, &meta.name, delta.new.as_ref().and_then(|view| view.free));
         let events = self.cluster.set_storage_capacity(&meta.namespace, &meta.name, capacity);
         self.wake_pods(event(events!("CSIStorageCapacity"), delta), events, now);
     }

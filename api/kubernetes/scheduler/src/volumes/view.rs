@@ -43,12 +43,12 @@ views! {
     VolumeView(volume: Volume, by_controller: bool) from core::PersistentVolume;
     /// A StorageClass.
     ClassView(class: StorageClass) from storage::StorageClass;
-    /// A CSIDriver, with whether it reports its storage capacity.
-    DriverView(tracks_capacity: bool) from storage::CSIDriver;
-    /// A CSINode, with the maximum number of volumes by driver.
-    LimitsView(limits: Vec<(Arc<str>, i64)>) from storage::CSINode;
-    /// A CSIStorageCapacity.
-    CapacityView(capacity: StorageCapacity) from storage::CSIStorageCapacity;
+    /// A CSIDriver, with whether it reports its storage capacity, and whether nodes must have it.
+    DriverView(tracks_capacity: bool, is_required: bool) from storage::CSIDriver;
+    /// A CSINode, with the maximum number of volumes by driver, and the names of all drivers.
+    LimitsView(limits: Vec<(Arc<str>, i64)>, drivers: Vec<Arc<str>>) from storage::CSINode;
+    /// A CSIStorageCapacity, with its free bytes.
+    CapacityView(capacity: StorageCapacity, free: Option<i64>) from storage::CSIStorageCapacity;
     /// A VolumeAttachment. `None` if it does not refer to a PersistentVolume.
     AttachmentView(attachment: Option<VolumeAttachment>) from storage::VolumeAttachment;
 }
@@ -152,7 +152,8 @@ impl From<storage::StorageClass> for ClassView {
 impl From<storage::CSIDriver> for DriverView {
     fn from(driver: storage::CSIDriver) -> DriverView {
         let tracks_capacity = driver.spec().storage_capacity() == Some(true);
-        DriverView { tracks_capacity, meta: object_meta(driver.metadata()) }
+        let is_required = driver.spec().prevent_pod_scheduling_if_missing() == Some(true);
+        DriverView { tracks_capacity, is_required, meta: object_meta(driver.metadata()) }
     }
 }
 
@@ -160,7 +161,8 @@ impl From<storage::CSINode> for LimitsView {
     fn from(node: storage::CSINode) -> LimitsView {
         let limit = |driver: &storage::CSINodeDriver| Some((Arc::from(driver.name()), driver.allocatable().count()?));
         let limits = node.spec().drivers().iter().filter_map(limit).collect();
-        LimitsView { limits, meta: object_meta(node.metadata()) }
+        let drivers = node.spec().drivers().iter().map(|driver| driver.name().into()).collect();
+        LimitsView { limits, drivers, meta: object_meta(node.metadata()) }
     }
 }
 
@@ -173,7 +175,11 @@ impl From<storage::CSIStorageCapacity> for CapacityView {
             topology: convert::selector(object.node_topology()),
             limit: limit.and_then(quantity::units),
         };
-        CapacityView { capacity, meta: object_meta(object.metadata()) }
+        CapacityView {
+            capacity,
+            free: object.capacity().and_then(quantity::units),
+            meta: object_meta(object.metadata()),
+        }
     }
 }
 

@@ -219,7 +219,7 @@ fn check_pool(entry: &PoolEntry, pool: &PoolProfile) -> Result<()> {
         ("mounts", !pool.mounts.is_empty()),
         ("ports", !pool.ports.is_empty()),
         ("kubeletFlags", pool.kubelet_flags.names().next().is_some()),
-        ("kubeletConfig", !pool.kubelet_config.is_empty()),
+        ("kubeletConfig", pool.kubelet_config.keys().any(|name| name != "allowedUnsafeSysctls")),
     ];
     require_real(pool.real, &fields)
 }

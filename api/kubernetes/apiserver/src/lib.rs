@@ -54,7 +54,7 @@ pub use kelson_generic::election::LeadershipTimers;
 pub use kelson_generic::metric_filter::MetricFilter;
 pub use kelson_generic::storage::StoreOverride;
 pub use kelson_generic::webhook::{Credentials, Endpoint};
-pub use kelson_schema::features::{Feature, FeatureGates};
+pub use kelson_schema::features::{Feature, FeatureGates, Gate};
 use kelson_schema::{cel, json_scan, long_work, nesting, protobuf};
 pub use kelson_schema::{defaults, schema, table, validate};
 pub use outbound::KubeletClient;

@@ -12,8 +12,12 @@ import kinds
 import policy
 import resources
 import schema
+import upstream
+import versions
 
 os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+upstream.download()
+versions.write("src/versions/releases.rs")
 known = facts.read("generate/facts.txt")
 schema.write(known, "src")
 served = resources.write(known, "src/resources.txt")

@@ -37,8 +37,8 @@ class ApiPackage:
     @property
     def api_version(self) -> str:
         """`v1` or `apps/v1`. The kinds of `meta` are looked up in the core group."""
-        with open(f"{upstream.directory(self.import_path)}/register.go") as source:
-            group = re.findall(r'GroupName = "(.*)"', source.read())[0]
+        files = (release.path(f"{self.import_path}/register.go") for release in upstream.RELEASES)
+        group = re.findall(r'GroupName = "(.*)"', next(file for file in files if file.exists()).read_text())[0]
         return f"{group}/{self.version}" if group and self.name != "meta" else self.version
 
 
@@ -55,6 +55,9 @@ def read(path: str) -> Facts:
     with open(path) as lines:
         for line in map(str.strip, lines):
             if not line or line.startswith("#"):
+                continue
+            if line.startswith("types "):
+                facts.kinds.setdefault(ApiPackage(*line.split()[1].split("/")), {})
                 continue
             found = re.fullmatch(r"(kind|default) (\w+)(?:/(v\w+))? (\S+) (.+)", line)
             if not found or found[1] == "kind" and not found[5].startswith(": "):

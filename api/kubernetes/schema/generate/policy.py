@@ -1,9 +1,10 @@
-"""Writes the default roles and bindings of kube-apiserver with its default feature gates, for kelson-kube."""
+"""Writes the default roles and bindings of each release with its default feature gates, for kelson-kube."""
 
 from typing import Any
 
 import output
 import upstream
+import versions
 import yaml
 
 Json = dict[str, Any]
@@ -37,7 +38,7 @@ def subject(subject: Json) -> str:
     return f"{subject['kind'].lower()} {subject['name']}"
 
 
-def block(item: Json) -> str:
+def block(item: Json) -> list[str]:
     metadata, kind = item["metadata"], item["kind"]
     head = (
         f"{kind} {metadata['namespace']}/{metadata['name']}"
@@ -50,13 +51,16 @@ def block(item: Json) -> str:
     for selector in (item.get("aggregationRule") or {}).get("clusterRoleSelectors", []):
         lines += [f"aggregate {key}" for key in selector["matchLabels"]]
     lines += [rule(one) for one in item.get("rules") or []] + [subject(one) for one in item.get("subjects") or []]
-    return "\n  ".join([head, *lines]) + "\n"
+    return [head, *(f"  {line}" for line in lines)]
 
 
 def write(path: str) -> None:
-    items = []
+    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+    # The lines of each object in each version, by its first line.
+    objects: dict[str, dict[int, list[str]]] = {}
     for name in FILES:
-        with open(f"{upstream.directory(DATA)}/{name}.yaml") as text:
-            items += yaml.safe_load(text)["items"]
+        for release in upstream.RELEASES:
+            for lines in map(block, yaml.load(release.path(f"{DATA}/{name}.yaml").read_text(), loader)["items"]):
+                objects.setdefault(lines[0], {})[release.minor] = lines
     with output.replacing(path) as out:
-        out.write("\n".join(map(block, items)))
+        out.write("\n".join(map(versions.join, objects.values())))

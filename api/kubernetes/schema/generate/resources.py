@@ -1,41 +1,27 @@
 """Writes src/resources.txt: names, scopes, verbs and subresources from the discovery documents of Kubernetes."""
 
-import glob
 import json
 import re
 from typing import Any
 
 import output
 import upstream
+import versions
 from facts import Facts
 
 ALL_VERBS = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]
-# Resources of upstream whose kinds are in the schema only.
-UNSERVED = {("v1", "bindings")}
-# Beta versions of which discovery lacks resources, because only emulated releases serve them. `v1` describes these.
-EMULATED = {"admissionregistration.k8s.io/v1beta1": "validatingadmissionpolic"}
+# Resources of upstream whose kinds are in the schema only, and subresources of features in alpha.
+UNSERVED = {("v1", "bindings"), ("storage.k8s.io/v1", "csinodes/status")}
 
 
-def order(document: dict[str, Any]) -> tuple[str, int, int, int]:
+def order(api_version: str) -> tuple[str, int, int, int]:
     """The core group comes first, and the preferred version of a group before its others."""
-    group, _, version = document["groupVersion"].rpartition("/")
+    group, _, version = api_version.rpartition("/")
     major, stage, minor = re.findall(r"v(\d+)([a-z]*)(\d*)", version)[0]
     return group, ["", "beta", "alpha"].index(stage), -int(major), -int(minor or 0)
 
 
-def documents() -> list[dict[str, Any]]:
-    found = []
-    for path in glob.glob(f"{upstream.module('kubernetes')}/api/discovery/api*__v*.json"):
-        with open(path) as text:
-            found.append(json.load(text))
-    by_version = {document["groupVersion"]: document["resources"] for document in found}
-    for version, prefix in EMULATED.items():
-        stable = by_version[version.removesuffix("beta1")]
-        by_version[version] += [entry for entry in stable if entry["name"].startswith(prefix)]
-    return sorted(found, key=order)
-
-
-def block(version: str, entry: dict[str, Any], names: list[str]) -> str:
+def block(version: str, entry: dict[str, Any], names: list[str]) -> list[str]:
     """The lines of a resource. `names`: the resources and subresources of its version."""
     lines = [f"resource {version} {entry['name']} {entry['kind']}"]
     for key, field in (("short", "shortNames"), ("categories", "categories")):
@@ -50,23 +36,26 @@ def block(version: str, entry: dict[str, Any], names: list[str]) -> str:
     )
     if below:
         lines.append("subresources " + " ".join(below))
-    return "\n  ".join(lines) + "\n"
+    if "storageVersionHash" in entry:
+        lines.append(f"hash {entry['storageVersionHash']}")
+    return [lines[0], *(f"  {line}" for line in lines[1:])]
 
 
 def write(facts: Facts, path: str) -> list[str]:
     """Writes the resources whose kinds the facts name, and returns these kinds."""
     known = {(package.api_version, kind) for package, kinds in facts.kinds.items() for kind in kinds}
-    blocks, served = [], []
-    for document in documents():
-        version, names = document["groupVersion"], [entry["name"] for entry in document["resources"]]
-        for entry in document["resources"]:
-            if (
-                "/" not in entry["name"]
-                and (version, entry["kind"]) in known
-                and (version, entry["name"]) not in UNSERVED
-            ):
-                blocks.append(block(version, entry, names))
-                served.append(entry["kind"])
+    # The lines of each resource in each release, by API version, plural name and kind.
+    blocks: dict[tuple[str, str, str], dict[int, list[str]]] = {}
+    for release in upstream.RELEASES:
+        for file in release.path("k8s.io/kubernetes/api/discovery").glob("api*__v*.json"):
+            document = json.loads(file.read_text())
+            version = document["groupVersion"]
+            entries = {one["name"]: one for one in document["resources"] if (version, one["name"]) not in UNSERVED}
+            for name, entry in entries.items():
+                if "/" not in name and (version, entry["kind"]) in known:
+                    lines = block(version, entry, list(entries))
+                    blocks.setdefault((version, name, entry["kind"]), {})[release.minor] = lines
+    ordered = sorted(blocks, key=lambda key: (order(key[0]), key[1]))
     with output.replacing(path) as out:
-        out.write("\n".join(blocks))
-    return served
+        out.write("\n".join(versions.join(blocks[key]) for key in ordered))
+    return [kind for _, _, kind in ordered]

@@ -4,6 +4,7 @@ Names, types, tags and markers are read; descriptions are not. Those, and the co
 code, are in facts.txt.
 """
 
+import dataclasses
 import glob
 import os
 import re
@@ -12,6 +13,7 @@ from typing import Any
 
 import output
 import upstream
+import versions
 from facts import ApiPackage, Facts
 
 # Type, tags and markers of a field in Go.
@@ -48,8 +50,16 @@ SCALARS = {
 ALTERNATIVES = {"JSONSchemaPropsOrArray": "array", "JSONSchemaPropsOrBool": "bool"}
 
 
+@dataclasses.dataclass
+class Structure:
+    """A structure as one release has it."""
+
+    head: str
+    fields: list[Field]
+
+
 class Package:
-    def __init__(self, api: ApiPackage) -> None:
+    def __init__(self, api: ApiPackage, release: upstream.Release) -> None:
         self.api, self.alias = api, api.alias
         # Import paths, by their names in the sources.
         self.imports: dict[str, str] = {}
@@ -57,14 +67,9 @@ class Package:
         self.named: dict[str, str] = {}
         # Types of other packages that have a name here too.
         self.aliases: dict[str, str] = {}
-        root = upstream.directory(api.import_path)
-        for name in sorted(os.listdir(root)):
-            if (
-                name.endswith(".go")
-                and not name.endswith("_test.go")
-                and not re.match(r"(zz_|generated|register|doc|conversion|defaults|marshal|deepcopy)", name)
-            ):
-                self.read(open(os.path.join(root, name)).read())
+        for file in sorted(release.path(api.import_path).glob("*.go")):
+            if not re.match(r"zz_|generated|register|doc|conversion|defaults|marshal|deepcopy|.*_test\.go", file.name):
+                self.read(file.read_text())
 
     def read(self, text: str) -> None:
         for name, path in re.findall(r'^(?:import |\t)(?:(\w+) )?"(k8s\.io/\S+)"$', text, re.M):
@@ -103,11 +108,9 @@ class Package:
                 markers = []
 
 
-class Writer:
+class Reader:
     def __init__(self, packages: dict[str, Package], facts: Facts) -> None:
         self.packages, self.facts = packages, facts
-        # Structures that other packages refer to, by package.
-        self.needed: dict[str, set[str]] = {}
 
     def owner(self, package: Package, prefix: str) -> Package:
         """The package of a type that the sources of `package` name with this prefix."""
@@ -115,7 +118,7 @@ class Writer:
         for other in self.packages.values():
             if other.api.import_path == path:
                 return other
-        sys.exit(f"{package.api.import_path} needs {path}: add one of its kinds to facts.txt")
+        sys.exit(f"{package.api.import_path} needs {path}: add a line `types` to facts.txt")
 
     def resolve(self, package: Package, go: str) -> tuple[Package, str]:
         """The package and the name of a type that the sources of `package` name so."""
@@ -151,7 +154,7 @@ class Writer:
             number = match.group(1) if match else None
             if tag[0] == "-":
                 continue
-            if not tag[0] and ("inline" in tag[1:] or go.endswith("TypeMeta")):
+            if not tag[0]:
                 if go.endswith("TypeMeta"):
                     found += [("apiVersion", "apiVersion string", None), ("kind", "kind string", None)]
                     continue
@@ -198,96 +201,93 @@ class Writer:
             words.append("default=" + default)
         return " ".join(words)
 
-    def reachable(self, package: Package, kinds: set[str]) -> set[str]:
-        found, waiting = set(), list(kinds)
-        while waiting:
-            name = waiting.pop()
-            if name in found:
-                continue
-            found.add(name)
-            for _, line, _ in self.fields(package, name):
-                shape = re.sub(r"^[*\[\]{}]*", "", line.split(" ")[1])
-                if shape in package.structs:
-                    waiting.append(shape)
-                elif "/" in shape:
-                    alias, inner = shape.split("/")
-                    self.needed.setdefault(alias, set()).add(inner)
-        return found
+    def structure(self, package: Package, name: str) -> Structure:
+        markers, go_fields = package.structs[name]
+        flags = " map=atomic" if {"structType=atomic", "mapType=atomic"} & set(markers) else ""
+        if not any(go.endswith("TypeMeta") for go, _, _ in go_fields):
+            return Structure(f"type {name}{flags}", self.fields(package, name))
+        kinds = self.facts.kinds[package.api]
+        if name.removesuffix("List") not in kinds:
+            sys.exit(f"facts.txt does not describe {package.alias} {name}")
+        described = kinds.get(name, f"A list of {name.removesuffix('List')} objects.")
+        return Structure(f"kind {name}{flags} : {described}", self.fields(package, name))
 
-    def write(self, package: Package, kinds: set[str]) -> tuple[str, list[str]]:
-        names = self.reachable(package, kinds)
-        text, numbers = [f"package {package.alias} {package.api.openapi_prefix} {package.api.api_version}", ""], []
-        ordered = sorted(n for n in names if self.is_kind(package, n)) + sorted(
-            n for n in names if not self.is_kind(package, n)
-        )
-        for name in ordered:
-            fields = self.fields(package, name)
-            if self.is_kind(package, name):
-                described = self.facts.kinds[package.api].get(name)
-                if described is None and name.endswith("List") and name[:-4] in names:
-                    described = f"A list of {name[:-4]} objects."
-                if described is None:
-                    sys.exit(f"facts.txt does not describe {package.alias} {name}")
-                head = f"kind {name} : {described}"
-            else:
-                head = f"type {name}"
-            if any(m in ("structType=atomic", "mapType=atomic") for m in package.structs[name][0]):
-                head = head.replace(name, name + " map=atomic", 1)
-            text += [head] + ["  " + line for _, line, _ in sorted(fields)] + [""]
-            numbers.append(" ".join([package.alias, name] + self.numbers(fields)))
-        return "\n".join(text).rstrip() + "\n", numbers
 
-    def is_kind(self, package: Package, name: str) -> bool:
-        return any(
-            go.endswith("TypeMeta") and "inline" in tags.get("json", "") for go, tags, _ in package.structs[name][1]
-        )
+def numbered(fields: list[Field]) -> list[str]:
+    """`field=1`, and `2{field=1}` for a message whose fields JSON shows one level up."""
+    words: list[tuple[str, str | None]] = []
+    inner: dict[str, list[Field]] = {}
+    for name, _, number in fields:
+        if isinstance(number, tuple):
+            if number[0] not in inner:
+                words.append((number[0], None))
+            inner.setdefault(number[0], []).append((name, "", number[1]))
+        elif number:
+            words.append((name, number))
+    return [f"{name}={number}" if number else f"{name}{{{' '.join(numbered(inner[name]))}}}" for name, number in words]
 
-    def numbers(self, fields: list[Field]) -> list[str]:
-        """`field=1`, and `2{field=1}` for a message whose fields JSON shows one level up."""
-        words: list[tuple[str, str | None]] = []
-        inner: dict[str, list[Field]] = {}
-        for name, _, number in fields:
-            if isinstance(number, tuple):
-                if number[0] not in inner:
-                    words.append((number[0], None))
-                inner.setdefault(number[0], []).append((name, "", number[1]))
-            elif number:
-                words.append((name, number))
-        return [
-            f"{name}={number}" if number else f"{name}{{{' '.join(self.numbers(inner[name]))}}}"
-            for name, number in words
-        ]
+
+def read(facts: Facts, release: upstream.Release) -> dict[tuple[ApiPackage, str], Structure]:
+    """The kinds of a release, and the structures in them."""
+    packages = {api.alias: Package(api, release) for api in facts.kinds}
+    reader = Reader(packages, facts)
+    waiting = [(api.alias, kind + end) for api, kinds in facts.kinds.items() for kind in kinds for end in ("", "List")]
+    found = {}
+    while waiting:
+        alias, name = waiting.pop()
+        package = packages[alias]
+        if name in package.structs and (package.api, name) not in found:
+            found[package.api, name] = structure = reader.structure(package, name)
+            for _, line, _ in structure.fields:
+                other, _, inner = line.split(" ")[1].lstrip("*[]{}").rpartition("/")
+                waiting.append((other or alias, inner))
+    return found
+
+
+def union(forms: dict[int, Structure]) -> Structure:
+    """A structure with the fields of all releases. Each field is as in the last release that has it."""
+    histories: dict[str, dict[int, Field]] = {}
+    for minor in sorted(forms, reverse=True):
+        for field in forms[minor].fields:
+            histories.setdefault(field[0], {})[minor] = field
+
+    fields = []
+    for history in histories.values():
+        name, line, number = history[max(history)]
+        if any(other != number for _, _, other in history.values()):
+            sys.exit(f"{forms[max(forms)].head}: the releases have different protobuf numbers for {name}")
+        required = [minor for minor, field in history.items() if field[1].startswith(f"{name}!")]
+        if 0 < len(required) < len(history):
+            flags, separator, default = line.partition(" default=")
+            line = f"{flags} required={versions.ranges(required)}{separator}{default}"
+        fields.append((name, line + versions.mark(history, among=forms), number))
+    return Structure(forms[max(forms)].head, fields)
 
 
 def write(facts: Facts, directory: str) -> None:
     # The order of the schema: `meta`, `core`, then by name.
     apis = sorted(facts.kinds, key=lambda api: (api.name != "meta", api.name != "core", api.alias))
-    packages = {api.alias: Package(api) for api in apis}
-    writer = Writer(packages, facts)
-    roots: dict[str, set[str]] = {}
-    for api in apis:
-        structs, kinds = packages[api.alias].structs, set(facts.kinds[api])
-        if kinds - set(structs):
-            sys.exit(f"{api.import_path} has no kind {', '.join(kinds - set(structs))}")
-        roots[api.alias] = kinds | {kind + "List" for kind in kinds if kind + "List" in structs}
-    # Structures that other packages refer to.
-    while True:
-        for alias, package in packages.items():
-            writer.reachable(package, roots[alias])
-        before = sum(map(len, roots.values()))
-        for alias, names in writer.needed.items():
-            roots[alias] |= names
-        if sum(map(len, roots.values())) == before:
-            break
+    packages: dict[ApiPackage, dict[str, dict[int, Structure]]] = {api: {} for api in apis}
+    for release in upstream.RELEASES:
+        for (api, name), structure in read(facts, release).items():
+            packages[api].setdefault(name, {})[release.minor] = structure
+
     files, numbers = {}, []
-    for alias, package in packages.items():
-        files[f"schema/data/{alias}.txt"], lines = writer.write(package, roots[alias])
-        numbers += lines
+    for api, structures in packages.items():
+        if missing := facts.kinds[api].keys() - structures.keys():
+            sys.exit(f"{api.import_path} has no kind {', '.join(missing)}")
+        blocks = []
+        for name, forms in structures.items():
+            structure = union(forms)
+            blocks.append("\n  ".join([structure.head, *(line for _, line, _ in sorted(structure.fields))]) + "\n")
+            numbers.append(" ".join([api.alias, name, *numbered(structure.fields)]))
+        head = f"package {api.alias} {api.openapi_prefix} {api.api_version}\n"
+        files[f"schema/data/{api.alias}.txt"] = "\n".join([head, *sorted(blocks)])
     files["protobuf/numbers.txt"] = "\n".join(sorted(numbers)) + "\n"
     files["schema/data/mod.rs"] = (
         "//! The text of each API package. `make generate` writes this list and the texts.\n\n"
         + "pub(super) const FILES: &[&str] = &[\n"
-        + "".join(f'    include_str!("{alias}.txt"),\n' for alias in packages)
+        + "".join(f'    include_str!("{api.alias}.txt"),\n' for api in apis)
         + "];\n"
     )
     for path in glob.glob(f"{directory}/schema/data/*.txt"):

@@ -20,6 +20,7 @@ pub mod strategy;
 mod subresource;
 pub mod table;
 pub mod validate;
+pub mod versions;
 
 pub use kinds::resource_claim::{allocated as allocated_devices, device_key};
 pub use kinds::service::complete_addresses as complete_service_addresses;

@@ -9,15 +9,21 @@
 //! | `cluster` | objects are not in namespaces |
 //! | `verbs A B` | the verbs, if not all |
 //! | `subresources A B` | paths below an object |
+//! | `hash A` | `storageVersionHash` |
+//!
+//! Lines have the marks of [`versions`]. Of two lines for a property other than the hash, the later one counts.
 
 use std::sync::LazyLock;
 
 use kelson_wire::kube::GroupVersion;
+use rustc_hash::FxHashMap;
 
+use crate::features::FeatureGates;
 use crate::kinds;
 use crate::schema::{self, Type};
 use crate::strategy::Strategy;
 use crate::subresource::Subresource;
+use crate::versions::{self, VersionSet};
 
 /// The verbs of a resource that is stored.
 pub const ALL_VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -39,9 +45,44 @@ pub struct BuiltinResource {
     pub subresources: Vec<Subresource>,
 }
 
+impl BuiltinResource {
+    /// What the discovery of Kubernetes 1.`minor` has in `storageVersionHash`.
+    pub fn storage_version_hash(&self, minor: u32) -> Option<&'static str> {
+        lines_in(self.strategy, minor)?.find_map(|line| line.strip_prefix("  hash "))
+    }
+}
+
+const TABLE: &str = include_str!("resources.txt");
+
+/// The text of each resource, by `apiVersion` and kind.
+static BLOCKS: LazyLock<FxHashMap<(&str, &str), &str>> = LazyLock::new(|| {
+    let keyed = |block: &'static str| {
+        let mut words = block.split_whitespace();
+        Some(((words.nth(1)?, words.nth(1)?), block))
+    };
+    TABLE.split("\n\n").filter_map(keyed).collect()
+});
+
+/// The lines of a resource in one version. `None` for a kind that is no built-in resource.
+fn lines_in(strategy: &Strategy, minor: u32) -> Option<impl Iterator<Item = &'static str>> {
+    BLOCKS.get(&(strategy.api_version, strategy.kind)).map(|block| versions::lines(block, minor))
+}
+
+impl Strategy {
+    /// Whether Kubernetes 1.`minor` has the kind in this API version. Custom resources are in all.
+    pub fn exists_in(&self, minor: u32) -> bool {
+        lines_in(self, minor).is_none_or(|mut lines| lines.next().is_some())
+    }
+
+    /// Whether a server with this version and these gates can serve the kind.
+    pub fn is_available(&self, gates: &FeatureGates) -> bool {
+        let gate = self.beta.map_or(self.gate, |beta| beta.gate);
+        self.exists_in(gates.emulated_minor()) && gate.is_none_or(|gate| gates.is_on(gate))
+    }
+}
+
 /// An error in the file leaves a resource out, which a test refuses.
-static BUILTIN: LazyLock<Vec<BuiltinResource>> =
-    LazyLock::new(|| include_str!("resources.txt").split("\n\n").filter_map(parse).collect());
+static BUILTIN: LazyLock<Vec<BuiltinResource>> = LazyLock::new(|| TABLE.split("\n\n").filter_map(parse).collect());
 
 /// The strategy of each structure, in the order of [`schema::types`].
 static STRATEGIES: LazyLock<Vec<&Strategy>> = LazyLock::new(|| {
@@ -86,7 +127,7 @@ fn kind(api_version: &str, kind: &str) -> Option<&'static Type> {
 }
 
 fn parse(block: &'static str) -> Option<BuiltinResource> {
-    let mut lines = block.lines();
+    let mut lines = block.lines().map(|line| VersionSet::of_line(line).0);
     let [_, api_version, plural, name] = lines.next()?.split(' ').collect::<Vec<_>>()[..] else { return None };
     let ty = kind(api_version, name)?;
     let strategy = strategy_of(ty);
@@ -111,6 +152,7 @@ fn parse(block: &'static str) -> Option<BuiltinResource> {
             "cluster" => resource.namespaced = false,
             "verbs" => resource.verbs = words.collect(),
             "subresources" => resource.subresources = words.map(Subresource::parse).collect::<Option<_>>()?,
+            "hash" => {}
             _ => return None,
         }
     }

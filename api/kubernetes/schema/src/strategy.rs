@@ -19,7 +19,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::features::{Feature, FeatureGates};
+use crate::features::{FeatureGates, Gate};
 use crate::subresource::Subresource;
 use crate::table::Table;
 use crate::validate::meta::NameRule;
@@ -35,8 +35,10 @@ pub struct Strategy {
     /// `v1` or `apps/v1`.
     pub api_version: &'static str,
     pub kind: &'static str,
-    /// First minor version of Kubernetes that serves the kind, if that is a recent one.
+    /// First minor version of Kubernetes that serves the kind, if that is a recent one. See [`Strategy::exists_in`].
     pub since: u32,
+    /// The feature without which a stable version is not served.
+    pub(crate) gate: Option<Gate>,
     /// For a version in beta, which is served only on request.
     pub beta: Option<Beta>,
     /// For a deprecated version of the kind: the release without it, such as `1.38`, empty if there is no plan.
@@ -76,6 +78,8 @@ pub struct Strategy {
     pub(crate) pod_template: Option<&'static str>,
     /// Whether the status of a new object is emptied.
     pub(crate) resets_status: bool,
+    /// The gate without which a client writes the status with the object itself.
+    pub(crate) status_gate: Option<Gate>,
     /// Changes a new object, which has its defaults, name and uid.
     pub(crate) prepare_create: fn(&mut Map<String, Value>),
     /// Changes an updated object, which has its defaults and the old status.
@@ -139,6 +143,7 @@ impl Strategy {
             api_version,
             kind,
             since: 0,
+            gate: None,
             beta: None,
             deprecated: None,
             storage_path: None,
@@ -158,6 +163,7 @@ impl Strategy {
             defaults: &[],
             pod_template: None,
             resets_status: true,
+            status_gate: None,
             prepare_create: |_| {},
             prepare_update: |_, _| {},
             prepare_status: |_, _| {},
@@ -205,7 +211,7 @@ pub struct Beta {
     introduced: u32,
     pub deprecated: u32,
     /// The feature that must be on.
-    gate: Option<Feature>,
+    pub(crate) gate: Option<Gate>,
     /// The `apiVersion` that the warning about the deprecation recommends.
     pub replacement: Option<&'static str>,
 }
@@ -215,7 +221,7 @@ impl Beta {
         Beta { introduced, deprecated, gate: None, replacement: None }
     }
 
-    pub(crate) const fn gated(self, gate: Feature) -> Beta {
+    pub(crate) const fn gated(self, gate: Gate) -> Beta {
         Beta { gate: Some(gate), ..self }
     }
 
@@ -236,7 +242,7 @@ impl Beta {
     /// Whether a server with these gates can serve it.
     pub fn is_available(&self, gates: &FeatureGates) -> bool {
         (self.introduced..self.removed()).contains(&gates.emulated_minor())
-            && self.gate.is_none_or(|gate| gates.enabled(gate))
+            && self.gate.is_none_or(|gate| gates.is_on(gate))
     }
 }
 

@@ -29,8 +29,11 @@ static DESCRIPTIONS: LazyLock<HashMap<&str, &str>> =
     LazyLock::new(|| include_str!("descriptions.txt").lines().filter_map(|line| line.split_once(' ')).collect());
 
 /// The values of string types, by package prefix and name.
-static ENUMS: LazyLock<HashMap<&str, &str>> =
-    LazyLock::new(|| include_str!("enums.txt").lines().filter_map(|line| line.split_once(' ')).collect());
+static ENUMS: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
+    kelson_schema::versions::lines(include_str!("enums.txt"), crate::FeatureGates::NEWEST_MINOR)
+        .filter_map(|line| line.split_once(' '))
+        .collect()
+});
 
 /// Lists the possible values of the string fields of these schemas.
 pub(super) fn add_enums(schemas: &mut Map<String, Value>) {

@@ -16,7 +16,7 @@ impl Structure for BuiltIn {
     }
 
     fn field(&self, name: &str) -> Option<Type> {
-        match self.0.field(&unescape(name)?) {
+        match self.0.served_field(&unescape(name)?) {
             Some(field) => Some(of_shape(&field.shape)),
             None if self.0.is_kind && matches!(name, "apiVersion" | "kind") => Some(Type::String),
             None => None,

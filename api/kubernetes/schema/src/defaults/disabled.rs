@@ -1,31 +1,22 @@
-//! Removes the fields of pods whose features are off in Kubernetes 1.36.
+//! The fields of pods whose removal takes more than a path in `features/fields.rs`.
 //!
 //! An object that has such a field already may keep it.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value};
 
-use super::edit::items_mut;
-use crate::features::{self, Feature};
-use crate::validate::read::{child, list};
+use super::edit::{items_mut, remove_items};
+use crate::features::{Gate, enabled};
+use crate::validate::read::{child, list, text};
+use crate::versions::since;
 
 const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
-const CONTAINER_STATUSES: [&str; 3] = ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"];
-/// Sources of projected volumes that a gate can enable.
-const PROJECTIONS: [(&str, Feature); 2] =
-    [("clusterTrustBundle", Feature::ClusterTrustBundleProjection), ("podCertificate", Feature::PodCertificateRequest)];
 
 /// The spec of a pod or of a template; `old` is null for a new object.
 pub(crate) fn from_pod_spec(spec: &mut Map<String, Value>, old: &Value) {
-    if old.get("schedulingGroup").is_none() {
-        spec.remove("schedulingGroup");
-    }
-    for (name, feature) in PROJECTIONS {
-        let mut sources = list(old, "volumes").iter().flat_map(|volume| list(&volume["projected"], "sources"));
-        if sources.all(|source| source.get(name).is_none()) && !features::enabled(feature) {
-            let projections =
-                items_mut(spec, "volumes").filter_map(|volume| volume.get_mut("projected")?.as_object_mut());
-            projections.flat_map(|projection| items_mut(projection, "sources")).for_each(|one| drop(one.remove(name)));
-        }
+    if !enabled(Gate::ContainerRestartRules) && since(34) {
+        remove_restart_policies(spec, old);
     }
     let mut old_containers = CONTAINERS.iter().flat_map(|name| list(old, name));
     if old_containers.all(|container| child(container, "lifecycle").get("stopSignal").is_none()) {
@@ -44,16 +35,31 @@ fn remove_stop_signal(container: &mut Map<String, Value>) {
     }
 }
 
-/// The status of a pod.
-pub(crate) fn from_pod_status(status: &mut Map<String, Value>, old: &Value) {
-    if old.get("nodeAllocatableResourceClaimStatuses").is_none() {
-        status.remove("nodeAllocatableResourceClaimStatuses");
+/// Without restart rules, only a sidecar has a restart policy of its own.
+fn remove_restart_policies(spec: &mut Map<String, Value>, old: &Value) {
+    let is_gated = |name: &str, policy: Option<&Value>| {
+        policy.is_some_and(|policy| name != "initContainers" || policy != "Always")
+    };
+    if CONTAINERS.iter().any(|name| list(old, name).iter().any(|one| is_gated(name, one.get("restartPolicy")))) {
+        return;
     }
-    let old_containers = CONTAINER_STATUSES.iter().flat_map(|name| list(old, name));
-    if old_containers.flat_map(|one| list(one, "volumeMounts")).all(|mount| mount.get("volumeStatus").is_none()) {
-        for name in CONTAINER_STATUSES {
-            let mounts = items_mut(status, name).flat_map(|container| items_mut(container, "volumeMounts"));
-            mounts.for_each(|mount| drop(mount.remove("volumeStatus")));
+    for name in CONTAINERS {
+        for container in items_mut(spec, name).filter(|container| is_gated(name, container.get("restartPolicy"))) {
+            container.remove("restartPolicy");
+        }
+    }
+}
+
+/// Removes the volumes that are images, and their mounts.
+pub(crate) fn remove_image_volumes(spec: &mut Map<String, Value>) {
+    let mut names = HashSet::new();
+    remove_items(spec, "volumes", |volume| {
+        names.extend(volume.get("image").map(|_| text(volume, "name").to_owned()));
+        volume.get("image").is_some()
+    });
+    for name in CONTAINERS {
+        for container in items_mut(spec, name) {
+            remove_items(container, "volumeMounts", |mount| names.contains(text(mount, "name")));
         }
     }
 }

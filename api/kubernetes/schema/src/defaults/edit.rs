@@ -112,3 +112,12 @@ pub(crate) fn keep_all_but(object: &mut Value, old: &Value, member: &str, field:
         }
     }
 }
+
+/// Removes items of a list field, and the field if none is left.
+pub(crate) fn remove_items(map: &mut Map<String, Value>, name: &str, mut is_removed: impl FnMut(&Value) -> bool) {
+    let Some(Value::Array(items)) = map.get_mut(name) else { return };
+    items.retain(|item| !is_removed(item));
+    if items.is_empty() {
+        map.remove(name);
+    }
+}

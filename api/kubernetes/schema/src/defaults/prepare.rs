@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::edit::copy_field;
 use super::{disabled, empty};
+use crate::features::enabled;
 use crate::resources::strategy_of;
 use crate::schema::Type;
 use crate::subresource::Subresource;
@@ -17,7 +18,8 @@ pub fn prepare_create(object: &mut Value, ty: &'static Type) {
     prepare_template(object, &Value::Null, ty);
     let (Value::Object(map), strategy) = (object, strategy_of(ty)) else { return };
     if strategy.resets_status
-        && let Some(field) = ty.field("status")
+        && strategy.status_gate.is_none_or(enabled)
+        && let Some(field) = ty.served_field("status")
     {
         map.insert("status".to_owned(), zero_value(&field.shape));
     }
@@ -29,7 +31,7 @@ pub fn prepare_update(object: &mut Value, old: &Value, ty: &'static Type) {
     empty::remove_unchanged(object, old, ty);
     prepare_template(object, old, ty);
     let Value::Object(map) = object else { return };
-    if ty.field("status").is_some() {
+    if ty.field("status").is_some() && strategy_of(ty).status_gate.is_none_or(enabled) {
         copy_field(map, old, "status");
     }
     (strategy_of(ty).prepare_update)(map, old);

@@ -2,14 +2,23 @@
 //!
 //! While it is off, a written object loses them, unless the object that it replaces has one of them.
 
+use std::sync::LazyLock;
+
+use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use super::gates::FeatureGates;
-use super::table::Feature;
+use super::paths::{Groups, PathTree};
+use super::table::Gate;
+use crate::defaults::disabled::remove_image_volumes;
+use crate::defaults::edit::count_change;
 
-/// The fields of one feature in one kind. In a path, `*` is each item of a list, and `a|b` stands for both keys.
+/// The fields of one feature in one kind. Paths are those of [`PathTree`].
 struct GatedFields {
-    feature: Feature,
+    /// `None` for a feature that is not implemented: it stays off, whatever its gate says.
+    gate: Option<Gate>,
+    /// The first minor version that drops them.
+    since: u32,
     /// A kind, [`POD_SPEC`] or [`CLAIM_SPEC`].
     within: &'static str,
     paths: &'static [&'static str],
@@ -20,19 +29,43 @@ const POD_SPEC: &str = "PodSpec";
 /// The spec of a ResourceClaim or of its template.
 const CLAIM_SPEC: &str = "ResourceClaimSpec";
 
-const fn gated(feature: Feature, within: &'static str, paths: &'static [&'static str]) -> GatedFields {
-    GatedFields { feature, within, paths }
+/// In a path: the three lists of containers, and those of their statuses.
+const ABBREVIATIONS: [(&str, &str); 2] = [
+    ("CONTAINERS", "containers|initContainers|ephemeralContainers"),
+    ("STATUSES", "containerStatuses|initContainerStatuses|ephemeralContainerStatuses"),
+];
+
+const fn gated(gate: Gate, within: &'static str, paths: &'static [&'static str]) -> GatedFields {
+    GatedFields { gate: Some(gate), since: 0, within, paths }
+}
+
+const fn off(within: &'static str, paths: &'static [&'static str]) -> GatedFields {
+    GatedFields { gate: None, since: 0, within, paths }
+}
+
+impl GatedFields {
+    const fn since(self, since: u32) -> GatedFields {
+        GatedFields { since, ..self }
+    }
+
+    fn are_dropped(&self, gates: &FeatureGates) -> bool {
+        self.gate.is_none_or(|gate| !gates.is_on(gate)) && gates.emulated_minor() >= self.since
+    }
 }
 
 #[rustfmt::skip]
 const GATED: &[GatedFields] = {
-    use Feature::*;
+    use Gate::*;
     &[
-        gated(ContainerRestartRules, POD_SPEC, &["containers|initContainers|ephemeralContainers.*.restartPolicyRules"]),
-        gated(EnvFiles, POD_SPEC, &["containers|initContainers|ephemeralContainers.*.env.*.valueFrom.fileKeyRef"]),
+        gated(ClusterTrustBundleProjection, POD_SPEC, &["volumes.*.projected.sources.*.clusterTrustBundle"]),
+        gated(ContainerRestartRules, POD_SPEC, &["CONTAINERS.*.restartPolicyRules"]),
+        gated(DynamicResourceAllocation, POD_SPEC, &["resourceClaims", "CONTAINERS.*.resources.claims"]),
+        gated(EnvFiles, POD_SPEC, &["CONTAINERS.*.env.*.valueFrom.fileKeyRef"]),
+        gated(GenericWorkload, POD_SPEC, &["schedulingGroup"]),
         gated(HostnameOverride, POD_SPEC, &["hostnameOverride"]),
         gated(ImageVolume, POD_SPEC, &["volumes.*.image"]),
         gated(MatchLabelKeysInPodTopologySpread, POD_SPEC, &["topologySpreadConstraints.*.matchLabelKeys"]),
+        gated(PodCertificateRequest, POD_SPEC, &["volumes.*.projected.sources.*.podCertificate"]),
         gated(PodLevelResources, POD_SPEC, &["resources"]),
         gated(SELinuxChangePolicy, POD_SPEC, &["securityContext.seLinuxChangePolicy"]),
         gated(SupplementalGroupsPolicy, POD_SPEC, &["securityContext.supplementalGroupsPolicy"]),
@@ -40,13 +73,19 @@ const GATED: &[GatedFields] = {
         gated(DRAExtendedResource, "Pod", &["status.extendedResourceClaimStatus"]),
         gated(PodObservedGenerationTracking, "Pod",
             &["status.observedGeneration", "status.conditions.*.observedGeneration"]),
-        gated(ResourceHealthStatus, "Pod",
-            &["status.containerStatuses|initContainerStatuses|ephemeralContainerStatuses.*.allocatedResourcesStatus"]),
+        gated(DynamicResourceAllocation, "Pod", &["spec.resourceClaims", "status.resourceClaimStatuses"]),
+        gated(InPlacePodLevelResourcesVerticalScaling, "Pod", &["status.allocatedResources|resources"]),
+        gated(ResourceHealthStatus, "Pod", &["status.STATUSES.*.allocatedResourcesStatus"]),
+        gated(ResourceHealthStatusMessage, "Pod",
+            &["status.STATUSES.*.allocatedResourcesStatus.*.resources.*.message"]),
+        gated(PreferSameTrafficDistribution, "EndpointSlice", &["endpoints.*.hints.forNodes"]),
+        gated(MaxUnavailableStatefulSet, "StatefulSet", &["spec.updateStrategy.rollingUpdate.maxUnavailable"]),
         gated(DeploymentReplicaSetTerminatingReplicas, "Deployment", &["status.terminatingReplicas"]),
         gated(DeploymentReplicaSetTerminatingReplicas, "ReplicaSet", &["status.terminatingReplicas"]),
         gated(JobManagedBy, "Job", &["spec.managedBy"]),
         gated(JobPodReplacementPolicy, "Job", &["spec.podReplacementPolicy"]),
         gated(HPAConfigurableTolerance, "HorizontalPodAutoscaler", &["spec.behavior.scaleUp|scaleDown.tolerance"]),
+        gated(KubeletInUserNamespace, "Node", &["status.nodeInfo.runningInUserNamespace"]),
         gated(NodeDeclaredFeatures, "Node", &["status.declaredFeatures"]),
         gated(VolumeAttributesClass, "PersistentVolume", &["spec.volumeAttributesClassName"]),
         gated(VolumeAttributesClass, "PersistentVolumeClaim",
@@ -54,15 +93,20 @@ const GATED: &[GatedFields] = {
         gated(CSIServiceAccountTokenSecrets, "CSIDriver", &["spec.serviceAccountTokenInSecrets"]),
         gated(MutableCSINodeAllocatableCount, "CSIDriver", &["spec.nodeAllocatableUpdatePeriodSeconds"]),
         gated(SELinuxMountReadWriteOncePod, "CSIDriver", &["spec.seLinuxMount"]),
+        gated(VolumeLimitScaling, "CSIDriver", &["spec.preventPodSchedulingIfMissing"]),
+        gated(MutableCSINodeAllocatableCount, "VolumeAttachment", &["status.attachError|detachError.errorCode"]),
         gated(DRAExtendedResource, "DeviceClass", &["spec.extendedResourceName"]),
         gated(DRAAdminAccess, CLAIM_SPEC, &["devices.requests.*.exactly.adminAccess"]),
-        gated(DRAConsumableCapacity, CLAIM_SPEC, &["devices.constraints.*.distinctAttribute",
-            "devices.requests.*.exactly.capacity", "devices.requests.*.firstAvailable.*.capacity"]),
+        gated(DRAConsumableCapacity, CLAIM_SPEC, &["devices.constraints.*.distinctAttribute"]).since(35),
+        gated(DRAConsumableCapacity, CLAIM_SPEC,
+            &["devices.requests.*.exactly.capacity", "devices.requests.*.firstAvailable.*.capacity"]),
         gated(DRADeviceTaints, CLAIM_SPEC,
-            &["devices.requests.*.exactly.tolerations", "devices.requests.*.firstAvailable.*.tolerations"]),
+            &["devices.requests.*.exactly.tolerations", "devices.requests.*.firstAvailable.*.tolerations"]).since(35),
         gated(DRAPrioritizedList, CLAIM_SPEC, &["devices.requests.*.firstAvailable"]),
         gated(DRADeviceBindingConditions, "ResourceClaim", &["status.allocation.allocationTimestamp",
             "status.allocation.devices.results.*.bindingConditions|bindingFailureConditions"]),
+        gated(DRAConsumableCapacity, "ResourceClaim",
+            &["status.allocation.devices.results.*.shareID|consumedCapacity", "status.devices.*.shareID"]),
         gated(DRAResourceClaimDeviceStatus, "ResourceClaim", &["status.devices"]),
         gated(DRAConsumableCapacity, "ResourceSlice",
             &["spec.devices.*.allowMultipleAllocations", "spec.devices.*.capacity.*.requestPolicy"]),
@@ -71,11 +115,41 @@ const GATED: &[GatedFields] = {
         gated(DRADeviceTaints, "ResourceSlice", &["spec.devices.*.taints"]),
         gated(DRAPartitionableDevices, "ResourceSlice", &["spec.sharedCounters|perDeviceNodeSelection",
             "spec.devices.*.consumesCounters|nodeName|nodeSelector|allNodes"]),
+
+        off(POD_SPEC, &["evictionResponders"]),
+        off(POD_SPEC, &["workloadRef"]),
+        off(POD_SPEC, &["volumes.*.emptyDir.mode"]),
+        off(POD_SPEC, &["volumes.*.configMap|downwardAPI|projected|secret.defaultUser",
+            "volumes.*.configMap|downwardAPI|secret.items.*.user",
+            "volumes.*.projected.sources.*.*.user", "volumes.*.projected.sources.*.*.items.*.user"]),
+        off(POD_SPEC, &["CONTAINERS.*.volumeMounts.*.bindMountOptions"]),
+        off(POD_SPEC, &["CONTAINERS.*.livenessProbe|readinessProbe|startupProbe.grpc.mode"]),
+        off(POD_SPEC, &["CONTAINERS.*.livenessProbe|readinessProbe|startupProbe.httpGet.protocol",
+            "CONTAINERS.*.lifecycle.*.httpGet.protocol"]),
+        off("Pod", &["status.nodeAllocatableResourceClaimStatuses"]),
+        off("Pod", &["status.volumeHealth"]),
+        off("Pod", &["status.STATUSES.*.volumeMounts.*.volumeStatus"]),
+        off("Job", &["spec.scheduling"]),
+        off("CronJob", &["spec.jobTemplate.spec.scheduling"]),
+        off("Node", &["spec.podPreemptionPolicy"]),
+        off("PersistentVolumeClaim", &["status.healthStatus"]),
+        off(CLAIM_SPEC, &["devices.requests.*.exactly.derivedAttributes",
+            "devices.requests.*.firstAvailable.*.derivedAttributes"]),
+        off("ResourceClaim", &["status.allocation.devices.results.*.skipNodeOperations"]),
+        off("ResourceSlice", &["spec.partitionTypeAttribute"]),
+        off("ResourceSlice", &["spec.skipNodeOperations"]),
+        off("ResourceSlice", &["spec.devices.*.attributes.*.bools|ints|strings|versions"]),
+        off("ResourceSlice", &["spec.devices.*.consumesCounters.*.compatibilityGroups"]),
+        off("ResourceSlice", &["spec.devices.*.nodeAllocatableResourceMappings|nodeAllocatableResources"]),
+        off("PodGroup", &["spec.parentCompositePodGroupName|preemptionPolicy|resourceClaims|schedulingConstraints",
+            "status.resourceClaimStatuses"]),
+        off("Workload", &["spec.compositePodGroupTemplates",
+            "spec.podGroupTemplates.*.preemptionPolicy|resourceClaims|schedulingConstraints"]),
     ]
 };
 
-pub(super) fn has_fields(feature: Feature) -> bool {
-    GATED.iter().any(|fields| fields.feature == feature)
+pub(super) fn has_fields(feature: Gate) -> bool {
+    GATED.iter().any(|fields| fields.gate == Some(feature))
 }
 
 /// The JSON pointer of a structure in a kind.
@@ -93,41 +167,60 @@ fn position(within: &str, kind: &str) -> Option<&'static str> {
     })
 }
 
+/// The gated fields of one kind. The position of a row is its group in the tree.
+#[derive(Default)]
+struct KindFields {
+    rows: Vec<&'static GatedFields>,
+    tree: PathTree,
+}
+
+static BY_KIND: LazyLock<FxHashMap<&str, KindFields>> = LazyLock::new(|| {
+    let kinds = crate::schema::types().iter().filter(|ty| ty.is_kind).map(|ty| (ty.name, KindFields::of(ty.name)));
+    kinds.filter(|(_, fields)| !fields.rows.is_empty()).collect()
+});
+
+impl KindFields {
+    fn of(kind: &str) -> KindFields {
+        let expand = |key| ABBREVIATIONS.iter().find(|(short, _)| *short == key).map_or(key, |(_, keys)| *keys);
+        let mut fields = KindFields::default();
+        for row in GATED {
+            let Some(pointer) = position(row.within, kind) else { continue };
+            for path in row.paths {
+                let keys: Vec<&str> = pointer.split('/').skip(1).chain(path.split('.').map(expand)).collect();
+                fields.tree.insert(&keys, 1 << fields.rows.len());
+            }
+            fields.rows.push(row);
+        }
+        fields
+    }
+
+    fn select(&self, is_wanted: impl Fn(&GatedFields) -> bool) -> Groups {
+        self.rows.iter().enumerate().fold(0, |groups, (at, row)| groups | Groups::from(is_wanted(row)) << at)
+    }
+}
+
 /// Removes the fields of disabled features from an object of a built-in kind. `old` is the object that it replaces.
 pub fn drop_disabled_fields(kind: &str, new: &mut Value, old: Option<&Value>) {
+    let Some(fields) = BY_KIND.get(kind) else { return };
     let gates = FeatureGates::current();
-    if gates == FeatureGates::DEFAULT {
+    let written = fields.tree.used(new, fields.select(|row| row.are_dropped(&gates)));
+    let dropped = written & !old.map_or(0, |old| fields.tree.used(old, written));
+    if dropped == 0 {
         return;
     }
-    for fields in GATED.iter().filter(|fields| !gates.enabled(fields.feature)) {
-        let Some(pointer) = position(fields.within, kind) else { continue };
-        let old = old.and_then(|old| old.pointer(pointer));
-        let is_used = old.is_some_and(|old| fields.paths.iter().any(|path| contains(old, path)));
-        if let Some(new) = new.pointer_mut(pointer).filter(|_| !is_used) {
-            fields.paths.iter().for_each(|path| remove(new, path));
-        }
-    }
-}
 
-fn contains(value: &Value, path: &str) -> bool {
-    match (path.split_once('.'), value) {
-        (None, _) => path.split('|').any(|key| value.get(key).is_some()),
-        (Some(("*", rest)), Value::Array(items)) => items.iter().any(|item| contains(item, rest)),
-        (Some(("*", rest)), Value::Object(map)) => map.values().any(|item| contains(item, rest)),
-        (Some((keys, rest)), _) => keys.split('|').filter_map(|key| value.get(key)).any(|next| contains(next, rest)),
-    }
-}
-
-fn remove(value: &mut Value, path: &str) {
-    match (path.split_once('.'), value) {
-        (None, Value::Object(map)) => map.retain(|key, _| path.split('|').all(|gated| gated != key)),
-        (Some(("*", rest)), Value::Array(items)) => items.iter_mut().for_each(|item| remove(item, rest)),
-        (Some((keys, rest)), Value::Object(map)) => {
-            let named = map.iter_mut().filter(|(key, _)| keys.split('|').any(|one| one == "*" || one == *key));
-            named.for_each(|(_, next)| remove(next, rest));
-        }
+    // These kinds count their generation before they lose fields.
+    match (kind, new.as_object_mut().zip(old)) {
+        ("EndpointSlice", Some((new, old))) => count_change(new, old, "endpoints"),
+        ("ResourceSlice", Some((new, old))) => count_change(new, old, "spec"),
         _ => {}
     }
+    if dropped & fields.select(|row| row.gate == Some(Gate::ImageVolume)) != 0
+        && let Some(Value::Object(spec)) = position(POD_SPEC, kind).and_then(|pointer| new.pointer_mut(pointer))
+    {
+        remove_image_volumes(spec);
+    }
+    fields.tree.remove(new, dropped);
 }
 
 #[cfg(test)]
@@ -137,8 +230,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_features_that_are_on_by_default_have_fields_here() {
-        assert!(GATED.iter().all(|fields| FeatureGates::DEFAULT.enabled(fields.feature)));
+    fn each_row_names_fields_of_the_schema() {
+        use crate::schema::{Extreme, sample, types};
+        for (kind, fields) in &*BY_KIND {
+            let mut used = 0;
+            for (minor, _) in crate::versions::RELEASES {
+                let gates = FeatureGates::new(*minor, &[].into()).unwrap();
+                for ty in types().iter().filter(|ty| ty.name == *kind) {
+                    used |= fields.tree.used(&gates.sync_scope(|| sample(ty, Extreme::Largest)), Groups::MAX);
+                }
+            }
+            assert_eq!(used, fields.select(|_| true), "{kind}");
+        }
     }
 
     #[test]
@@ -148,7 +251,7 @@ mod tests {
         let without = job(json!({"name": "a"}));
         let written = |old: Option<&Value>| {
             let mut new = with.clone();
-            let gates = FeatureGates::DEFAULT.with(Feature::ContainerRestartRules, false);
+            let gates = FeatureGates::DEFAULT.with_gate(Gate::ContainerRestartRules, false);
             gates.sync_scope(|| drop_disabled_fields("Job", &mut new, old));
             new
         };

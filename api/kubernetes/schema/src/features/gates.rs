@@ -6,15 +6,19 @@ use std::fmt;
 use tokio::task::futures::TaskLocalFuture;
 
 use super::stage::{Maturity, Stage};
-use super::table::Feature;
+use super::table::Gate;
+use crate::versions::RELEASES;
+
+/// Released command lines name the gates of this version without a version. So later versions accept them, too.
+const ACCEPTED_SINCE: u32 = 36;
 
 tokio::task_local! {
     static CURRENT: FeatureGates;
 }
 
 /// Whether a feature is on for the request that this task handles. Outside of requests, the defaults hold.
-pub fn enabled(feature: Feature) -> bool {
-    FeatureGates::current().enabled(feature)
+pub fn enabled(gate: impl Into<Gate>) -> bool {
+    FeatureGates::current().is_on(gate.into())
 }
 
 /// The value of each gate, and the minor version of Kubernetes that is emulated.
@@ -22,14 +26,15 @@ pub fn enabled(feature: Feature) -> bool {
 pub struct FeatureGates {
     minor: u32,
     /// One bit for each feature.
-    bits: [u64; Feature::ALL.len().div_ceil(64)],
+    bits: [u64; Gate::ALL.len().div_ceil(64)],
 }
 
 /// Why gates cannot have the values that were asked for, in the words of kube-apiserver.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GateError {
-    #[error("emulation version 1.{0} is not between [1.{oldest}.0, 1.{newest}.3]",
-        oldest = FeatureGates::OLDEST_MINOR, newest = FeatureGates::NEWEST_MINOR)]
+    #[error("emulation version 1.{0} is not between [1.{oldest}.0, 1.{newest}.{patch}]",
+        oldest = FeatureGates::OLDEST_MINOR, newest = FeatureGates::NEWEST_MINOR,
+        patch = RELEASES[RELEASES.len() - 1].1)]
     Version(u32),
     #[error("unrecognized feature gate: {0}")]
     Unknown(String),
@@ -43,18 +48,18 @@ pub enum GateError {
 
 impl FeatureGates {
     /// The minor version of Kubernetes that is implemented.
-    pub const NEWEST_MINOR: u32 = 36;
+    pub const NEWEST_MINOR: u32 = RELEASES[RELEASES.len() - 1].0;
     /// The oldest minor version that can be emulated.
-    pub const OLDEST_MINOR: u32 = Self::NEWEST_MINOR - 3;
+    pub const OLDEST_MINOR: u32 = RELEASES[0].0;
     /// The gates of a server without flags.
     pub const DEFAULT: FeatureGates = FeatureGates::of_version(Self::NEWEST_MINOR);
 
     const fn of_version(minor: u32) -> FeatureGates {
-        let mut gates = FeatureGates { minor, bits: [0; Feature::ALL.len().div_ceil(64)] };
+        let mut gates = FeatureGates { minor, bits: [0; Gate::ALL.len().div_ceil(64)] };
         let mut at = 0;
-        while at < Feature::ALL.len() {
-            if let Some(stage) = stage_at(Feature::ALL[at], minor) {
-                gates = gates.with(Feature::ALL[at], stage.is_on());
+        while at < Gate::ALL.len() {
+            if let Some(stage) = stage_at(Gate::ALL[at], minor) {
+                gates = gates.with_gate(Gate::ALL[at], stage.is_on());
             }
             at += 1;
         }
@@ -74,21 +79,27 @@ impl FeatureGates {
         let groups = [("AllAlpha", Maturity::Alpha), ("AllBeta", Maturity::Beta)];
         for (name, maturity) in groups {
             let Some(is_on) = wanted.get(name) else { continue };
-            let is_member = |feature: &&Feature| stage_at(**feature, minor).is_some_and(|at| at.maturity == maturity);
-            gates = Feature::ALL.iter().filter(is_member).fold(gates, |gates, feature| gates.with(*feature, *is_on));
+            let is_member = |feature: &&Gate| {
+                minor < feature.removed() && stage_at(**feature, minor).is_some_and(|at| at.maturity == maturity)
+            };
+            gates = Gate::ALL.iter().filter(is_member).fold(gates, |gates, feature| gates.with_gate(*feature, *is_on));
         }
         for (name, &wanted) in wanted.iter().filter(|(name, _)| groups.iter().all(|(group, _)| group != name)) {
-            let feature = Feature::named(name).ok_or_else(|| GateError::Unknown(name.clone()))?;
+            let known = Gate::named(name).filter(|gate| minor.min(ACCEPTED_SINCE) < gate.removed());
+            let feature = known.ok_or_else(|| GateError::Unknown(name.clone()))?;
             let name = feature.name();
             let stage = stage_at(feature, minor).ok_or(GateError::TooNew { name, wanted, minor })?;
             if stage.is_locked() && stage.is_on() != wanted {
                 return Err(GateError::Locked { name, wanted });
             }
-            gates = gates.with(feature, wanted);
+            gates = gates.with_gate(feature, wanted);
         }
-        for feature in Feature::ALL.iter().filter(|feature| gates.enabled(**feature)) {
-            let missing = feature.dependencies().iter().filter(|needed| !gates.enabled(**needed));
-            let mut disabled: Vec<_> = missing.map(|needed| needed.name()).collect();
+        for feature in Gate::ALL.iter().filter(|feature| gates.is_on(**feature)) {
+            let missing = feature
+                .dependencies()
+                .iter()
+                .filter(|(needed, versions)| versions.contains(&minor) && !gates.is_on(*needed));
+            let mut disabled: Vec<_> = missing.map(|(needed, _)| needed.name()).collect();
             disabled.sort_unstable();
             if !disabled.is_empty() {
                 return Err(GateError::Dependencies { name: feature.name(), disabled });
@@ -107,13 +118,13 @@ impl FeatureGates {
         self.minor
     }
 
-    pub const fn enabled(&self, feature: Feature) -> bool {
+    pub const fn is_on(&self, feature: Gate) -> bool {
         self.bits[feature as usize / 64] & (1 << (feature as usize % 64)) != 0
     }
 
     /// These gates with one of them set, whatever its lock and its dependencies say.
     #[must_use]
-    pub const fn with(mut self, feature: Feature, is_on: bool) -> FeatureGates {
+    pub const fn with_gate(mut self, feature: Gate, is_on: bool) -> FeatureGates {
         let word = feature as usize / 64;
         let bit = 1 << (feature as usize % 64);
         self.bits[word] = if is_on { self.bits[word] | bit } else { self.bits[word] & !bit };
@@ -121,9 +132,9 @@ impl FeatureGates {
     }
 
     /// The gates whose value is not the default of the emulated version.
-    pub fn changed(self) -> impl Iterator<Item = Feature> {
+    pub fn changed_gates(self) -> impl Iterator<Item = Gate> {
         let defaults = FeatureGates::of_version(self.minor);
-        Feature::ALL.iter().copied().filter(move |feature| self.enabled(*feature) != defaults.enabled(*feature))
+        Gate::ALL.iter().copied().filter(move |feature| self.is_on(*feature) != defaults.is_on(*feature))
     }
 
     /// Makes these the gates that [`enabled`] reads while `work` is polled. Tasks that it spawns do not inherit them.
@@ -146,19 +157,19 @@ impl Default for FeatureGates {
 impl fmt::Debug for FeatureGates {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "1.{} ", self.minor)?;
-        out.debug_map().entries(self.changed().map(|feature| (feature, self.enabled(feature)))).finish()
+        out.debug_map().entries(self.changed_gates().map(|feature| (feature, self.is_on(feature)))).finish()
     }
 }
 
-impl Feature {
+impl Gate {
     /// The gate of a name.
-    pub fn named(name: &str) -> Option<Feature> {
-        Feature::ALL.iter().copied().find(|feature| feature.name() == name)
+    pub fn named(name: &str) -> Option<Gate> {
+        Gate::ALL.iter().copied().find(|feature| feature.name() == name)
     }
 }
 
-/// The stage of a feature in Kubernetes 1.`minor`; `None` before its first one.
-const fn stage_at(feature: Feature, minor: u32) -> Option<Stage> {
+/// The stage of a feature in Kubernetes 1.`minor`; `None` before its first one. The last one outlasts the gate.
+const fn stage_at(feature: Gate, minor: u32) -> Option<Stage> {
     let mut stages = feature.stages();
     while let [earlier @ .., last] = stages {
         if last.since <= minor {
@@ -179,15 +190,15 @@ mod tests {
 
     #[test]
     fn defaults_follow_the_emulated_version() {
-        let is_on = |minor| gates(minor, &[]).unwrap().enabled(Feature::WatchList);
+        let is_on = |minor| gates(minor, &[]).unwrap().is_on(Gate::WatchList);
         assert_eq!([33, 34, 35, 36].map(is_on), [false, true, true, true]);
-        assert_eq!(gates(36, &[]), Ok(FeatureGates::DEFAULT));
+        assert_eq!(gates(37, &[]), Ok(FeatureGates::DEFAULT));
     }
 
     #[test]
     fn a_named_gate_outranks_its_stage() {
         let gates = gates(36, &[("AllAlpha", true), ("AllBeta", true), ("MemoryQoS", false)]).unwrap();
-        assert!(gates.enabled(Feature::PodsAPI) && !gates.enabled(Feature::MemoryQoS));
+        assert!(gates.is_on(Gate::PodsAPI) && !gates.is_on(Gate::MemoryQoS));
     }
 
     #[test]
@@ -204,8 +215,20 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_gate_keeps_its_value_and_released_flags_keep_working() {
+        assert!(gates(33, &[("CPUManagerPolicyOptions", true), ("CustomResourceFieldSelectors", true)]).is_ok());
+        for gate in Gate::ALL.iter().filter(|gate| gate.removed() <= FeatureGates::NEWEST_MINOR) {
+            let last = gates(gate.removed() - 1, &[]).unwrap().is_on(*gate);
+            assert_eq!(FeatureGates::DEFAULT.is_on(*gate), last);
+            assert!(gates(gate.removed() - 1, &[(gate.name(), last)]).is_ok(), "{gate:?}");
+            let is_released = crate::features::Feature::named(gate.name()).is_some();
+            assert_eq!(gates(FeatureGates::NEWEST_MINOR, &[(gate.name(), last)]).is_ok(), is_released, "{gate:?}");
+        }
+    }
+
+    #[test]
     fn a_scope_ends_with_its_work() {
-        let off = FeatureGates::DEFAULT.with(Feature::WatchList, false);
-        assert!(!off.sync_scope(|| enabled(Feature::WatchList)) && enabled(Feature::WatchList));
+        let off = FeatureGates::DEFAULT.with_gate(Gate::WatchList, false);
+        assert!(!off.sync_scope(|| enabled(Gate::WatchList)) && enabled(Gate::WatchList));
     }
 }

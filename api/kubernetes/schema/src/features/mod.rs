@@ -5,48 +5,60 @@
 
 mod fields;
 mod gates;
+mod paths;
+mod released;
 mod stage;
 mod table;
 
 pub use fields::drop_disabled_fields;
 pub use gates::{FeatureGates, GateError, enabled};
-pub use table::Feature;
+pub use released::Feature;
+pub use table::Gate;
 
 /// Gates that rules or handlers ask for.
-const ASKED: &[Feature] = &[
-    Feature::APIResponseCompression,
-    Feature::APIServerIdentity,
-    Feature::AggregatedDiscoveryRemoveBetaType,
-    Feature::AllowParsingUserUIDFromCertAuth,
-    Feature::ClearingNominatedNodeNameAfterBinding,
-    Feature::ClusterTrustBundle,
-    Feature::ClusterTrustBundleProjection,
-    Feature::ComponentFlagz,
-    Feature::ComponentStatusz,
-    Feature::ConstrainedImpersonation,
-    Feature::CoordinatedLeaderElection,
-    Feature::DynamicResourceAllocation,
-    Feature::InPlacePodVerticalScalingInitContainers,
-    Feature::KMSv1,
-    Feature::KubeletServiceAccountTokenForCredentialProviders,
-    Feature::MaxUnavailableStatefulSet,
-    Feature::MutablePodResourcesForSuspendedJobs,
-    Feature::MutableSchedulingDirectivesForSuspendedJobs,
-    Feature::MutatingAdmissionPolicy,
-    Feature::OpenAPIEnums,
-    Feature::PodCertificateRequest,
-    Feature::PodTopologyLabelsAdmission,
-    Feature::PreferSameTrafficDistribution,
-    Feature::RelaxedServiceNameValidation,
-    Feature::RemoteRequestHeaderUID,
-    Feature::ServiceAccountNodeAudienceRestriction,
-    Feature::StorageVersionHash,
-    Feature::StorageVersionMigrator,
-    Feature::StrictIPCIDRValidation,
-    Feature::WatchList,
+const ASKED: &[Gate] = &[
+    Gate::APIResponseCompression,
+    Gate::APIServerIdentity,
+    Gate::AggregatedDiscoveryRemoveBetaType,
+    Gate::AllowParsingUserUIDFromCertAuth,
+    Gate::ClearingNominatedNodeNameAfterBinding,
+    Gate::ClusterTrustBundle,
+    Gate::ClusterTrustBundleProjection,
+    Gate::ComponentFlagz,
+    Gate::ComponentStatusz,
+    Gate::ConstrainedImpersonation,
+    Gate::CoordinatedLeaderElection,
+    Gate::DynamicResourceAllocation,
+    Gate::DRAFractionalCapacityRange,
+    Gate::HPAGeneration,
+    Gate::HPAScaleToZero,
+    Gate::InPlacePodVerticalScalingInitContainers,
+    Gate::KMSv1,
+    Gate::KubeletServiceAccountTokenForCredentialProviders,
+    Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge,
+    Gate::MaxUnavailableStatefulSet,
+    Gate::MutablePodResourcesForSuspendedJobs,
+    Gate::MutableSchedulingDirectivesForSuspendedJobs,
+    Gate::MutatingAdmissionPolicy,
+    Gate::OpenAPIEnums,
+    Gate::PodCertificateRequest,
+    Gate::PodLevelResourcesFixDefaulting,
+    Gate::PodLevelResourcesFixKubeletQOSClass,
+    Gate::PodTopologyLabelsAdmission,
+    Gate::PreferSameTrafficDistribution,
+    Gate::RelaxedServiceNameValidation,
+    Gate::RemoteRequestHeaderUID,
+    Gate::RestartAllContainersOnContainerExits,
+    Gate::SELinuxMount,
+    Gate::ServiceAccountNodeAudienceRestriction,
+    Gate::ServiceCIDRStatusFieldWiping,
+    Gate::StorageVersionHash,
+    Gate::StorageVersionMigrator,
+    Gate::StrictIPCIDRValidation,
+    Gate::WatchList,
 ];
 
-impl Feature {
+impl Gate {
     /// Whether the API server behaves differently when this gate has another value than its default.
     pub fn takes_effect(self) -> bool {
         ASKED.contains(&self) || fields::has_fields(self)

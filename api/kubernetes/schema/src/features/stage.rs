@@ -36,37 +36,47 @@ impl Stage {
     }
 }
 
-/// Defines `Feature` from the lines of the table.
+/// Defines `Gate` from the lines of the table.
 macro_rules! features {
-    ($($name:ident [$(($since:literal, $maturity:ident, $default:ident)),+] $(needs [$($needed:ident),+])?;)+) => {
+    ($($name:ident [$(($since:literal, $maturity:ident, $default:ident)),+] $(removed $removed:literal)?
+        $(needs($needed:ident, $versions:expr))*;)+) => {
         /// A feature gate, by its name in `--feature-gates`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Feature {
+        #[non_exhaustive]
+        pub enum Gate {
             $($name),+
         }
 
-        impl Feature {
+        impl Gate {
             /// All gates, in the order of their names.
-            pub const ALL: &[Feature] = &[$(Feature::$name),+];
+            pub const ALL: &[Gate] = &[$(Gate::$name),+];
 
             /// The name in `--feature-gates`.
             pub const fn name(self) -> &'static str {
                 match self {
-                    $(Feature::$name => stringify!($name)),+
+                    $(Gate::$name => stringify!($name)),+
                 }
             }
 
             /// The stages, oldest first.
             pub(super) const fn stages(self) -> &'static [Stage] {
                 match self {
-                    $(Feature::$name => &[$(Stage { since: $since, maturity: $maturity, default: $default }),+]),+
+                    $(Gate::$name => &[$(Stage { since: $since, maturity: $maturity, default: $default }),+]),+
                 }
             }
 
-            /// The gates that must be on while this one is.
-            pub(super) const fn dependencies(self) -> &'static [Feature] {
+            /// The first minor version without this gate, or `u32::MAX`.
+            pub(super) const fn removed(self) -> u32 {
                 match self {
-                    $(Feature::$name => &[$($(Feature::$needed),+)?]),+
+                    $($(Gate::$name => $removed,)?)+
+                    _ => u32::MAX,
+                }
+            }
+
+            /// The gates that must be on while this one is, each with the minor versions that demand it.
+            pub(super) const fn dependencies(self) -> &'static [(Gate, std::ops::RangeInclusive<u32>)] {
+                match self {
+                    $(Gate::$name => const { &[$((Gate::$needed, $versions)),*] }),+
                 }
             }
         }

@@ -5,15 +5,21 @@ use std::collections::BTreeMap;
 use kelson_common::tls::{CertificateContents, PemBlock, pem_blocks};
 use serde_json::Value;
 
-use crate::features::Feature;
+use crate::features::Gate;
 use crate::strategy::{Beta, SelectableField, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta, signers};
 
-pub(crate) const STRATEGY: Strategy = Strategy {
-    beta: Some(Beta::new(33, 37).gated(Feature::ClusterTrustBundle)),
+/// Objects are stored in the beta version, as in kube-apiserver 1.37, so that 1.36 reads them.
+pub(crate) const STRATEGY: Strategy =
+    Strategy { other_versions: &[Strategy { since: 37, ..V1 }], ..V1.in_beta("certificates.k8s.io/v1beta1", BETA) };
+
+const BETA: Beta = Beta::new(33, 37).gated(Gate::ClusterTrustBundle).replaced_by(V1.api_version);
+
+const V1: Strategy = Strategy {
+    gate: Some(Gate::ClusterTrustBundle),
     selectable_fields: &[SelectableField::new("spec.signerName")],
     conditional_updates: true,
     // The form of the name depends on the signer.
@@ -21,7 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_create,
     validate_update,
     table: Table::new(&[Column::NAME, Column::string("SignerName").with(|row| row.or("/spec/signerName", "<none>"))]),
-    ..Strategy::new("certificates.k8s.io/v1beta1", "ClusterTrustBundle")
+    ..Strategy::new("certificates.k8s.io/v1", "ClusterTrustBundle")
 };
 
 /// Bytes of the PEM text.

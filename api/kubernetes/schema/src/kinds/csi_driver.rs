@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use serde_json::{Map, Value};
 
-use crate::defaults::edit::drop_unused_in_spec;
+use crate::defaults::edit::set_default;
+use crate::features::{Gate, enabled};
 use crate::strategy::{Generation, Strategy};
 use crate::table::view::or;
 use crate::table::{Column, Table};
@@ -13,13 +14,14 @@ use crate::validate::meta::immutable;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
     conditional_updates: true,
     returns_deleted: true,
+    defaults: &[("CSIDriverSpec", default_spec)],
     prepare_create,
-    prepare_update: |object, old| drop_unused_in_spec(object, old, &DISABLED),
     validate,
     validate_update,
     warn_create: |driver, warnings| warn_update(driver, &Value::Null, warnings),
@@ -28,15 +30,17 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ..Strategy::new("storage.k8s.io/v1", "CSIDriver")
 };
 
-/// The fields of the feature VolumeLimitScaling, which is off.
-const DISABLED: [&str; 1] = ["preventPodSchedulingIfMissing"];
+fn default_spec(spec: &mut Map<String, Value>) {
+    if enabled(Gate::VolumeLimitScaling) && since(36) {
+        set_default(spec, "preventPodSchedulingIfMissing", false);
+    }
+}
 
 /// Unlike other kinds, a driver has no generation until its first change.
 fn prepare_create(driver: &mut Map<String, Value>) {
     if let Some(Value::Object(metadata)) = driver.get_mut("metadata") {
         metadata.remove("generation");
     }
-    drop_unused_in_spec(driver, &Value::Null, &DISABLED);
 }
 
 /// The rules of a CSIDriver.
@@ -94,7 +98,11 @@ fn warn_update(driver: &Value, old: &Value, warnings: &mut Warnings) {
     let spec = child(driver, "spec");
     let before = list(child(old, "spec"), "tokenRequests");
     let requests = list(spec, "tokenRequests");
-    if !requests.is_empty() && requests != before && spec.get("serviceAccountTokenInSecrets").is_none() {
+    if !requests.is_empty()
+        && requests != before
+        && spec.get("serviceAccountTokenInSecrets").is_none()
+        && enabled(Gate::CSIServiceAccountTokenSecrets)
+    {
         warnings.push(
             "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set to true to prevent \
              possible logging of tokens in volume attributes",

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
+use crate::features::{Gate, enabled};
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
 use crate::validate::check::{non_negative, problems};
@@ -59,7 +60,7 @@ fn validate(object: &Value, errors: &mut Errors) {
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     let fixed = |driver: &Value| {
         let mut driver = driver.clone();
-        if let Some(driver) = driver.as_object_mut() {
+        if let Some(driver) = driver.as_object_mut().filter(|_| enabled(Gate::MutableCSINodeAllocatableCount)) {
             driver.remove("allocatable");
         }
         driver

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::features::Gate;
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::devices::{configurations, selectors};
@@ -15,6 +16,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     name_rule: format::subdomain_in_bytes,
     validate,
     table: Table::new(&[Column::NAME, Column::AGE]),
+    gate: Some(Gate::DynamicResourceAllocation),
     ..Strategy::new("resource.k8s.io/v1", "DeviceClass")
 };
 

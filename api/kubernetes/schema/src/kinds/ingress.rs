@@ -94,7 +94,7 @@ fn backend(backend: &Value, path: &Path<'_>, errors: &mut Errors) {
         (None, None) => errors.invalid(path, "", "resource or service backend is required"),
         (None, Some(resource)) => typed_reference(resource, &path.field("resource"), errors),
         (Some(service), None) => {
-            named(service, "name", format::dns_label, &path.field("service"), errors);
+            named(service, "name", super::service::STRATEGY.name_rule, &path.field("service"), errors);
             let port = child(service, "port");
             let port_path = path.field("service.port");
             match (port.get("name"), port.get("number").and_then(Value::as_i64)) {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::defaults::edit::drop_unused_in_spec;
-use crate::features::{self, Feature};
+use crate::features::{self, Gate};
 use crate::strategy::Strategy;
 use crate::table::view::{self, Meta, Text, View};
 use crate::table::{Cells, Column, Table};
@@ -29,7 +29,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 pub(super) const OLDEST_EMULATION_VERSION: &str = "OldestEmulationVersion";
 
 fn drop_election_fields(lease: &mut Map<String, Value>, old: &Value) {
-    if !features::enabled(Feature::CoordinatedLeaderElection) {
+    if !features::enabled(Gate::CoordinatedLeaderElection) {
         drop_unused_in_spec(lease, old, &["preferredHolder", "strategy"]);
     }
 }

@@ -4,7 +4,7 @@ use kelson_cel::Semver;
 use serde_json::Value;
 
 use super::lease::{OLDEST_EMULATION_VERSION, election_strategy};
-use crate::features::Feature;
+use crate::features::Gate;
 use crate::strategy::{Beta, SelectableField, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::present;
@@ -12,7 +12,7 @@ use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
-    beta: Some(Beta::new(33, 36).gated(Feature::CoordinatedLeaderElection)),
+    beta: Some(Beta::new(33, 36).gated(Gate::CoordinatedLeaderElection)),
     selectable_fields: &[SelectableField::new("spec.leaseName")],
     create_on_update: true,
     conditional_updates: true,

@@ -19,6 +19,7 @@ pub(crate) mod custom_resource_definition;
 pub(crate) mod daemon_set;
 pub(crate) mod deployment;
 pub(crate) mod device_class;
+pub(crate) mod device_taint_rule;
 pub(crate) mod endpoint_slice;
 pub(crate) mod endpoints;
 pub(crate) mod event;
@@ -44,6 +45,7 @@ pub(crate) mod persistent_volume_claim;
 pub(crate) mod pod;
 pub(crate) mod pod_certificate_request;
 pub(crate) mod pod_disruption_budget;
+pub(crate) mod pod_group;
 pub(crate) mod pod_template;
 pub(crate) mod priority_class;
 pub(crate) mod priority_level_configuration;
@@ -74,6 +76,7 @@ pub(crate) mod validating_admission_policy_binding;
 pub(crate) mod validating_webhook_configuration;
 pub(crate) mod volume_attachment;
 pub(crate) mod volume_attributes_class;
+pub(crate) mod workload;
 
 use crate::strategy::Strategy;
 
@@ -96,6 +99,7 @@ pub(crate) static ALL: &[Strategy] = &[
     daemon_set::STRATEGY,
     deployment::STRATEGY,
     device_class::STRATEGY,
+    device_taint_rule::STRATEGY,
     endpoint_slice::STRATEGY,
     endpoints::STRATEGY,
     event::STRATEGY,
@@ -121,6 +125,7 @@ pub(crate) static ALL: &[Strategy] = &[
     pod::STRATEGY,
     pod_certificate_request::STRATEGY,
     pod_disruption_budget::STRATEGY,
+    pod_group::STRATEGY,
     pod_template::STRATEGY,
     priority_class::STRATEGY,
     priority_level_configuration::STRATEGY,
@@ -151,4 +156,5 @@ pub(crate) static ALL: &[Strategy] = &[
     validating_webhook_configuration::STRATEGY,
     volume_attachment::STRATEGY,
     volume_attributes_class::STRATEGY,
+    workload::STRATEGY,
 ];

@@ -4,19 +4,21 @@ use serde_json::Value;
 
 use super::validating_admission_policy;
 use crate::cel::types::Type;
-use crate::features::Feature;
+use crate::features::Gate;
 use crate::strategy::{Beta, Generation, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::admission_match::{REINVOCATION_POLICIES, is_blank};
 use crate::validate::admission_policy::{mutable_operations, policy};
 use crate::validate::check::one_of;
 use crate::validate::read::{child, list, text};
+use crate::validate::static_name;
 use crate::validate::{Errors, Path};
 
 pub(crate) const STRATEGY: Strategy =
     Strategy { other_versions: &[V1.in_beta("admissionregistration.k8s.io/v1beta1", BETA)], ..V1 };
 
-const BETA: Beta = Beta::new(34, 37).gated(Feature::MutatingAdmissionPolicy);
+const BETA: Beta =
+    Beta::new(34, 37).gated(Gate::MutatingAdmissionPolicy).replaced_by("admissionregistration.k8s.io/v1");
 
 const V1: Strategy = Strategy {
     since: 36,
@@ -24,7 +26,11 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
+    validate_create: static_name::validate,
+    warn_create: static_name::warn,
+    warn_update: |object, _, warnings| static_name::warn(object, warnings),
     table: Table::new(COLUMNS),
+    gate: Some(Gate::MutatingAdmissionPolicy),
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy")
 };
 

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
+use crate::features::Gate;
 use crate::strategy::Strategy;
 use crate::table::{Column, Row, Table};
 use crate::validate::check::{at_most, formatted, max_bytes, one_of, present};
@@ -14,6 +15,7 @@ use crate::validate::internal::immutable;
 use crate::validate::read::{child, list, text};
 use crate::validate::storage::driver_name;
 use crate::validate::{Errors, Path, Reason, conditions, format, network, ratchet, scheduling};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
@@ -24,6 +26,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     validate_status_update,
     table: Table::new(&[Column::NAME, Column::string("State").with(|row| claim_state(row).into()), Column::AGE]),
+    gate: Some(Gate::DynamicResourceAllocation),
     ..Strategy::new("resource.k8s.io/v1", "ResourceClaim")
 };
 
@@ -182,6 +185,9 @@ fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut E
             reference(text(result, "request"), &requests, &path.field("request"), errors);
             identity(result, &path, errors);
             devices::binding_conditions(result, &path, errors);
+            if since(37) {
+                devices::tolerations(result, &path, errors);
+            }
         }
     }
     let configurations = list(child(allocation, "devices"), "config");

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::features::Gate;
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
 use crate::validate::devices::claim_spec;
@@ -13,6 +14,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     validate_update,
     table: Table::new(&[Column::NAME, Column::AGE]),
+    gate: Some(Gate::DynamicResourceAllocation),
     ..Strategy::new("resource.k8s.io/v1", "ResourceClaimTemplate")
 };
 

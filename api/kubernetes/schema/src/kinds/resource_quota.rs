@@ -11,6 +11,7 @@ use crate::validate::read::{child, list, map, text};
 use crate::validate::resources::{self, amount, is_standard_in_quota};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
@@ -141,6 +142,9 @@ fn validate_status(object: &Value, errors: &mut Errors) {
 
 /// Warns of a quota whose requests cannot be used up within its limits.
 fn warn_create(quota: &Value, warnings: &mut Warnings) {
+    if !since(35) {
+        return;
+    }
     let hard = &quota["spec"]["hard"];
     for resource in ["cpu", "memory", "storage", "ephemeral-storage"] {
         let mut requests = format!("requests.{resource}");

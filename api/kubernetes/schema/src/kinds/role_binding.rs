@@ -8,6 +8,7 @@ use crate::table::{Column, Row, Table};
 use crate::validate::check::{among, maybe, named, present};
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     create_on_update: true,
@@ -57,7 +58,7 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
 /// What an update may not change.
 pub(super) fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     if object.get("roleRef") != old.get("roleRef") {
-        let detail = "cannot change roleRef";
+        let detail = if since(37) { "field is immutable" } else { "cannot change roleRef" };
         errors.invalid_internal(&Path::ROOT.field("roleRef"), child(object, "roleRef"), "rbac/RoleRef", detail);
     }
 }

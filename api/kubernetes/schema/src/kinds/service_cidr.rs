@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::defaults::edit::keep_metadata;
+use crate::features::Gate;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::read::{child, list};
@@ -14,6 +15,7 @@ pub(crate) const STRATEGY: Strategy =
 const BETA: Beta = Beta::new(31, 34);
 
 const V1: Strategy = Strategy {
+    status_gate: Some(Gate::ServiceCIDRStatusFieldWiping),
     prepare_status: keep_metadata,
     validate,
     ratchets: false,

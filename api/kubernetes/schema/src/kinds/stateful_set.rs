@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::persistent_volume_claim;
 use crate::defaults::edit::{items_mut, map_text, set_default};
-use crate::features::{Feature, enabled};
+use crate::features::{Gate, enabled};
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::{at_most_all, count_of, count_or_percent, maybe, non_negative, one_of};
@@ -14,14 +14,14 @@ use crate::validate::read::{child, int, list, text};
 use crate::validate::selector::{self, label_selector};
 use crate::validate::warnings::Warnings;
 use crate::validate::workload::{self, labels_of, mismatch, stays_up};
-use crate::validate::{Errors, Path, format, pod_spec};
+use crate::validate::{Errors, Path, format, internal, meta, pod_spec};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     pod_template: workload::POD_SPEC,
     generation: Generation::Spec,
     defaults: &[("StatefulSetSpec", default_claims), ("StatefulSetUpdateStrategy", default_strategy)],
-    prepare_create: |set| drop_max_unavailable(set, &Value::Null),
-    prepare_update: drop_max_unavailable,
+
     name_rule: format::dns_label,
     validate,
     validate_create,
@@ -49,21 +49,10 @@ fn default_strategy(strategy: &mut Map<String, Value>) {
         set_default(strategy, "rollingUpdate", json!({}));
     }
     if matches!(map_text(strategy, "type"), "" | "RollingUpdate")
-        && enabled(Feature::MaxUnavailableStatefulSet)
+        && enabled(Gate::MaxUnavailableStatefulSet)
         && let Some(Value::Object(rolling)) = strategy.get_mut("rollingUpdate")
     {
         set_default(rolling, "maxUnavailable", 1);
-    }
-}
-
-/// The feature of `maxUnavailable` is off by default.
-fn drop_max_unavailable(set: &mut Map<String, Value>, old: &Value) {
-    if !enabled(Feature::MaxUnavailableStatefulSet)
-        && old["spec"]["updateStrategy"]["rollingUpdate"].get("maxUnavailable").is_none()
-        && let Some(Value::Object(rolling)) =
-            set.get_mut("spec").and_then(|spec| spec.pointer_mut("/updateStrategy/rollingUpdate"))
-    {
-        rolling.remove("maxUnavailable");
     }
 }
 
@@ -128,7 +117,11 @@ fn validate(object: &Value, errors: &mut Errors) {
         if selector::matches(wanted, labels_of(template)) == Some(false) {
             mismatch(template, &template_path, errors);
         }
-        pod_spec::template(template, &template_path, errors);
+        if since(34) {
+            pod_spec::template(template, &template_path, errors);
+        } else {
+            pod_spec::template_metadata(template, &template_path, errors);
+        }
     } else {
         errors.invalid_internal(&selector_path, wanted, workload::SELECTOR, "");
     }
@@ -147,6 +140,9 @@ fn rolling_update(rolling: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// The claims, which no update can change.
 fn validate_create(object: &Value, errors: &mut Errors) {
+    if !since(34) {
+        return;
+    }
     let path = Path::ROOT.field("spec.volumeClaimTemplates");
     for (at, claim) in list(child(object, "spec"), "volumeClaimTemplates").iter().enumerate() {
         persistent_volume_claim::validate_spec(child(claim, "spec"), &path.index(at).field("spec"), errors);
@@ -183,6 +179,14 @@ const STATEFUL_SET_MUTABLE: [&str; 7] = [
 
 /// What an update may not change.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
+    if since(37) {
+        let [spec, before] = [object, old].map(|set| child(set, "spec"));
+        let path = Path::ROOT.field("spec");
+        workload::keeps_selector(object, old, errors);
+        internal::immutable(spec, before, "volumeClaimTemplates", "core/PersistentVolumeClaim", &path, errors);
+        meta::immutable(spec, before, "serviceName", &path, errors);
+        return meta::immutable(spec, before, "podManagementPolicy", &path, errors);
+    }
     let fixed = |object: &Value| {
         let mut spec = child(object, "spec").clone();
         if let Some(spec) = spec.as_object_mut() {

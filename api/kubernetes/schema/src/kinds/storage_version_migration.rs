@@ -3,22 +3,28 @@
 use serde_json::Value;
 
 use crate::defaults::edit::keep_metadata;
-use crate::features::Feature;
+use crate::features::Gate;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Row, Table};
 use crate::validate::check::joined;
 use crate::validate::read::{child, has_condition, text};
 use crate::validate::{Errors, Path, conditions, format, meta};
 
-pub(crate) const STRATEGY: Strategy = Strategy {
-    beta: Some(Beta::new(35, 38).gated(Feature::StorageVersionMigrator)),
+/// Objects are stored in the beta version, as in kube-apiserver 1.37, so that 1.36 reads them.
+pub(crate) const STRATEGY: Strategy =
+    Strategy { other_versions: &[Strategy { since: 37, ..V1 }], ..V1.in_beta("storagemigration.k8s.io/v1beta1", BETA) };
+
+const BETA: Beta = Beta::new(35, 37).gated(Gate::StorageVersionMigrator).replaced_by(V1.api_version);
+
+const V1: Strategy = Strategy {
+    gate: Some(Gate::StorageVersionMigrator),
     conditional_updates: true,
     prepare_status: keep_metadata,
     validate,
     validate_update: |object, old, errors| meta::immutable(object, old, "spec", &Path::ROOT, errors),
     validate_status_update,
     table: Table::new(COLUMNS),
-    ..Strategy::new("storagemigration.k8s.io/v1beta1", "StorageVersionMigration")
+    ..Strategy::new("storagemigration.k8s.io/v1", "StorageVersionMigration")
 };
 
 fn validate(object: &Value, errors: &mut Errors) {

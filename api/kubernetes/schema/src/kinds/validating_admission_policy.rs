@@ -12,6 +12,7 @@ use crate::validate::admission_match::{Variables, is_blank};
 use crate::validate::admission_policy::policy;
 use crate::validate::check::{present, problems, supported};
 use crate::validate::read::{child, list, text};
+use crate::validate::static_name;
 use crate::validate::{Errors, Path, conditions, format};
 
 pub(crate) const STRATEGY: Strategy =
@@ -26,6 +27,9 @@ const V1: Strategy = Strategy {
     allows_any_finalizer: true,
     validate,
     validate_status,
+    validate_create: static_name::validate,
+    warn_create: static_name::warn,
+    warn_update: |object, _, warnings| static_name::warn(object, warnings),
     table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")
 };

@@ -9,6 +9,7 @@ use crate::table::{Column, Table};
 use crate::validate::admission_match::elements;
 use crate::validate::admission_policy::binding;
 use crate::validate::read::{child, list, map, text};
+use crate::validate::static_name;
 use crate::validate::{Errors, Path};
 
 pub(crate) const STRATEGY: Strategy =
@@ -21,6 +22,9 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
+    validate_create: static_name::validate,
+    warn_create: static_name::warn,
+    warn_update: |object, _, warnings| static_name::warn(object, warnings),
     table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding")
 };

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::features::Feature;
+use crate::features::Gate;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::problems;
@@ -12,13 +12,14 @@ use crate::validate::{Errors, Path, format};
 
 pub(crate) const STRATEGY: Strategy = Strategy { other_versions: &[V1.in_beta("storage.k8s.io/v1beta1", BETA)], ..V1 };
 
-const BETA: Beta = Beta::new(31, 34).gated(Feature::VolumeAttributesClass).replaced_by("storage.k8s.io/v1");
+const BETA: Beta = Beta::new(31, 34).gated(Gate::VolumeAttributesClass).replaced_by("storage.k8s.io/v1");
 
 const V1: Strategy = Strategy {
     returns_deleted: true,
     validate,
     validate_update,
     table: Table::new(&[Column::NAME, Column::string("DriverName").with(|row| row.text("/driverName")), Column::AGE]),
+    gate: Some(Gate::VolumeAttributesClass),
     ..Strategy::new("storage.k8s.io/v1", "VolumeAttributesClass")
 };
 

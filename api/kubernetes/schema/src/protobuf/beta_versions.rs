@@ -13,7 +13,7 @@ use crate::schema::{self, Type};
 const VERSIONS: [(&str, &[&str]); 12] = [
     ("admissionregistration.k8s.io/v1beta1", &[]),
     ("batch/v1beta1", &[]),
-    ("certificates.k8s.io/v1beta1", &[]),
+    ("certificates.k8s.io/v1beta1", &["CertificateSigningRequest"]),
     ("coordination.k8s.io/v1beta1", &[]),
     ("flowcontrol.apiserver.k8s.io/v1beta3", &[]),
     ("networking.k8s.io/v1beta1", &["IPAddress", "IngressClass", "ServiceCIDR"]),

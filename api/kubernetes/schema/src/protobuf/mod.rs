@@ -121,7 +121,7 @@ pub fn stored_json(value: &Bytes) -> Result<Bytes, DecodeError> {
     beta_versions::upgrade(&mut object);
     if let Some(ty) = type_of(&object) {
         // Protobuf has zero values that JSON leaves out.
-        validate::decode(&mut object, ty).map_err(|error| DecodeError::Invalid(error.0))?;
+        validate::decode_stored(&mut object, ty).map_err(|error| DecodeError::Invalid(error.0))?;
     }
     Ok(object.to_string().into())
 }

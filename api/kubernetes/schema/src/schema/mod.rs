@@ -31,7 +31,10 @@
 //! | `patch=S`, `patch=S:key` | strategic merge: `merge`, `replace`, `retainKeys`, `merge,retainKeys`; the merge key |
 //! | `list=S` | server-side apply's view of a list: `atomic`, `set` or `map:key,key` |
 //! | `map=atomic` | server-side apply replaces the map or structure as a whole |
+//! | `required=RANGES` | the versions that document it as required, if they differ in that |
 //! | `default=JSON` | the value that an absent field takes |
+//!
+//! The schema is the union of all served [`versions`]. A field that some of them lack has their mark.
 
 mod data;
 mod parse;
@@ -42,6 +45,7 @@ use std::sync::LazyLock;
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
+use crate::versions::{self, RELEASES, VersionSet};
 use data::FILES;
 pub use kelson_wire::kube::amount as quantity;
 pub use sample::{Extreme, sample};
@@ -61,12 +65,16 @@ pub struct Type {
     pub description: &'static str,
     /// Whether server-side apply owns it as a whole.
     pub atomic: bool,
-    /// The fields, ordered by name.
+    /// The fields of all versions, ordered by name.
     pub fields: Vec<Field>,
     /// Indices of the fields that are written even if they are not set: Go does not omit them.
     pub(crate) fills: Vec<usize>,
     /// The [`fingerprint`] of each field's name. A search in them touches one or two cache lines.
     fingerprints: Vec<u32>,
+    /// For each release, one bit for each field that it lacks. `None` if all releases have all fields.
+    absent: Option<Box<[u64; RELEASES.len()]>>,
+    /// The fields that only some versions require.
+    required: Vec<(&'static str, VersionSet)>,
 }
 
 /// A field of a [`Type`].
@@ -223,6 +231,37 @@ impl Type {
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
         let wanted = fingerprint(name);
         self.fingerprints.iter().zip(&self.fields).position(|(own, field)| *own == wanted && field.name == name)
+    }
+
+    /// The fields that Kubernetes 1.`minor` has.
+    pub fn fields_in(&self, minor: u32) -> impl Iterator<Item = &Field> {
+        let absent = self.absent_in(|| minor);
+        self.fields.iter().enumerate().filter(move |(at, _)| absent & (1 << at) == 0).map(|(_, field)| field)
+    }
+
+    /// The field of that name, if Kubernetes 1.`minor` has it.
+    pub fn field_in(&self, name: &str, minor: u32) -> Option<&Field> {
+        self.field_beside(name, self.absent_in(|| minor))
+    }
+
+    /// The field of that name, if the version of the current request has it.
+    pub fn served_field(&self, name: &str) -> Option<&Field> {
+        self.field_beside(name, self.absent_in(versions::current))
+    }
+
+    fn field_beside(&self, name: &str, absent: u64) -> Option<&Field> {
+        self.position(name).filter(|at| absent & (1 << at) == 0).map(|at| &self.fields[at])
+    }
+
+    /// One bit for the position of each field that a minor version lacks. Most structures do not ask for the version.
+    pub(crate) fn absent_in(&self, minor: impl FnOnce() -> u32) -> u64 {
+        self.absent.as_ref().map_or(0, |absent| absent[versions::position(minor())])
+    }
+
+    /// Whether Kubernetes 1.`minor` documents one of the fields as required.
+    pub fn requires(&self, field: &Field, minor: u32) -> bool {
+        let differing = self.required.iter().find(|(name, _)| *name == field.name);
+        differing.map_or(field.required, |(_, versions)| versions.contains(minor))
     }
 
     /// Where it belongs.

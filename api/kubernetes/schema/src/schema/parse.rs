@@ -5,6 +5,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use super::{Field, ListKind, Package, Patch, Schema, Shape, Type};
+use crate::versions::{RELEASES, VersionSet};
 
 /// Parses the files in order; a name may refer to a structure of a later file.
 pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
@@ -34,14 +35,19 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
         }
     }
     let mut at = None;
+    let mut marked = Vec::new();
     for line in files.iter().flat_map(|text| text.lines()) {
         match line.strip_prefix("  ") {
             Some(line) => {
                 let ty: &mut Type =
                     at.and_then(|at: usize| types.get_mut(at)).ok_or("a field before the first type")?;
                 let alias = packages[ty.package].alias;
+                let (line, versions) = VersionSet::of_line(line);
                 let field =
-                    field(line, alias, &names).ok_or_else(|| format!("{}: bad field line {line:?}", ty.name))?;
+                    field(line, alias, &names, ty).ok_or_else(|| format!("{}: bad field line {line:?}", ty.name))?;
+                if versions != VersionSet::ALL {
+                    marked.push((ty.index, field.name, versions));
+                }
                 ty.fields.push(field);
             }
             None if line.starts_with("kind ") || line.starts_with("type ") => at = Some(at.map_or(0, |at| at + 1)),
@@ -56,6 +62,13 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
         ty.fields.shrink_to_fit();
         ty.fills = (0..ty.fields.len()).filter(|at| is_filled(&ty.fields[*at])).collect();
         ty.fingerprints = ty.fields.iter().map(|field| super::fingerprint(field.name)).collect();
+    }
+    for (index, name, versions) in marked {
+        let ty = &mut types[index];
+        let position = ty.position(name).unwrap_or_default();
+        for (absent, (minor, _)) in ty.absent.get_or_insert_default().iter_mut().zip(RELEASES) {
+            *absent |= u64::from(!versions.contains(*minor)) << position;
+        }
     }
     Ok(Schema { packages, types, kinds })
 }
@@ -93,12 +106,14 @@ fn head(is_kind: bool, rest: &'static str, index: usize, package: usize) -> Type
         fields: Vec::new(),
         fills: Vec::new(),
         fingerprints: Vec::new(),
+        absent: None,
+        required: Vec::new(),
     }
 }
 
 type Names = FxHashMap<(&'static str, &'static str), usize>;
 
-fn field(line: &'static str, alias: &'static str, names: &Names) -> Option<Field> {
+fn field(line: &'static str, alias: &'static str, names: &Names, owner: &mut Type) -> Option<Field> {
     let (line, default) = match line.split_once(" default=") {
         Some((line, json)) => (line, Some(serde_json::from_str::<Value>(json).ok()?)),
         None => (line, None),
@@ -139,6 +154,7 @@ fn field(line: &'static str, alias: &'static str, names: &Names) -> Option<Field
             Some(("list", "atomic")) => field.list = ListKind::Atomic,
             Some(("list", "set")) => field.list = ListKind::Set,
             Some(("list", text)) => field.list = ListKind::Map(text.strip_prefix("map:")?.split(',').collect()),
+            Some(("required", ranges)) => owner.required.push((name, VersionSet::parse(ranges)?)),
             Some(("map", "atomic")) => field.atomic = true,
             _ => return None,
         }

@@ -29,7 +29,7 @@ pub fn sample(ty: &Type, extreme: Extreme) -> Value {
 }
 
 fn structure(ty: &Type, extreme: Extreme, depth: usize) -> Value {
-    let fields = ty.fields.iter().filter(|_| depth < MAX_DEPTH);
+    let fields = ty.fields_in(crate::versions::current()).filter(|_| depth < MAX_DEPTH);
     fields.map(|field| (field.name.to_string(), value(&field.shape, extreme, depth + 1))).collect()
 }
 

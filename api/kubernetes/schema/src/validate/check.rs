@@ -186,7 +186,7 @@ pub(crate) fn at_most_all(value: Option<&Value>, path: &Path<'_>, errors: &mut E
 
 /// Whether addresses and ranges may have leading zeros and the like, as before Kubernetes 1.36.
 fn is_lenient() -> bool {
-    !crate::features::enabled(crate::features::Feature::StrictIPCIDRValidation)
+    !crate::features::enabled(crate::features::Gate::StrictIPCIDRValidation)
 }
 
 /// An IP address that all programs read in the same way, which is returned.

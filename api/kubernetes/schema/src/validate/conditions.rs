@@ -4,11 +4,12 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::check::{at_least, max_bytes, present, supported};
+use super::check::{at_least, max_bytes, one_of, present, supported};
 use super::error::Errors;
 use super::meta::label_name;
 use super::path::Path;
 use super::read::{child, list, text};
+use crate::versions::since;
 
 pub(crate) const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 
@@ -23,9 +24,13 @@ const REASON_RULE: &str = "a condition reason must start with alphabetic charact
 
 /// `conditions` of the standard type. `path` is that of the parent.
 pub(crate) fn validate(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
-    each_once(parent, path, errors, |condition, path, errors| {
-        label_name(text(condition, "type"), &path.field("type"), errors);
-        supported(condition, "status", &STATUSES, path, errors);
+    each_once(parent, path, since(37), errors, |condition, path, errors| {
+        match text(condition, "type") {
+            "" if since(37) => errors.required(&path.field("type"), "is required"),
+            kind => label_name(kind, &path.field("type"), errors),
+        }
+        let choice = if since(37) { one_of } else { supported };
+        choice(condition, "status", &STATUSES, path, errors);
         at_least(condition, "observedGeneration", 0, "must be greater than or equal to zero", path, errors);
         present(condition, "lastTransitionTime", path, errors);
         present(condition, "reason", path, errors);
@@ -40,16 +45,23 @@ pub(crate) fn validate(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// The status of an object whose conditions only need different types.
 pub(crate) fn distinct_types(object: &Value, errors: &mut Errors) {
-    each_once(child(object, "status"), &Path::ROOT.field("status"), errors, |condition, path, errors| {
+    each_once(child(object, "status"), &Path::ROOT.field("status"), false, errors, |condition, path, errors| {
         present(condition, "type", path, errors);
     });
 }
 
-fn each_once(parent: &Value, path: &Path<'_>, errors: &mut Errors, check: fn(&Value, &Path<'_>, &mut Errors)) {
+/// `names_item`: whether the error about a repeated type has the path of the condition, and not that of its type.
+fn each_once(
+    parent: &Value,
+    path: &Path<'_>,
+    names_item: bool,
+    errors: &mut Errors,
+    check: fn(&Value, &Path<'_>, &mut Errors),
+) {
     let mut seen = HashSet::new();
     for (condition, path) in path.field("conditions").items(list(parent, "conditions")) {
         if !seen.insert(text(condition, "type")) {
-            errors.duplicate(&path.field("type"), text(condition, "type"));
+            errors.duplicate(&if names_item { path } else { path.field("type") }, text(condition, "type"));
         }
         check(condition, &path, errors);
     }

@@ -8,11 +8,13 @@ use std::borrow::Cow;
 
 use base64::Engine as _;
 use kelson_wire::kube::timestamp;
+use rustc_hash::FxHashMap;
 use serde_json::{Map, Value};
 
 use super::path::{Path, Segment};
 use super::strict::{MAX_STRICT_ERRORS, join_findings};
-use crate::schema::{Field, Shape, Type, quantity};
+use crate::schema::{self, Field, Shape, Type, quantity};
+use crate::versions;
 
 /// Structures of one object at most. Each takes up to some kilobytes with its defaults, and two bytes of a request.
 const MAX_STRUCTURES: usize = 250_000;
@@ -35,7 +37,13 @@ pub struct DecodeError(pub String);
 /// # Errors
 /// If a value has the wrong type; the object is then partly normalized and of no further use.
 pub fn decode(object: &mut Value, ty: &'static Type) -> Result<Vec<String>, DecodeError> {
-    Ok(Decoder::run(object, ty)?.findings.unknown)
+    Ok(Decoder::run(object, &Value::Null, ty)?.findings.unknown)
+}
+
+/// [`decode`] for a stored object, which keeps the fields of all versions.
+pub(crate) fn decode_stored(object: &mut Value, ty: &'static Type) -> Result<(), DecodeError> {
+    let mut decoder = Decoder { knows_all_versions: true, ..Decoder::new(&Value::Null, ty) };
+    decoder.visit(object, &Shape::Any, Some(ty), &Path::ROOT)
 }
 
 /// What the normal form of a written object no longer shows.
@@ -52,9 +60,9 @@ pub struct Findings {
 /// # Errors
 /// Also for such a time, unless `old` has one: earlier releases stored `""`.
 pub(super) fn decode_strictly(object: &mut Value, old: &Value, ty: &'static Type) -> Result<Findings, DecodeError> {
-    let decoder = Decoder::run(object, ty)?;
+    let decoder = Decoder::run(object, old, ty)?;
     if let Some(error) = decoder.irregular_time
-        && !Decoder::run(&mut old.clone(), ty).is_ok_and(|old| old.irregular_time.is_some())
+        && !Decoder::run(&mut old.clone(), old, ty).is_ok_and(|old| old.irregular_time.is_some())
     {
         return Err(error);
     }
@@ -70,7 +78,7 @@ pub fn unknown_fields(object: &Value, ty: &'static Type) -> Vec<String> {
 
 fn collect_unknown(value: &Value, ty: &Type, path: &Path<'_>, unknown: &mut Vec<String>) {
     for (key, value) in value.as_object().into_iter().flatten() {
-        match ty.field(key) {
+        match ty.served_field(key) {
             Some(field) => collect_shape(value, &field.shape, &path.field(key), unknown),
             None if unknown.len() < MAX_STRICT_ERRORS => {
                 unknown.push(format!("unknown field {:?}", path.field(key).to_string()));
@@ -110,7 +118,30 @@ pub fn strict_message(ty: &Type, errors: &[String]) -> String {
     cannot_be_handled(ty, &format_args!("strict decoding error: {}", join_findings(errors)))
 }
 
-struct Decoder {
+/// Notes the fields that an object sets: by the index of their structure, one bit for each position.
+fn collect_used(value: &Value, ty: &Type, used: &mut FxHashMap<usize, u64>) {
+    for (key, value) in value.as_object().into_iter().flatten() {
+        let Some(position) = ty.position(key) else { continue };
+        *used.entry(ty.index).or_default() |= 1 << position;
+
+        let shape = &ty.fields[position].shape;
+        let Some(held) = shape.held().map(|at| &schema::types()[at]) else { continue };
+        match (shape, value) {
+            (Shape::List(_), Value::Array(items)) => items.iter().for_each(|item| collect_used(item, held, used)),
+            (Shape::Map(_), Value::Object(items)) => items.values().for_each(|item| collect_used(item, held, used)),
+            _ => collect_used(value, held, used),
+        }
+    }
+}
+
+struct Decoder<'a> {
+    minor: u32,
+    knows_all_versions: bool,
+    /// The stored object, or null, and its structure.
+    old: &'a Value,
+    root: &'static Type,
+    /// [`collect_used`] of `old`, once it is needed.
+    used: Option<FxHashMap<usize, u64>>,
     findings: Findings,
     /// Go's error for the first time that only this decoder understands.
     irregular_time: Option<DecodeError>,
@@ -120,12 +151,36 @@ struct Decoder {
     structures: usize,
 }
 
-impl Decoder {
-    fn run(object: &mut Value, ty: &'static Type) -> Result<Decoder, DecodeError> {
-        let mut decoder =
-            Decoder { findings: Findings::default(), irregular_time: None, structure: ty.name, structures: 0 };
+impl<'a> Decoder<'a> {
+    fn new(old: &'a Value, root: &'static Type) -> Decoder<'a> {
+        Decoder {
+            minor: versions::current(),
+            knows_all_versions: false,
+            old,
+            root,
+            used: None,
+            findings: Findings::default(),
+            irregular_time: None,
+            structure: root.name,
+            structures: 0,
+        }
+    }
+
+    fn run(object: &mut Value, old: &'a Value, ty: &'static Type) -> Result<Decoder<'a>, DecodeError> {
+        let mut decoder = Decoder::new(old, ty);
         decoder.visit(object, &Shape::Any, Some(ty), &Path::ROOT)?;
         Ok(decoder)
+    }
+
+    /// Whether a field of another version stays. Clients write back what they have read, so a stored one must.
+    #[cold]
+    fn keeps_foreign(&mut self, ty: &Type, position: usize) -> bool {
+        let used = self.used.get_or_insert_with(|| {
+            let mut used = FxHashMap::default();
+            collect_used(self.old, self.root, &mut used);
+            used
+        });
+        self.knows_all_versions || used.get(&ty.index).is_some_and(|fields| fields & (1 << position) != 0)
     }
 
     fn visit(
@@ -207,9 +262,12 @@ impl Decoder {
         let mut kept = 0u64;
         let mut dropped = 0u64;
         let mut has_unknown = false;
+        let absent = ty.absent_in(|| self.minor);
         for (key, value) in map.iter_mut() {
             let path = path.field(key);
-            let Some(position) = ty.position(key) else {
+            let named = ty.position(key);
+            let Some(position) = named.filter(|at| absent & (1 << at) == 0 || self.keeps_foreign(ty, *at)) else {
+                dropped |= named.map_or(0, |at| 1 << at);
                 if self.findings.unknown.len() < MAX_STRICT_ERRORS {
                     self.findings.unknown.push(format!("unknown field {:?}", path.to_string()));
                 }
@@ -226,7 +284,7 @@ impl Decoder {
             map.remove(ty.fields[dropped.trailing_zeros() as usize].name);
             dropped &= dropped - 1;
         }
-        fill(map, ty, kept);
+        fill(map, ty, kept | absent);
         Ok(())
     }
 
@@ -314,7 +372,9 @@ fn is_omitted(field: &Field, value: &Value) -> bool {
 fn zero_counts(ty: &Type, field: &Field) -> bool {
     matches!(
         (ty.name, field.name),
-        ("HPAScalingRules", "policies") | ("PersistentVolumeStatus", "lastPhaseTransitionTime")
+        ("HPAScalingRules", "policies")
+            | ("PersistentVolumeStatus", "lastPhaseTransitionTime")
+            | ("PodStatus", "resourceClaimStatuses")
     )
 }
 
@@ -345,7 +405,7 @@ pub fn zero_value(shape: &Shape) -> Value {
         Shape::Struct(_) => {
             let mut map = Map::new();
             if let Some(ty) = shape.structure() {
-                fill(&mut map, ty, 0);
+                fill(&mut map, ty, ty.absent_in(versions::current));
             }
             Value::Object(map)
         }

@@ -12,6 +12,7 @@ use super::meta::label_name;
 use super::path::Path;
 use super::read::{child, int, list, text};
 use super::storage::driver_name;
+use crate::versions::since;
 
 const MAX_REQUESTS: usize = 32;
 
@@ -30,8 +31,6 @@ const MAX_EXPRESSION: usize = 10 << 10;
 const MAX_OPAQUE: usize = 10 << 10;
 
 const MAX_BINDING_CONDITIONS: usize = 4;
-
-pub(crate) const TAINT_EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];
 
 const MAX_POOL_NAME: usize = 253;
 
@@ -60,7 +59,8 @@ pub(crate) fn keyed_list(
     all.iter().enumerate().for_each(|(at, one)| check(one, &path.index(at), errors));
     let mut seen = HashSet::new();
     for (at, one) in all.iter().enumerate().filter(|(_, one)| !seen.insert(text(one, key))) {
-        errors.duplicate(&path.index(at), text(one, key));
+        let path = path.index(at);
+        errors.duplicate(&if since(35) { path } else { path.field(key) }, text(one, key));
     }
 }
 
@@ -122,6 +122,22 @@ fn demand(request: &Value, path: &Path<'_>, errors: &mut Errors) {
         "All" | "ExactCount" => {}
         other => errors.not_supported(&path.field("allocationMode"), other, &["All", "ExactCount"]),
     }
+    tolerations(request, path, errors);
+}
+
+fn taint_effects() -> &'static [&'static str] {
+    if since(35) { &["NoExecute", "NoSchedule", "None"] } else { &["NoExecute", "NoSchedule"] }
+}
+
+/// The taint of a device or of a rule.
+pub(crate) fn taint(taint: &Value, path: &Path<'_>, errors: &mut Errors) {
+    label_name(text(taint, "key"), &path.field("key"), errors);
+    maybe(taint, "value", format::label_value, path, errors);
+    one_of(taint, "effect", taint_effects(), path, errors);
+}
+
+/// The tolerations of a request, or of its result.
+pub(crate) fn tolerations(request: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (at, one) in list(request, "tolerations").iter().enumerate() {
         toleration(one, &path.field("tolerations").index(at), errors);
     }
@@ -136,7 +152,7 @@ fn toleration(toleration: &Value, path: &Path<'_>, errors: &mut Errors) {
         _ => one_of(toleration, "operator", &["Equal", "Exists"], path, errors),
     }
     if !text(toleration, "effect").is_empty() {
-        one_of(toleration, "effect", &TAINT_EFFECTS, path, errors);
+        one_of(toleration, "effect", taint_effects(), path, errors);
     }
 }
 

@@ -82,7 +82,7 @@ fn members(own: TypedValue<'_>, parent: Option<TypedValue<'_>>) -> Option<Vec<St
 
 fn field_of<'a>(ty: &'a Type, entry: &str) -> Option<&'a Field> {
     let name = entry.rsplit(['=', '.']).next()?;
-    ty.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
+    ty.fields_in(crate::versions::current()).find(|field| field.name.eq_ignore_ascii_case(name))
 }
 
 fn member_text(value: &Value, field: &Field, parent: TypedValue<'_>) -> String {

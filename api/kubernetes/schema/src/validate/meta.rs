@@ -9,6 +9,7 @@ use super::error::{Errors, quote};
 use super::format::{self, Problems};
 use super::path::Path;
 use super::read::{boolean, int, list, map, text};
+use crate::versions::since;
 
 /// All keys and values of an object's annotations together, in bytes.
 const ANNOTATIONS_MAX: usize = 256 << 10;
@@ -157,18 +158,25 @@ pub(crate) fn annotations(metadata: &Value, path: &Path<'_>, errors: &mut Errors
 fn owners(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {
     const OWNER: &str = "meta/OwnerReference";
     let mut controller: Option<String> = None;
-    for reference in list(metadata, "ownerReferences") {
+    for (reference, indexed) in path.items(list(metadata, "ownerReferences")) {
+        let own_path = if since(37) { &indexed } else { path };
         let version = text(reference, "apiVersion");
-        if version.is_empty() || version.ends_with('/') || version.matches('/').count() > 1 {
-            errors.invalid(&path.field("apiVersion"), version, "version must not be empty");
+        if version.is_empty() && since(37) {
+            errors.required(&own_path.field("apiVersion"), "must not be empty");
+        } else if version.is_empty() || version.ends_with('/') || version.matches('/').count() > 1 {
+            let detail = if since(37) { "must be <group>/<version> or <version>" } else { "version must not be empty" };
+            errors.invalid(&own_path.field("apiVersion"), version, detail);
         }
-        for name in ["kind", "name", "uid"] {
-            if text(reference, name).is_empty() {
-                errors.invalid(&path.field(name), "", "must not be empty");
+        for name in ["kind", "name", "uid"].into_iter().filter(|name| text(reference, name).is_empty()) {
+            let path = own_path.field(name);
+            match crate::versions::current() {
+                37.. => errors.required(&path, "must not be empty"),
+                34.. => errors.invalid(&path, "", "must not be empty"),
+                _ => errors.invalid(&path, "", format!("{name} must not be empty")),
             }
         }
         if matches!(version, "v1" | "/v1") && text(reference, "kind") == "Event" {
-            errors.invalid_internal(path, reference, OWNER, "/v1, Kind=Event is disallowed from being an owner");
+            errors.invalid_internal(own_path, reference, OWNER, "/v1, Kind=Event is disallowed from being an owner");
         }
         if boolean(reference, "controller") {
             let this = format!("{}/{}", text(reference, "kind"), text(reference, "name"));

@@ -27,14 +27,15 @@ mod rules;
 pub(crate) mod scheduling;
 pub(crate) mod selector;
 pub(crate) mod signers;
+pub(crate) mod static_name;
 pub(crate) mod storage;
 mod strict;
 pub(crate) mod warnings;
 pub(crate) mod webhook;
 pub(crate) mod workload;
 
-pub(crate) use decode::ZERO_TIME;
 pub use decode::{DecodeError, Findings, cannot_be_handled, decode, strict_message, unknown_fields, zero_value};
+pub(crate) use decode::{ZERO_TIME, decode_stored};
 pub use error::{Errors, FieldError, Reason, invalid_message, invalid_status};
 pub use path::{Path, Segment};
 pub use rules::{

@@ -82,10 +82,15 @@ pub(crate) fn container_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
+/// Whether a pod can have the resource in its own `resources`.
+pub(crate) fn is_pod_level(name: &str) -> bool {
+    matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
+}
+
 fn pod_level_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
     let before = errors.0.len();
     any_name(name, path, errors);
-    if errors.0.len() == before && !matches!(name, "cpu" | "memory") && !name.starts_with("hugepages-") {
+    if errors.0.len() == before && !is_pod_level(name) {
         errors.not_supported(path, name, &["cpu", "hugepages-", "memory"]);
     }
 }

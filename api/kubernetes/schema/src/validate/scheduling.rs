@@ -11,6 +11,8 @@ use super::meta::{NameRule, label_name, labels};
 use super::path::Path;
 use super::read::{child, int, list, text};
 use super::selector::{label_selector, node_requirement};
+use crate::features::{Gate, enabled};
+use crate::versions::since;
 
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
@@ -43,7 +45,9 @@ pub(crate) fn tolerations(tolerations: &[Value], path: &Path<'_>, errors: &mut E
             }
             "Exists" => {}
             // An alpha feature; the message of kube-apiserver lists them although it refuses them.
-            "Lt" | "Gt" => errors.not_supported(&path.field("operator"), operator, &["Equal", "Exists", "Lt", "Gt"]),
+            "Lt" | "Gt" if since(35) => {
+                errors.not_supported(&path.field("operator"), operator, &["Equal", "Exists", "Lt", "Gt"])
+            }
             _ => errors.not_supported(&path.field("operator"), operator, &["Equal", "Exists"]),
         }
         if !effect.is_empty() {
@@ -212,6 +216,9 @@ pub(crate) fn topology_spread(constraints: &[Value], path: &Path<'_>, errors: &m
             supported(constraint, name, &["Honor", "Ignore"], &path, errors);
         }
         label_keys(constraint, &path, errors);
+        if !enabled(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge) {
+            unmerged_keys(constraint, &path.field("matchLabelKeys"), errors);
+        }
         label_selector(child(constraint, "labelSelector"), &path.field("labelSelector"), errors);
     }
 }
@@ -224,4 +231,15 @@ pub(crate) fn node_selector(spec: &Value, path: &Path<'_>, errors: &mut Errors) 
 /// Whether two specs have the same affinity to other pods.
 pub(crate) fn same_pod_affinity(spec: &Value, other: &Value) -> bool {
     ["podAffinity", "podAntiAffinity"].iter().all(|name| spec["affinity"][name] == other["affinity"][name])
+}
+
+/// Where the server does not add `matchLabelKeys` to the selector, the selector has none of them.
+fn unmerged_keys(constraint: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let selector = child(constraint, "labelSelector");
+    let required: HashSet<&str> = list(selector, "matchExpressions").iter().map(|one| text(one, "key")).collect();
+    for (at, key) in list(constraint, "matchLabelKeys").iter().filter_map(Value::as_str).enumerate() {
+        if required.contains(key) || selector["matchLabels"].get(key).is_some() {
+            errors.invalid(&path.index(at), key, "exists in both matchLabelKeys and labelSelector");
+        }
+    }
 }

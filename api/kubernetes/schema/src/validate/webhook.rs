@@ -11,6 +11,8 @@ use super::format;
 use super::path::Path;
 use super::read::{child, int, list, text};
 use super::selector::label_selector;
+use super::warnings::Warnings;
+use crate::features::{Gate, enabled};
 
 const SIDE_EFFECTS: [&str; 2] = ["None", "NoneOnDryRun"];
 
@@ -188,6 +190,34 @@ fn webhook_service(service: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         for problem in format::dns_subdomain(step) {
             errors.invalid(&path, url_path, format!("segment[{at}]: {problem}"));
+        }
+    }
+}
+
+/// The reviews for which no webhook is called, by group.
+const EXCLUDED: [(&str, &[&str]); 2] = [
+    ("authentication.k8s.io", &["selfsubjectreviews", "tokenreviews"]),
+    (
+        "authorization.k8s.io",
+        &["localsubjectaccessreviews", "selfsubjectaccessreviews", "selfsubjectrulesreviews", "subjectaccessreviews"],
+    ),
+];
+
+/// Warns of a reserved name, and of rules that name a review.
+pub(crate) fn warn(object: &Value, warnings: &mut Warnings) {
+    super::static_name::warn(object, warnings);
+    if !enabled(Gate::ExcludeAdmissionWebhookVirtualResources) {
+        return;
+    }
+    for (webhook, path) in Path::ROOT.field("webhooks").items(list(object, "webhooks")) {
+        for (rule, path) in path.field("rules").items(list(webhook, "rules")) {
+            let names = |field: &str, name: &str| list(rule, field).iter().any(|one| one == name);
+            for (group, plurals) in EXCLUDED.iter().filter(|(group, _)| names("apiGroups", group)) {
+                for plural in plurals.iter().filter(|plural| names("resources", plural)) {
+                    let detail = "is excluded from admission webhooks; this rule will have no effect";
+                    warnings.add(&path, format!("{plural}.{group} {detail}"));
+                }
+            }
         }
     }
 }

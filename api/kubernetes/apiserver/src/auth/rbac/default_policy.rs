@@ -45,7 +45,8 @@ pub fn objects(components: bool) -> Vec<DefaultObject> {
 
 /// The default roles and bindings, with those of Kelson's components if they are wanted.
 pub fn objects_with(components: bool, gates: &FeatureGates) -> Vec<DefaultObject> {
-    let mut objects = parse(include_str!("policy.txt"), &[]);
+    let lines: Vec<_> = kelson_schema::versions::lines(include_str!("policy.txt"), gates.emulated_minor()).collect();
+    let mut objects = parse(&lines.join("\n"), &[]);
     let gated = parse(include_str!("gated.txt"), &[]).into_iter();
     for more in gated.filter(|object| object.gate.is_some_and(|gate| gates.enabled(gate))) {
         match objects.iter_mut().find(|object| object.kind == more.kind && object.name == more.name) {

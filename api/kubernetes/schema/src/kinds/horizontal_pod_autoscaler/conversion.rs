@@ -27,7 +27,7 @@ const ORDER: &str = "type status lastTransitionTime reason message object pods r
     kind target name apiVersion metricName metricSelector targetValue currentValue targetAverageUtilization \
     currentAverageUtilization targetAverageValue currentAverageValue selector averageValue container matchLabels \
     matchExpressions key operator values ScaleUp ScaleDown StabilizationWindowSeconds SelectPolicy Policies Tolerance \
-    Type Value PeriodSeconds";
+    Type Value PeriodSeconds observedGeneration";
 
 /// The fields of a metric's source: its name in `v1`, and its place in `v2`. `*` is `target` in the spec and `current`
 /// in the status.

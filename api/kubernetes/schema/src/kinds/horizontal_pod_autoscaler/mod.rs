@@ -4,13 +4,15 @@ mod conversion;
 
 use serde_json::{Map, Value, json};
 
-use crate::defaults::edit::{child_mut, remove_annotations, set_default};
+use crate::defaults::edit::{child_mut, count_change, remove_annotations, set_default};
+use crate::features::{Gate, enabled};
 use crate::strategy::{Conversion, Strategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
 use crate::validate::check::{among, at_least, named, non_negative, problems, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, format, resources};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     other_versions: &[V1],
@@ -18,6 +20,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
         ("HorizontalPodAutoscaler", |autoscaler| remove_annotations(autoscaler, &conversion::ANNOTATIONS)),
         ("HorizontalPodAutoscalerBehavior", default_behavior),
     ],
+    prepare_create,
+    prepare_update,
     validate,
     validate_status,
     table: Table::new(COLUMNS),
@@ -26,6 +30,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 
 const V1: Strategy = Strategy {
     conversion: Conversion { to_served: conversion::to_v1, to_storage: conversion::to_v2 },
+    prepare_create,
+    prepare_update,
     validate,
     validate_status,
     table: Table::new(COLUMNS).after(conversion::to_v2),
@@ -62,14 +68,29 @@ fn default_behavior(behavior: &mut Map<String, Value>) {
     }
 }
 
+fn prepare_create(autoscaler: &mut Map<String, Value>) {
+    if let Some(metadata) = child_mut(autoscaler, "metadata").filter(|_| enabled(Gate::HPAGeneration)) {
+        metadata.insert("generation".to_owned(), 1.into());
+    }
+}
+
+fn prepare_update(autoscaler: &mut Map<String, Value>, old: &Value) {
+    if enabled(Gate::HPAGeneration) {
+        count_change(autoscaler, old, "spec");
+    }
+}
+
 /// The rules of a HorizontalPodAutoscaler.
 fn validate(object: &Value, errors: &mut Errors) {
     let spec = child(object, "spec");
     let path = Path::ROOT.field("spec");
     let minimum = int(spec, "minReplicas").unwrap_or(1);
     let maximum = int(spec, "maxReplicas").unwrap_or_default();
-    at_least(spec, "minReplicas", 1, "must be greater than or equal to 1", &path, errors);
-    if maximum == 0 {
+    let least = i64::from(!enabled(Gate::HPAScaleToZero));
+    at_least(spec, "minReplicas", least, &format!("must be greater than or equal to {least}"), &path, errors);
+    if maximum < 1 && !since(36) {
+        errors.invalid(&path.field("maxReplicas"), maximum, "must be greater than 0");
+    } else if maximum == 0 {
         errors.required(&path.field("maxReplicas"), "must be set and greater than 0");
     } else if maximum < 0 {
         errors.invalid(&path.field("maxReplicas"), maximum, "must be greater than or equal to 1");
@@ -99,6 +120,9 @@ fn validate(object: &Value, errors: &mut Errors) {
 fn reference(reference: &Value, needs_group: bool, path: &Path<'_>, errors: &mut Errors) {
     named(reference, "kind", format::path_segment, path, errors);
     named(reference, "name", format::path_segment, path, errors);
+    if !since(34) {
+        return;
+    }
     let version = text(reference, "apiVersion");
     if version.matches('/').count() > 1 {
         errors.invalid(&path.field("apiVersion"), version, format!("unexpected GroupVersion string: {version}"));
@@ -215,6 +239,9 @@ fn scaling_rules(rules: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn validate_status(object: &Value, errors: &mut Errors) {
+    for (condition, path) in Path::ROOT.field("status.conditions").items(list(&object["status"], "conditions")) {
+        non_negative(condition, &["observedGeneration"], &path, errors);
+    }
     let counts = ["currentReplicas", "desiredReplicas"];
     non_negative(child(object, "status"), &counts, &Path::ROOT.field("status"), errors);
 }

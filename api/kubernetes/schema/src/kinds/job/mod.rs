@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::defaults::edit::{child_mut, copy_field, items_mut, set_default};
-use crate::features::{Feature, enabled};
+use crate::features::{Gate, enabled};
 use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::view::{self, Condition, Meta, Text, View, is_true};
 use crate::table::workload::WorkloadSpec;
@@ -25,6 +25,7 @@ use crate::validate::selector::{self, label_selector};
 use crate::validate::warnings::Warnings;
 use crate::validate::workload::{self, SELECTOR, labels_of, mismatch};
 use crate::validate::{Errors, Path, format, internal, pod_spec};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     selectable_fields: &[SelectableField::new("status.successful").at("status.succeeded").or_value("0")],
@@ -393,10 +394,10 @@ fn template_update(template: &Value, old: &Value, path: &Path<'_>, errors: &mut 
     let old_status = child(old, "status");
     let is_suspended = boolean(child(old, "spec"), "suspend");
     let is_new = is_suspended && old_status.get("startTime").is_none();
-    let is_stopped = is_new || is_suspended && has_condition(old_status, "Suspended", "True");
+    let is_stopped = is_new && since(36) || is_suspended && has_condition(old_status, "Suspended", "True");
     let is_idle = is_stopped && int(old_status, "active").unwrap_or_default() == 0;
-    let may_move = if enabled(Feature::MutableSchedulingDirectivesForSuspendedJobs) { is_idle } else { is_new };
-    let may_resize = is_idle && enabled(Feature::MutablePodResourcesForSuspendedJobs);
+    let may_move = if enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) { is_idle } else { is_new };
+    let may_resize = is_idle && enabled(Gate::MutablePodResourcesForSuspendedJobs);
     let pod = child(template, "spec");
     let old_pod = child(before, "spec");
     let mut restored = pod.as_object().cloned().unwrap_or_default();
@@ -460,7 +461,7 @@ impl JobView<'_> {
             () if self.metadata.deletion_timestamp.is_some() => "Terminating",
             () if has("Suspended") => "Suspended",
             () if has("FailureTarget") => "FailureTarget",
-            () if has("SuccessCriteriaMet") => "SuccessCriteriaMet",
+            () if has("SuccessCriteriaMet") && since(34) => "SuccessCriteriaMet",
             () => "Running",
         }
     }

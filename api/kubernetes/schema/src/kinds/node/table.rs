@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::table::view::{self, Condition, Labels, Text, View, or};
 use crate::table::{Cells, Column, Table, duration};
+use crate::versions::since;
 
 pub(super) const TABLE: Table = Table::borrowed(COLUMNS, |text, now| view::read::<NodeView<'_>>(text, now));
 
@@ -70,7 +71,7 @@ impl<'a> View<'a> for NodeView<'a> {
     fn cells(&self, now: SystemTime) -> Cells {
         let info = &self.status.node_info;
         let mut kernel = or(&info.kernel_version, "<unknown>").to_owned();
-        if !info.architecture.is_empty() {
+        if !info.architecture.is_empty() && since(36) {
             kernel = format!("{kernel} ({})", info.architecture);
         }
         vec![

@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::validate::check::{at_least, cidr, named, present};
 use crate::validate::read::{boolean, child, list, map, text};
 use crate::validate::{Errors, Path, embedded_json, format, ratchet, resources, scheduling};
+use crate::versions::since;
 
 /// Annotations that came before `spec.taints`.
 const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";
@@ -62,8 +63,14 @@ pub(super) fn update(object: &Value, old: &Value, errors: &mut Errors) {
     }
     let provider = text(old_spec, "providerID");
     if !provider.is_empty() && provider != text(spec, "providerID") {
-        let detail = "node updates may not change providerID except from \"\" to valid";
-        errors.forbidden(&path.field("providerID"), detail);
+        let path = path.field("providerID");
+        match text(spec, "providerID") {
+            _ if !since(37) => {
+                errors.forbidden(&path, "node updates may not change providerID except from \"\" to valid")
+            }
+            "" => errors.invalid(&path, Value::Null, "field cannot be cleared once set"),
+            _ => errors.invalid(&path, Value::Null, "field cannot be modified once set"),
+        }
     }
     if spec.get("externalID") != old_spec.get("externalID") {
         errors.forbidden(&path.field("externalID"), "may not be updated");

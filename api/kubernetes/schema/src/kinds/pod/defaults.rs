@@ -4,8 +4,9 @@ use serde_json::{Map, Value, json};
 
 use super::image::default_pull_policy;
 use crate::defaults::edit::{child_mut, items_mut, map_text, remove_annotations, set_default};
+use crate::features::{Gate, enabled};
 use crate::schema::quantity::Amount;
-use crate::validate::resources::container_totals;
+use crate::validate::resources::{container_totals, is_pod_level};
 
 /// `imagePullPolicy` follows the image's tag.
 pub(super) fn container(container: &mut Map<String, Value>) {
@@ -65,8 +66,12 @@ pub(super) fn pod(pod: &mut Map<String, Value>) {
             }
         }
     }
-    pod_level_huge_pages(spec);
-    pod_level_requests(spec);
+    if spec.contains_key("resources") && !enabled(Gate::PodLevelResourcesFixDefaulting) {
+        pod_level_huge_pages(spec);
+        if spec["resources"].get("limits").is_some() {
+            pod_level_requests(spec);
+        }
+    }
     set_default(spec, "enableServiceLinks", true);
     if spec.get("hostNetwork") == Some(&Value::Bool(true)) {
         for list in ["containers", "initContainers"] {
@@ -97,6 +102,32 @@ fn requests_from_limits(resources: &mut Map<String, Value>, wanted: impl Fn(&str
     }
 }
 
+/// Completes the resources of a pod after admission, which may have added containers.
+pub(super) fn pod_level(spec: &mut Map<String, Value>) {
+    let is_set = spec.get("resources").is_some_and(|own| own.get("limits").or(own.get("requests")).is_some());
+    if is_set && enabled(Gate::PodLevelResourcesFixDefaulting) {
+        pod_level_huge_pages(spec);
+        pod_level_requests(spec);
+        pod_level_limits(spec);
+    }
+}
+
+/// A pod-level request gets a limit if every container has one: their total, and at least the request.
+fn pod_level_limits(spec: &mut Map<String, Value>) {
+    let lists = ["containers", "initContainers", "ephemeralContainers"].map(|name| spec.get(name));
+    let containers = || lists.iter().flatten().filter_map(|list| list.as_array()).flatten();
+    let mut found = Vec::new();
+    for (name, total) in container_totals(lists[0], lists[1], "limits") {
+        if let Some(Ok(request)) = spec["resources"]["requests"][name].as_str().map(Amount::parse)
+            && is_pod_level(name)
+            && containers().all(|container| container["resources"]["limits"].get(name).is_some())
+        {
+            found.push((name.to_owned(), request.max(total).to_string()));
+        }
+    }
+    add_pod_limits(spec, found);
+}
+
 /// A pod with resources of its own is limited to the huge pages of its containers together, unless it names them.
 fn pod_level_huge_pages(spec: &mut Map<String, Value>) {
     let Some(own) = spec.get("resources").filter(|own| own.get("limits").or(own.get("requests")).is_some()) else {
@@ -108,6 +139,10 @@ fn pod_level_huge_pages(spec: &mut Map<String, Value>) {
         .filter(|(name, _)| name.starts_with("hugepages-") && own["requests"].get(name).is_none())
         .map(|(name, total)| (name.to_owned(), total.to_string()))
         .collect();
+    add_pod_limits(spec, missing);
+}
+
+fn add_pod_limits(spec: &mut Map<String, Value>, missing: Vec<(String, String)>) {
     for (name, total) in missing {
         if let Some(limits) = child_mut(spec, "resources").and_then(|resources| child_mut(resources, "limits")) {
             set_default(limits, &name, total);
@@ -117,10 +152,6 @@ fn pod_level_huge_pages(spec: &mut Map<String, Value>) {
 
 /// A pod-level limit without a request takes what the containers ask for together, or else the limit itself.
 fn pod_level_requests(spec: &mut Map<String, Value>) {
-    if spec.get("resources").and_then(|resources| resources.get("limits")).is_none() {
-        return;
-    }
-    let supported = |name: &str| name == "cpu" || name == "memory" || name.starts_with("hugepages-");
     let totals = container_totals(spec.get("containers"), spec.get("initContainers"), "requests");
     let asked = ["cpu", "memory"].map(|name| (name, totals.get(name).map(Amount::to_string)));
     let Some(Value::Object(resources)) = spec.get_mut("resources") else { return };
@@ -129,7 +160,7 @@ fn pod_level_requests(spec: &mut Map<String, Value>) {
             total.into_iter().for_each(|total| set_default(requests, name, total));
         }
     }
-    requests_from_limits(resources, supported);
+    requests_from_limits(resources, is_pod_level);
 }
 
 /// `podIP` and the first of `podIPs` are the same; `podIP` decides, since old kubelets know only that.

@@ -4,18 +4,24 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value, json};
 
+use super::defaults;
 use super::qos::class_of_spec;
 use crate::defaults::disabled;
-use crate::defaults::edit::{child_mut, copy_field, copy_metadata, items_mut, map_text, status_of};
+use crate::defaults::edit::{
+    child_mut, copy_field, copy_metadata, items_mut, map_text, remove_items, set_default, status_of,
+};
+use crate::features::{Gate, enabled};
 use crate::validate::pod_spec::profiles::{APP_ARMOR, app_armor_field};
 use crate::validate::read::{list, text};
+use crate::versions::since;
 
 const OBSERVED: &str = "observedGeneration";
 
-/// A new pod is pending. As in Kubernetes, it keeps a quality of service class that it was sent with.
+/// A new pod is pending. Before 1.37, it keeps a quality of service class that it was sent with.
 pub(super) fn create(pod: &mut Map<String, Value>) {
+    new_spec(pod);
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    let given = pod.get("status").and_then(|status| status["qosClass"].as_str());
+    let given = pod.get("status").and_then(|status| status["qosClass"].as_str()).filter(|_| !since(37));
     let mut status = json!({"phase": "Pending", "qosClass": given.unwrap_or_else(|| class_of_spec(spec))});
     if spec.get("schedulingGates").is_some() {
         status["conditions"] = json!([{
@@ -29,12 +35,26 @@ pub(super) fn create(pod: &mut Map<String, Value>) {
         }
     }
     pod.insert("status".to_owned(), status);
-    new_spec(pod);
 }
 
 pub(super) fn update(pod: &mut Map<String, Value>, old: &Value) {
     if let Some(Value::Object(spec)) = pod.get_mut("spec") {
+        keep_resources(spec, old);
         disabled::from_pod_spec(spec, &old["spec"]);
+    }
+}
+
+pub(super) fn resize(pod: &mut Value, old: &Value) {
+    if let Some(Value::Object(spec)) = pod.get_mut("spec") {
+        keep_resources(spec, old);
+        defaults::pod_level(spec);
+    }
+}
+
+/// Clients that do not know the resources of a pod leave them out.
+fn keep_resources(spec: &mut Map<String, Value>, old: &Value) {
+    if !spec.contains_key("resources") && enabled(Gate::PodLevelResourcesFixDefaulting) {
+        copy_field(spec, &old["spec"], "resources");
     }
 }
 
@@ -48,7 +68,13 @@ pub(super) fn status(pod: &mut Value, old: &Value) {
         }
     }
     keep_observed_generations(status, list(old, "conditions"));
-    disabled::from_pod_status(status, old);
+    for name in ["resourceClaimStatuses", "extendedResourceClaimStatus"] {
+        if old.get(name).is_some() && !status.contains_key(name) && since(37) {
+            copy_field(status, old, name);
+        }
+    }
+    // Decoding has kept an empty list, by which a client clears it.
+    remove_items(status, "resourceClaimStatuses", |_| false);
 }
 
 /// A condition without a generation keeps that of the old one. Conditions of one type are paired in their order.
@@ -83,12 +109,18 @@ fn new_spec(pod: &mut Map<String, Value>) {
     disabled::from_pod_spec(spec, &Value::Null);
     select_own_labels(spec, &metadata["labels"]);
     app_armor_fields(spec, &metadata["annotations"]);
+    defaults::pod_level(spec);
+    if !since(34) {
+        app_armor_annotations(pod);
+    }
 }
 
 /// Adds the pod's values of `matchLabelKeys` and `mismatchLabelKeys` to the selectors, so that a later change of its
 /// labels does not change which pods it avoids.
 fn select_own_labels(spec: &mut Map<String, Value>, labels: &Value) {
-    items_mut(spec, "topologySpreadConstraints").for_each(|constraint| extend_selector(constraint, labels));
+    if enabled(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge) {
+        items_mut(spec, "topologySpreadConstraints").for_each(|constraint| extend_selector(constraint, labels));
+    }
     for kind in ["podAffinity", "podAntiAffinity"] {
         let Some(Value::Object(rules)) = spec.get_mut("affinity").and_then(|all| all.get_mut(kind)) else { continue };
         items_mut(rules, "requiredDuringSchedulingIgnoredDuringExecution")
@@ -128,6 +160,29 @@ fn app_armor_fields(spec: &mut Map<String, Value>, annotations: &Value) {
             {
                 context.entry("appArmorProfile").or_insert(profile);
             }
+        }
+    }
+}
+
+/// Repeats the AppArmor profile of each container in its annotation, for kubelets before 1.30.
+fn app_armor_annotations(pod: &mut Map<String, Value>) {
+    let Some(spec) = pod.get("spec").filter(|spec| spec["os"]["name"] != "windows") else { return };
+    let annotation = |container: &Value| {
+        let profile = [container, spec].iter().find_map(|owner| owner["securityContext"].get("appArmorProfile"))?;
+        let value = match text(profile, "type") {
+            "Unconfined" => "unconfined".to_owned(),
+            "RuntimeDefault" => "runtime/default".to_owned(),
+            "Localhost" => format!("localhost/{}", profile["localhostProfile"].as_str()?),
+            _ => return None,
+        };
+        Some((format!("{APP_ARMOR}{}", text(container, "name")), value))
+    };
+    let containers = ["containers", "initContainers"].into_iter().flat_map(|name| list(spec, name));
+    let found: Vec<_> = containers.filter_map(annotation).collect();
+
+    for (key, value) in found {
+        if let Some(annotations) = child_mut(pod, "metadata").and_then(|metadata| child_mut(metadata, "annotations")) {
+            set_default(annotations, &key, value);
         }
     }
 }

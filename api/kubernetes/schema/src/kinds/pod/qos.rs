@@ -3,6 +3,7 @@
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
+use crate::features::{Gate, enabled};
 use crate::schema::quantity::nanos;
 use crate::validate::read::child;
 
@@ -17,7 +18,9 @@ pub(super) fn class_of_spec(spec: &Value) -> &'static str {
     let mut requests: FxHashMap<&str, i128> = FxHashMap::default();
     let mut limits: FxHashMap<&str, i128> = FxHashMap::default();
     let mut guaranteed = true;
-    let pod_level = spec.get("resources");
+    let is_set = |own: &Value| own.get("limits").or(own.get("requests")).is_some();
+    let pod_level =
+        spec.get("resources").filter(|own| is_set(own) || !enabled(Gate::PodLevelResourcesFixKubeletQOSClass));
     let containers = ["containers", "initContainers"]
         .into_iter()
         .filter_map(|list| spec.get(list).and_then(Value::as_array))

@@ -5,14 +5,16 @@ use std::collections::{HashMap, HashSet};
 use kelson_common::cidr;
 use serde_json::Value;
 
-use crate::features::{Feature, enabled};
+use crate::features::{Gate, enabled};
 use crate::validate::check::{among, at_least, if_set, ip, named, problems};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::network::warn_ip;
 use crate::validate::pod_spec::{linux_user, profiles};
 use crate::validate::read::{child, int, list, text};
+use crate::validate::resources::amount;
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, format, ratchet};
+use crate::versions::since;
 
 /// All that these rules read of the spec. They take it from the old pod.
 pub(super) const SPEC_INPUTS: &[&str] =
@@ -35,7 +37,7 @@ pub(super) fn validate(pod: &Value, old: &Value, errors: &mut Errors) {
     if !nominated.is_empty() && nominated != text(before, "nominatedNodeName") {
         let path = path.field("nominatedNodeName");
         problems(format::dns_subdomain(nominated), nominated, &path, errors);
-        if !text(child(old, "spec"), "nodeName").is_empty() && enabled(Feature::ClearingNominatedNodeNameAfterBinding) {
+        if !text(child(old, "spec"), "nodeName").is_empty() && enabled(Gate::ClearingNominatedNodeNameAfterBinding) {
             errors.forbidden(&path, "may not be set on pods that are already bound to a node");
         }
     }
@@ -101,21 +103,36 @@ fn containers(status: &Value, spec: &Value, errors: &mut Errors) {
                 Some(field) => {
                     let named = || list(spec, field).iter().map(|one| (text(one, "name"), one)).collect();
                     let container = by_name.get_or_insert_with(named).get(text(one, "name"));
-                    allocated_resources(resources, container.copied(), &path, errors);
+                    allocated_resources(resources, container.copied(), status, &path, errors);
                 }
             }
         }
     }
 }
 
-fn allocated_resources(resources: &[Value], container: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
+fn allocated_resources(
+    resources: &[Value],
+    container: Option<&Value>,
+    status: &Value,
+    path: &Path<'_>,
+    errors: &mut Errors,
+) {
     let claims = container.into_iter().flat_map(|container| list(&container["resources"], "claims"));
-    let claims: HashSet<String> = claims
+    let mut claims: HashSet<String> = claims
         .map(|claim| match text(claim, "request") {
             "" => text(claim, "name").to_owned(),
             request => format!("{}/{request}", text(claim, "name")),
         })
         .collect();
+    if let Some(container) = container.filter(|_| since(37)) {
+        let extended = child(status, "extendedResourceClaimStatus");
+        let is_own = |mapping: &&Value| {
+            mapping["containerName"] == container["name"]
+                && amount(&container["resources"]["requests"][text(mapping, "resourceName")]) != 0
+        };
+        let requests = list(extended, "requestMappings").iter().filter(is_own).map(|one| text(one, "requestName"));
+        claims.extend(requests.map(|request| format!("{}/{request}", text(extended, "resourceClaimName"))));
+    }
     for (resource, path) in path.items(resources) {
         let name = text(resource, "name");
         match (container, name.strip_prefix("claim:")) {
@@ -168,7 +185,8 @@ fn restarts(status: &Value, old: &Value, field: &str, errors: &mut Errors, may_r
 /// Whether a container of the list `field` may start again after an exit code.
 fn restarts_after(spec: &Value, field: &str, name: &str, code: i64) -> bool {
     let container = list(spec, field).iter().find(|container| container["name"] == name).unwrap_or(&Value::Null);
-    let of_pod = if container.is_null() { "Never" } else { text(spec, "restartPolicy") };
+    let of_pod =
+        if container.is_null() && enabled(Gate::ContainerRestartRules) { "Never" } else { text(spec, "restartPolicy") };
     let policy = container["restartPolicy"].as_str().unwrap_or(of_pod);
     let applies = |rule: &Value| {
         list(&rule["exitCodes"], "values").iter().any(|value| *value == code) == (rule["exitCodes"]["operator"] == "In")

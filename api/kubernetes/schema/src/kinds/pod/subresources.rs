@@ -8,10 +8,12 @@ use super::prepare;
 use super::qos::qos_class;
 use crate::Subresource;
 use crate::defaults::edit::{copy_field, items_mut, keep_all_but, restore};
-use crate::features::{Feature, enabled};
+use crate::features::{Gate, enabled};
 use crate::strategy::SubresourceStrategy;
 use crate::validate::read::{child, list, map, text};
+use crate::validate::resources::amount;
 use crate::validate::{Errors, FieldError, Path, meta, pod_spec, ratchet};
+use crate::versions::since;
 
 /// Its handler changes one field, which an ordinary update could not.
 pub(super) const BINDING: SubresourceStrategy =
@@ -27,6 +29,7 @@ pub(super) const EPHEMERAL_CONTAINERS: SubresourceStrategy = SubresourceStrategy
 
 pub(super) const RESIZE: SubresourceStrategy = SubresourceStrategy {
     restore: keep_all_but_resources,
+    prepare: prepare::resize,
     validates_as_update: false,
     validate: |pod, old, errors| errors.0.extend(resize(pod, old)),
     ..SubresourceStrategy::new(Subresource::Resize)
@@ -50,7 +53,9 @@ fn keep_all_but_resources(pod: &mut Value, old: &Value) {
             copy_field(container, written, "resizePolicy");
         }
     }
-    copy_field(spec, written, "resources");
+    if enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
+        copy_field(spec, written, "resources");
+    }
 }
 
 /// Checks a pod with changed ephemeral containers: new ones can be added, and that is all.
@@ -86,7 +91,10 @@ fn resize(object: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Errors::default();
     let spec = child(object, "spec");
     let old_spec = child(old, "spec");
-    let reason = if is_static(old) {
+    let has_own = ["requests", "limits"].iter().any(|part| old_spec["resources"].get(part).is_some());
+    let reason = if has_own && !since(35) {
+        Some("pods with pod-level resources cannot be resized")
+    } else if is_static(old) {
         Some("static pods cannot be resized")
     } else if text(child(old_spec, "os"), "name") == "windows" {
         Some("windows pods cannot be resized")
@@ -105,6 +113,12 @@ fn resize(object: &Value, old: &Value) -> Vec<FieldError> {
     }
     if !is_supported(old) {
         errors.forbidden(&path, "Pod running on node without support for resize");
+    }
+    if has_own && !enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
+        let detail = "resize of pods with pod-level resources is forbidden when \
+                      InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
+        errors.forbidden(&Path::ROOT.entry(""), detail);
+        return errors.0;
     }
     pod_level(spec, old_spec, &path, &mut errors);
     if same_containers(spec, old_spec, &path, &mut errors) {
@@ -133,17 +147,23 @@ fn containers(spec: &Value, old: &Value, spec_path: &Path<'_>, errors: &mut Erro
             let resources = child(container, "resources");
             let old_resources = child(before, "resources");
             let runs_once = name == "initContainers" && container["restartPolicy"] != "Always";
-            if runs_once && container != before && !enabled(Feature::InPlacePodVerticalScalingInitContainers) {
+            if runs_once && container != before && !enabled(Gate::InPlacePodVerticalScalingInitContainers) {
                 errors.forbidden(spec_path, "resources for non-sidecar init containers are immutable");
                 continue;
             }
             none_removed(resources, old_resources, "", &path.field("resources"), errors);
-            // Kubernetes resizes no container that has claims.
-            let is_resizable = list(old_resources, "claims").is_empty()
+            if !since(34) {
+                memory_limit(container, before, &path.field("resources.limits"), errors);
+            }
+            // Before 1.37, Kubernetes resizes no container that has claims.
+            let is_resizable = (list(old_resources, "claims").is_empty() || since(37))
                 && list(container, "resizePolicy") == list(before, "resizePolicy");
             match name {
                 _ if is_resizable && same_others(resources, old_resources) => {}
                 "containers" => errors.forbidden(spec_path, "only cpu and memory resources are mutable"),
+                _ if !since(36) => {
+                    errors.forbidden(spec_path, "only cpu and memory resources for sidecar containers are mutable")
+                }
                 _ => {
                     errors.forbidden(&path, "only cpu and memory resources for init or sidecar containers are mutable")
                 }
@@ -155,6 +175,19 @@ fn containers(spec: &Value, old: &Value, spec_path: &Path<'_>, errors: &mut Erro
             }
         }
     }
+}
+
+/// A running container may use all of its memory, so only a restart makes room for a tighter limit.
+fn memory_limit(container: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let restarts = |one: &Value| one["resourceName"] == "memory" && one["restartPolicy"] == "RestartContainer";
+    let change = match [container, old].map(|one| one["resources"]["limits"].get("memory").map(amount)) {
+        _ if list(container, "resizePolicy").iter().any(restarts) => return,
+        [Some(_), None] => "added",
+        [Some(limit), Some(before)] if limit < before => "decreased",
+        _ => return,
+    };
+    let detail = format!("memory limits cannot be {change} unless resizePolicy is RestartContainer");
+    errors.forbidden(&path.entry("memory"), detail);
 }
 
 fn none_removed(resources: &Value, old: &Value, level: &str, path: &Path<'_>, errors: &mut Errors) {

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use crate::table::network::AddressView;
 use crate::table::view::{self, Condition, Container, Meta, Text, View, is_true, or};
 use crate::table::{Cells, Column, Table, duration};
+use crate::versions::since;
 
 pub(super) const TABLE: Table = Table::borrowed(COLUMNS, |text, now| view::read::<PodView<'_>>(text, now));
 
@@ -101,7 +102,7 @@ impl PodView<'_> {
         if summary.reason == "Completed" {
             if running && is_true(&self.status.conditions, "Ready") {
                 summary.reason = "Running".to_owned();
-            } else if let Some(failure) = failure {
+            } else if let Some(failure) = failure.filter(|_| since(35)) {
                 summary.reason = failure;
             } else if running {
                 summary.reason = "NotReady".to_owned();

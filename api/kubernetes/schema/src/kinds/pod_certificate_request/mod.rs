@@ -5,18 +5,30 @@ mod status;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_common::tls::{CertificateRequest, KeyAlgorithm, PublicKey};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::defaults::edit::keep_metadata;
-use crate::features::Feature;
-use crate::strategy::{Beta, SelectableField, Strategy};
+use crate::features::Gate;
+use crate::strategy::{Beta, Conversion, SelectableField, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, format, meta, signers};
 
+/// Objects are stored in the beta version, as in kube-apiserver 1.37, so that 1.36 reads them.
 pub(crate) const STRATEGY: Strategy = Strategy {
-    beta: Some(Beta::new(35, 38).gated(Feature::PodCertificateRequest)),
+    other_versions: &[Strategy {
+        since: 37,
+        conversion: Conversion { to_served: drop_older_key, to_storage: |_| {} },
+        ..V1
+    }],
+    ..V1.in_beta("certificates.k8s.io/v1beta1", BETA)
+};
+
+const BETA: Beta = Beta::new(35, 37).gated(Gate::PodCertificateRequest).replaced_by(V1.api_version);
+
+const V1: Strategy = Strategy {
+    gate: Some(Gate::PodCertificateRequest),
     selectable_fields: &[
         SelectableField::new("spec.signerName"),
         SelectableField::new("spec.podName"),
@@ -28,7 +40,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update: |object, old, errors| meta::immutable(object, old, "spec", &Path::ROOT, errors),
     validate_status_update: status::validate,
     table: Table::new(COLUMNS),
-    ..Strategy::new("certificates.k8s.io/v1beta1", "PodCertificateRequest")
+    ..Strategy::new("certificates.k8s.io/v1", "PodCertificateRequest")
 };
 
 const MAX_UID: usize = 128;
@@ -37,6 +49,14 @@ const MAX_KEY: usize = 10 << 10;
 const REQUEST: &str = "stubPKCS10Request";
 const KEY: &str = "pkixPublicKey";
 const PROOF: &str = "proofOfPossession";
+
+/// `v1` has only the PKCS #10 form of a key.
+fn drop_older_key(request: &mut Map<String, Value>) {
+    if let Some(Value::Object(spec)) = request.get_mut("spec") {
+        spec.remove(KEY);
+        spec.remove(PROOF);
+    }
+}
 
 fn validate_create(object: &Value, errors: &mut Errors) {
     let spec = child(object, "spec");

@@ -2,14 +2,18 @@
 
 use serde_json::Value;
 
+use crate::features::{Gate, enabled};
 use crate::schema::quantity::Amount;
 use crate::validate::devices::fits;
 use crate::validate::read::{child, list};
 use crate::validate::resources::{UNIT, amount};
 use crate::validate::{Errors, Path};
+use crate::versions::since;
 
 /// Most amounts that a policy can list.
 const MAX_VALUES: usize = 10;
+/// Nano units of a thousandth, which is the finest step of a range.
+const MILLI: i128 = UNIT / 1000;
 
 /// `is_shared`: whether the device can be allocated more than once.
 pub(super) fn validate(capacity: &Value, is_shared: bool, path: &Path<'_>, errors: &mut Errors) {
@@ -51,7 +55,8 @@ fn values(all: &[Value], default: &Value, total: &Value, path: &Path<'_>, errors
             let detail = format!("option is larger than capacity value: {}", shown(total));
             errors.invalid(&path.index(at), shown(value), detail);
         }
-        if all[..at].iter().any(|earlier| units(earlier) == units(value)) {
+        let key = if enabled(Gate::DRAFractionalCapacityRange) { amount } else { units };
+        if all[..at].iter().any(|earlier| key(earlier) == key(value)) {
             errors.duplicate(&path.index(at), units(value).to_string());
         }
     }
@@ -65,25 +70,43 @@ fn range(range: &Value, default: &Value, total: &Value, path: &Path<'_>, errors:
     if min.is_null() {
         return errors.required(&path.field("min"), "required when validRange is defined");
     }
+    let of_default = |bound| if since(37) { "default" } else { bound };
     if amount(default) < amount(min) {
-        errors.invalid(&path.field("min"), shown(default), format!("default is less than min: {}", shown(min)));
+        errors.invalid(
+            &path.field(of_default("min")),
+            shown(default),
+            format!("default is less than min: {}", shown(min)),
+        );
     }
     for (field, value, bound, detail) in [
         ("min", min, total, "min is larger than capacity value"),
         ("max", min, max, "min is larger than max"),
         ("max", max, total, "max is larger than capacity value"),
-        ("max", default, max, "default is more than max"),
+        (of_default("max"), default, max, "default is more than max"),
     ] {
         if !value.is_null() && !bound.is_null() && amount(value) > amount(bound) {
             errors.invalid(&path.field(field), shown(value), format!("{detail}: {}", shown(bound)));
         }
     }
-    if step.is_null() {
+
+    let parts = [("default", default), ("min", min), ("max", max), ("step", step)];
+    let refuse = |is_wrong: fn(i128) -> bool, detail: &str, errors: &mut Errors| {
+        let wrong = || parts.iter().filter(|(_, value)| is_wrong(amount(value)));
+        wrong().for_each(|(name, value)| errors.invalid(&path.field(name), shown(value), detail));
+        wrong().next().is_some()
+    };
+    let has_fractions =
+        enabled(Gate::DRAFractionalCapacityRange) && parts.iter().any(|(_, value)| amount(value) % UNIT != 0);
+    let exceeds_millis = |amount| amount % MILLI != 0 || i64::try_from(amount / MILLI).is_err();
+    if has_fractions && refuse(exceeds_millis, "value cannot be represented as a milli value", errors) || step.is_null()
+    {
         return;
     }
+
     let path = path.field("step");
-    // Upstream divides by the step, and answers with an internal error.
-    if units(step) == 0 {
+    let units = if has_fractions { amount } else { units };
+    // Before 1.37, upstream divides by the step, and answers with an internal error.
+    if units(step) == 0 || units(step) < 0 && since(37) {
         return errors.invalid(&path, shown(step), "must be greater than zero");
     }
     if let (Ok(first), Ok(step)) = (Amount::parse(shown(min)), Amount::parse(shown(step)))
@@ -91,6 +114,13 @@ fn range(range: &Value, default: &Value, total: &Value, path: &Path<'_>, errors:
     {
         let detail = format!("one step {} is larger than capacity value: {}", first + step, shown(total));
         errors.invalid(&path, step.to_string(), detail);
+    }
+    if since(37) && !has_fractions {
+        let is_negative = refuse(i128::is_negative, "must be greater than or equal to 0", errors);
+        let is_large = |amount| amount > i128::from(i64::MAX) * UNIT;
+        if refuse(is_large, "must not be larger than 9223372036854775807", errors) || is_negative {
+            return;
+        }
     }
     for value in [default, max].into_iter().filter(|value| !value.is_null()) {
         if (units(value) - units(min)) % units(step) != 0 {

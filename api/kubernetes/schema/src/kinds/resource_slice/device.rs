@@ -3,9 +3,10 @@
 use serde_json::{Map, Value};
 
 use super::capacity;
-use crate::validate::check::{formatted, maybe, named, one_of};
-use crate::validate::devices::{TAINT_EFFECTS, binding_conditions, fits, keyed_list, property_name};
-use crate::validate::meta::label_name;
+use crate::validate::check::{formatted, maybe, named};
+use crate::validate::devices::{self, binding_conditions, fits, keyed_list, property_name};
+use crate::versions::since;
+
 use crate::validate::read::{boolean, list, map, text};
 use crate::validate::{Errors, Path, check, format, scheduling};
 
@@ -26,9 +27,7 @@ pub(super) fn validate(device: &Value, selects_nodes: bool, path: &Path<'_>, err
     let taints_path = path.field("taints");
     if fits(taints, MAX_TAINTS, &taints_path, errors) {
         for (taint, path) in taints_path.items(taints) {
-            label_name(text(taint, "key"), &path.field("key"), errors);
-            maybe(taint, "value", format::label_value, &path, errors);
-            one_of(taint, "effect", &TAINT_EFFECTS, &path, errors);
+            devices::taint(taint, &path, errors);
         }
     }
     let consumed = list(device, "consumesCounters");
@@ -48,12 +47,12 @@ fn properties(device: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     let attributes = path.field("attributes");
     for (name, value) in map(device, "attributes").into_iter().flatten() {
-        property_name(name, &attributes, errors);
+        property_name(name, &if since(36) { attributes } else { attributes.entry(name) }, errors);
         attribute(value, &attributes.entry(name), errors);
     }
     let capacities = path.field("capacity");
     for (name, value) in map(device, "capacity").into_iter().flatten() {
-        property_name(name, &capacities, errors);
+        property_name(name, &if since(36) { capacities } else { capacities.entry(name) }, errors);
         capacity::validate(value, boolean(device, "allowMultipleAllocations"), &capacities.entry(name), errors);
     }
 }

@@ -6,32 +6,34 @@ mod device;
 use kelson_wire::kube::timestamp;
 use serde_json::{Map, Value};
 
-use crate::defaults::edit::{count_change, items_mut, map_text};
+use crate::defaults::edit::map_text;
+use crate::features::Gate;
 use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::at_least;
 use crate::validate::devices::{keyed_list, pool_name};
 use crate::validate::meta::{IMMUTABLE, immutable};
-use crate::validate::read::{boolean, child, int, list, map, text};
+use crate::validate::read::{boolean, child, int, list, text};
 use crate::validate::storage::driver_name;
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
-    selectable_fields: &[SelectableField::new("spec.nodeName"), SelectableField::new("spec.driver")],
+    selectable_fields: &[
+        SelectableField::new("spec.nodeName"),
+        SelectableField::new("spec.driver"),
+        SelectableField::new("spec.pool.name"),
+    ],
     generation: Generation::Spec,
     returns_deleted: true,
     defaults: &[("DeviceTaint", default_time)],
-    prepare_create: |slice| drop_disabled(slice, &Value::Null),
-    prepare_update: |slice, old| {
-        count_change(slice, old, "spec");
-        drop_disabled(slice, old);
-    },
     validate,
     validate_update,
     warn_create: warn,
     warn_update: |object, _, warnings| warn(object, warnings),
     table: Table::new(COLUMNS),
+    gate: Some(Gate::DynamicResourceAllocation),
     ..Strategy::new("resource.k8s.io/v1", "ResourceSlice")
 };
 
@@ -42,30 +44,9 @@ const MAX_ADVANCED_DEVICES: usize = 64;
 
 const MAX_COUNTER_SETS: usize = 8;
 
-fn default_time(taint: &mut Map<String, Value>) {
+pub(super) fn default_time(taint: &mut Map<String, Value>) {
     if map_text(taint, "timeAdded").is_empty() {
         taint.insert("timeAdded".to_owned(), timestamp::now().into());
-    }
-}
-
-/// Removes the fields of DRANodeAllocatableResources and DRAListTypeAttributes, which are off, unless `old` uses them.
-fn drop_disabled(slice: &mut Map<String, Value>, old: &Value) {
-    const MAPPINGS: &str = "nodeAllocatableResourceMappings";
-    const LISTS: [&str; 4] = ["bools", "ints", "strings", "versions"];
-    let before = list(child(old, "spec"), "devices");
-    let has_mappings = before.iter().any(|device| device.get(MAPPINGS).is_some());
-    let mut attributes = before.iter().filter_map(|device| map(device, "attributes")).flat_map(Map::values);
-    let has_lists = attributes.any(|value| LISTS.iter().any(|name| value.get(*name).is_some()));
-    let Some(Value::Object(spec)) = slice.get_mut("spec") else { return };
-    for device in items_mut(spec, "devices") {
-        if !has_mappings {
-            device.remove(MAPPINGS);
-        }
-        if let Some(Value::Object(attributes)) = device.get_mut("attributes").filter(|_| !has_lists) {
-            for value in attributes.values_mut().filter_map(Value::as_object_mut) {
-                value.retain(|name, _| !LISTS.contains(&name.as_str()));
-            }
-        }
     }
 }
 
@@ -132,7 +113,7 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 
 fn warn(slice: &Value, warnings: &mut Warnings) {
     let driver = text(child(slice, "spec"), "driver");
-    if driver.contains(char::is_uppercase) {
+    if driver.contains(char::is_uppercase) && since(35) {
         warnings
             .push(format!("spec.driver: driver names should be lowercase; {driver:?} contains uppercase characters"));
     }

@@ -13,7 +13,7 @@ mod warnings;
 pub use addresses::complete_addresses;
 use serde_json::Value;
 
-use crate::features::{self, Feature};
+use crate::features::{self, Gate};
 use crate::strategy::{Revalidation, SelectableField, Strategy};
 use crate::validate::{format, ratchet};
 
@@ -24,7 +24,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     defaults: &[("Service", defaults::default_service), ("ServicePort", defaults::default_port)],
     prepare_update: update::prepare,
-    name_rule: |name| match features::enabled(Feature::RelaxedServiceNameValidation) {
+    name_rule: |name| match features::enabled(Gate::RelaxedServiceNameValidation) {
         true => format::dns_label(name),
         false => format::dns_1035_label(name),
     },

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::spec::{family_of, is_external, is_headless, needs_health_port, texts};
-use crate::features::{self, Feature};
+use crate::features::{self, Gate};
 use crate::validate::check::{
     PROTOCOLS, cidr, endpoint_ip, if_set, ip, maybe, one_of, port_number, port_or_name, problems, supported,
 };
@@ -259,7 +259,7 @@ fn traffic(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     supported(spec, "internalTrafficPolicy", &["Cluster", "Local"], path, errors);
     let distributions = ["PreferClose", "PreferSameZone", "PreferSameNode"];
-    let count = if features::enabled(Feature::PreferSameTrafficDistribution) { distributions.len() } else { 1 };
+    let count = if features::enabled(Gate::PreferSameTrafficDistribution) { distributions.len() } else { 1 };
     supported(spec, "trafficDistribution", &distributions[..count], path, errors);
 }
 

@@ -7,6 +7,7 @@ use crate::validate::Path;
 use crate::validate::network::{warn_cidr, warn_ip};
 use crate::validate::read::{child, list, text};
 use crate::validate::warnings::Warnings;
+use crate::versions::since;
 
 pub(super) fn warn(service: &Value, warnings: &mut Warnings) {
     let spec = child(service, "spec");
@@ -31,12 +32,12 @@ pub(super) fn warn(service: &Value, warnings: &mut Warnings) {
         (has_external_ips, "externalIPs"),
         (!matches!(text(spec, "sessionAffinity"), "None" | ""), "SessionAffinity"),
     ] {
-        if is_headless && is_set {
+        if is_headless && is_set && since(34) {
             warnings.push(format!("spec.{field} is ignored for headless services"));
         }
     }
     each("externalIPs", warn_ip, warnings);
-    if has_external_ips && !is_headless && kind != "ExternalName" {
+    if has_external_ips && !is_headless && kind != "ExternalName" && since(36) {
         warnings.push("spec.externalIPs is deprecated and may no longer be implemented in some clusters");
     }
     warn_ip(text(spec, "loadBalancerIP"), &path.field("loadBalancerIP"), warnings);
@@ -47,7 +48,7 @@ pub(super) fn warn(service: &Value, warnings: &mut Warnings) {
     if !text(spec, "externalName").is_empty() && kind != "ExternalName" {
         warnings.push("spec.externalName is ignored when spec.type is not \"ExternalName\"");
     }
-    if text(spec, "trafficDistribution") == "PreferClose" {
+    if text(spec, "trafficDistribution") == "PreferClose" && since(35) {
         warnings.push("spec.trafficDistribution: \"PreferClose\" is deprecated; use \"PreferSameZone\"");
     }
 }

@@ -26,8 +26,12 @@ pub(super) const FILES: &[&str] = &[
     include_str!("policy.txt"),
     include_str!("rbac.txt"),
     include_str!("resource.txt"),
+    include_str!("resource1beta2.txt"),
     include_str!("scheduling.txt"),
+    include_str!("scheduling1alpha3.txt"),
+    include_str!("scheduling1beta1.txt"),
     include_str!("storage.txt"),
     include_str!("storage1beta1.txt"),
+    include_str!("storagemigration.txt"),
     include_str!("storagemigration1beta1.txt"),
 ];

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use serde_json::Value;
 
 use super::{environment, mounts, security};
+use crate::features::{Gate, enabled};
 use crate::validate::check::{
     PROTOCOLS, among, at_least, at_most, named, non_negative, one_of, port_number, port_or_name, present, problems,
     supported,
@@ -13,6 +14,7 @@ use crate::validate::error::Errors;
 use crate::validate::path::Path;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{format, resources};
+use crate::versions::since;
 
 /// What the containers of a pod have around them.
 pub(super) struct Surroundings<'a> {
@@ -76,7 +78,7 @@ pub(super) fn init_containers(
             }
         }
         for (at, policy) in list(container, "resizePolicy").iter().enumerate() {
-            if policy["restartPolicy"] == "RestartContainer" {
+            if policy["restartPolicy"] == "RestartContainer" && since(36) {
                 let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
                 let policies = one_path.field("resizePolicy");
                 errors.invalid(&policies.index(at).field("restartPolicy"), "RestartContainer", detail);
@@ -166,7 +168,18 @@ fn resize_policies(policies: &[Value], spec: &Value, path: &Path<'_>, errors: &m
 
 /// `restartPolicy` of a container, and the exit codes that override it.
 fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut Errors) {
+    if container.get("restartPolicy").is_some() && !since(34) {
+        if is_init {
+            return supported(container, "restartPolicy", &["Always"], path, errors);
+        }
+        return errors.forbidden(&path.field("restartPolicy"), "may not be set for non-init containers");
+    }
     let rules = list(container, "restartPolicyRules");
+    let restarts_all = !rules.is_empty() && enabled(Gate::RestartAllContainersOnContainerExits);
+    if is_init && !rules.is_empty() && !restarts_all && container["restartPolicy"] == "Always" {
+        let detail = "restartPolicyRules are not allowed for init containers with restart policy Always";
+        return errors.forbidden(&path.field("restartPolicyRules"), detail);
+    }
     if !rules.is_empty() && container.get("restartPolicy").is_none() {
         errors.required(&path.field("restartPolicy"), "must specify restartPolicy when restart rules are used");
         if is_init {
@@ -176,7 +189,8 @@ fn restart_rules(container: &Value, is_init: bool, path: &Path<'_>, errors: &mut
     supported(container, "restartPolicy", &["Always", "Never", "OnFailure"], path, errors);
     at_most(container, "restartPolicyRules", 20, path, errors);
     for (rule, path) in path.field("restartPolicyRules").items(rules) {
-        among(rule, "action", &["Restart", "RestartAllContainers"], &path, errors);
+        let actions: &[&str] = if restarts_all { &["Restart", "RestartAllContainers"] } else { &["Restart"] };
+        among(rule, "action", actions, &path, errors);
         let codes = child(rule, "exitCodes");
         let path = path.field("exitCodes");
         if codes.is_null() {

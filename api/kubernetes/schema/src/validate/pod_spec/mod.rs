@@ -15,4 +15,4 @@ pub(crate) mod volume_source;
 mod warnings;
 
 pub(crate) use security::linux_user;
-pub(crate) use spec::{MIRROR, annotations, spec_of_pod, template};
+pub(crate) use spec::{MIRROR, annotations, spec_of_pod, template, template_metadata};

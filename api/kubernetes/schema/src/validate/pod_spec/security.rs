@@ -6,10 +6,12 @@ use serde_json::Value;
 
 use super::visit::each_container;
 use super::{operating_system, profiles, sysctl};
+use crate::features::{Gate, enabled};
 use crate::validate::check::{between, supported};
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
 use crate::validate::read::{boolean, child, list};
+use crate::versions::since;
 
 /// Ids of users and groups.
 const IDS: RangeInclusive<i64> = 0..=i32::MAX as i64;
@@ -25,7 +27,7 @@ fn common(context: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// The ids with which a container runs on Linux, as its status reports them.
 pub(crate) fn linux_user(user: &Value, path: &Path<'_>, errors: &mut Errors) {
-    between(user, "uid", IDS, path, errors);
+    between(user, "uid", if since(37) { 0..=u32::MAX.into() } else { IDS }, path, errors);
     between(user, "gid", IDS, path, errors);
     supplemental_groups(user, path, errors);
 }
@@ -67,12 +69,14 @@ pub(super) fn pod(spec: &Value, spec_path: &Path<'_>, errors: &mut Errors) {
     supplemental_groups(context, &path, errors);
     if boolean(spec, "shareProcessNamespace") && boolean(spec, "hostPID") {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
-        errors.invalid(&path.field("shareProcessNamespace"), true, detail);
+        let parent = if since(37) { spec_path } else { &path };
+        errors.invalid(&parent.field("shareProcessNamespace"), true, detail);
     }
     sysctl::sysctls(spec, spec_path, errors);
     supported(context, "fsGroupChangePolicy", &["Always", "OnRootMismatch"], &path, errors);
     supported(context, "supplementalGroupsPolicy", &["Merge", "Strict"], &path, errors);
-    supported(context, "seLinuxChangePolicy", &["Recursive"], &path, errors);
+    let policies: &[&str] = if enabled(Gate::SELinuxMount) { &["MountOption", "Recursive"] } else { &["Recursive"] };
+    supported(context, "seLinuxChangePolicy", policies, &path, errors);
     if spec["hostUsers"] == false {
         user_namespace(spec, spec_path, errors);
     }
@@ -87,7 +91,7 @@ fn user_namespace(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
     }
     each_container(spec, path, |container, path| {
-        if !list(container, "volumeDevices").is_empty() {
+        if !list(container, "volumeDevices").is_empty() && since(34) {
             errors.forbidden(&path.field("volumeDevices"), DETAIL);
         }
     });

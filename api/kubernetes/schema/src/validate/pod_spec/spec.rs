@@ -60,12 +60,18 @@ fn tolerations_annotation(json: &str, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// The rules of a pod template.
-pub(crate) fn template(template: &Value, path: &Path<'_>, errors: &mut Errors) {
+/// The rules of the labels and annotations of a pod template.
+pub(crate) fn template_metadata(template: &Value, path: &Path<'_>, errors: &mut Errors) {
     let metadata = child(template, "metadata");
     meta::labels(metadata.get("labels"), &path.field("labels"), errors);
     meta::annotations(metadata, &path.field("annotations"), errors);
     annotations(template, &path.field("annotations"), errors);
+}
+
+/// The rules of a pod template.
+pub(crate) fn template(template: &Value, path: &Path<'_>, errors: &mut Errors) {
+    template_metadata(template, path, errors);
+    let metadata = child(template, "metadata");
     let spec = child(template, "spec");
     let spec_path = path.field("spec");
     pod_spec(spec, None, &spec_path, errors);
@@ -116,6 +122,13 @@ fn pod_spec(spec: &Value, metadata: Option<&Value>, path: &Path<'_>, errors: &mu
     operating_system::pod(spec, path, errors);
     maybe_one_of(spec, "preemptionPolicy", &["PreemptLowerPriority", "Never"], path, errors);
     resources::overhead(child(spec, "overhead"), &path.field("overhead"), errors);
+    if let Some(group) = spec.get("schedulingGroup") {
+        let path = path.field("schedulingGroup");
+        if group.get("podGroupName").is_none() {
+            errors.invalid(&path.field("podGroupName"), Value::Null, "must specify one of: `podGroupName`");
+        }
+        if_set(group, "podGroupName", format::dns_subdomain, &path, errors);
+    }
 }
 
 /// Checks `spec.resourceClaims` and returns their names.

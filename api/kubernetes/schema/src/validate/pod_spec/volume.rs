@@ -12,6 +12,7 @@ use crate::validate::error::Errors;
 use crate::validate::path::Path;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{format, meta, signers};
+use crate::versions::since;
 
 /// Volume types in the order in which upstream looks at them.
 const TYPES: [&str; 30] = [
@@ -105,7 +106,7 @@ fn one_source(kind: &str, source: &Value, is_pod: bool, path: &Path<'_>, errors:
         "projected" => projected(source, path, errors),
         "ephemeral" => claim_template(source, &path.field("volumeClaimTemplate"), errors),
         "image" => {
-            if is_pod {
+            if is_pod || since(37) {
                 present(source, "reference", path, errors);
             }
             one_of(source, "pullPolicy", &["Always", "IfNotPresent", "Never"], path, errors);

@@ -1,0 +1,73 @@
+//! DeviceTaintRule: taints all devices that match a selector, as if their slices had the taint.
+
+use kelson_wire::kube::timestamp;
+use serde_json::{Map, Value};
+
+use super::resource_slice::default_time;
+use crate::defaults::edit::keep_metadata;
+use crate::strategy::{Beta, Generation, Strategy};
+use crate::table::{Column, Table};
+use crate::validate::check::{at_most, if_set};
+use crate::validate::read::child;
+use crate::validate::storage::driver_name;
+use crate::validate::{Errors, Path, conditions, devices, format};
+
+pub(crate) const STRATEGY: Strategy = Strategy { since: 37, other_versions: &[BETA], conditional_updates: true, ..V1 };
+
+const BETA: Strategy = Strategy {
+    returns_deleted: true,
+    defaults: &[("DeviceTaint", default_time)],
+    ..V1.in_beta("resource.k8s.io/v1beta2", Beta::new(36, 39))
+};
+
+const V1: Strategy = Strategy {
+    generation: Generation::Spec,
+    prepare_update,
+    prepare_status: keep_metadata,
+    validate,
+    validate_status,
+    table: Table::new(COLUMNS),
+    ..Strategy::new("resource.k8s.io/v1", "DeviceTaintRule")
+};
+
+const MAX_CONDITIONS: usize = 8;
+
+/// Tolerations count from `timeAdded`, so another effect starts their time again.
+fn prepare_update(rule: &mut Map<String, Value>, old: &Value) {
+    let before = &old["spec"]["taint"];
+    if let Some(Value::Object(taint)) = rule.get_mut("spec").and_then(|spec| spec.get_mut("taint"))
+        && taint.get("effect") != before.get("effect")
+        && taint.get("timeAdded") == before.get("timeAdded")
+    {
+        taint.insert("timeAdded".to_owned(), timestamp::now().into());
+    }
+}
+
+fn validate(rule: &Value, errors: &mut Errors) {
+    let spec = child(rule, "spec");
+    let selector = child(spec, "deviceSelector");
+    let path = Path::ROOT.field("spec.deviceSelector");
+    if let Some(driver) = selector["driver"].as_str() {
+        driver_name(driver, &path.field("driver"), errors);
+    }
+    if let Some(pool) = selector["pool"].as_str() {
+        devices::pool_name(pool, &path.field("pool"), errors);
+    }
+    if_set(selector, "device", format::dns_label, &path, errors);
+    devices::taint(child(spec, "taint"), &Path::ROOT.field("spec.taint"), errors);
+}
+
+fn validate_status(rule: &Value, errors: &mut Errors) {
+    let path = Path::ROOT.field("status");
+    conditions::validate(child(rule, "status"), &path, errors);
+    at_most(child(rule, "status"), "conditions", MAX_CONDITIONS, &path, errors);
+}
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("Key").with(|row| row.text("/spec/taint/key")),
+    Column::string("Value").with(|row| row.text("/spec/taint/value")),
+    Column::string("Effect").with(|row| row.text("/spec/taint/effect")),
+    Column::string("TimeAdded").with(|row| row.since("/spec/taint/timeAdded")),
+    Column::AGE,
+];

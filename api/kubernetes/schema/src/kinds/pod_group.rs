@@ -1,0 +1,106 @@
+//! PodGroup: pods that are scheduled together. A pod names its group in `spec.schedulingGroup`.
+
+use serde_json::Value;
+
+use crate::defaults::edit::keep_metadata;
+use crate::features::Gate;
+use crate::strategy::{Beta, Strategy};
+use crate::table::{Column, Row, Table};
+use crate::validate::check::{at_least, maybe, named};
+use crate::validate::meta::IMMUTABLE;
+use crate::validate::read::{child, int, list};
+use crate::validate::{Errors, Path, conditions, format};
+
+pub(crate) const STRATEGY: Strategy = Strategy {
+    beta: Some(BETA),
+    conditional_updates: true,
+    prepare_status: keep_metadata,
+    validate_create: |group, errors| validate_spec(child(group, "spec"), None, &Path::ROOT.field("spec"), errors),
+    validate_update: |group, old, errors| {
+        validate_spec(child(group, "spec"), old.get("spec"), &Path::ROOT.field("spec"), errors);
+    },
+    validate_status: |group, errors| conditions::validate(child(group, "status"), &Path::ROOT.field("status"), errors),
+    table: Table::new(COLUMNS),
+    ..Strategy::new("scheduling.k8s.io/v1beta1", "PodGroup")
+};
+
+pub(super) const BETA: Beta = Beta::new(37, 40).gated(Gate::GenericWorkload);
+
+/// Higher priorities are reserved for the system.
+const MAX_PRIORITY: i64 = 1_000_000_000;
+
+/// The spec of a group, or its template in a Workload. An update changes only the size of a gang.
+pub(super) fn validate_spec(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
+    let before = old.map(|old| child(old, "schedulingPolicy"));
+    policy(child(spec, "schedulingPolicy"), before, &path.field("schedulingPolicy"), errors);
+    if let Some(old) = old {
+        return unchanged(spec, old, &["workloadRef", "disruptionMode", "priorityClassName", "priority"], path, errors);
+    }
+
+    if let Some(workload) = spec.get("workloadRef") {
+        named(workload, "workloadName", format::dns_subdomain, &path.field("workloadRef"), errors);
+        named(workload, "templateName", format::dns_label, &path.field("workloadRef"), errors);
+    }
+    if let Some(mode) = spec.get("disruptionMode") {
+        either(mode, ["single", "all"], &path.field("disruptionMode"), errors);
+    }
+    maybe(spec, "priorityClassName", format::dns_subdomain, path, errors);
+    if let Some(priority) = int(spec, "priority").filter(|priority| *priority > MAX_PRIORITY) {
+        errors.invalid(&path.field("priority"), priority, format!("must be less than or equal to {MAX_PRIORITY}"));
+    }
+}
+
+fn policy(policy: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
+    either(policy, ["basic", "gang"], path, errors);
+    if let Some(old) = old {
+        unchanged(policy, old, &["basic"], path, errors);
+    }
+
+    let path = path.field("gang");
+    match (policy.get("gang"), old.map(|old| old.get("gang"))) {
+        (Some(_), Some(None)) => errors.invalid(&path, Value::Null, "field cannot be set once created"),
+        (None, Some(Some(_))) => errors.invalid(&path, Value::Null, "field cannot be cleared once set"),
+        (Some(gang), _) if gang["minCount"] == 0 => errors.required(&path.field("minCount"), ""),
+        (Some(gang), _) => at_least(gang, "minCount", 1, "must be greater than or equal to 1", &path, errors),
+        (None, _) => {}
+    }
+}
+
+/// A structure has exactly one of two fields.
+pub(super) fn either(parent: &Value, [first, second]: [&str; 2], path: &Path<'_>, errors: &mut Errors) {
+    let is_set = |name: &str| parent[name].is_object() || !list(parent, name).is_empty();
+    let names = || format!("one of: `{first}`, `{second}`");
+    match (is_set(first), is_set(second)) {
+        (false, false) => errors.invalid(path, "", format!("must specify {}", names())),
+        (true, true) => {
+            errors.invalid(path, format!("{{{first}, {second}}}"), format!("must specify exactly {}", names()));
+        }
+        _ => {}
+    }
+}
+
+/// Immutable fields, whose messages show no value.
+pub(super) fn unchanged(parent: &Value, old: &Value, names: &[&str], path: &Path<'_>, errors: &mut Errors) {
+    for name in names.iter().filter(|name| parent.get(**name) != old.get(**name)) {
+        errors.invalid(&path.field(name), Value::Null, IMMUTABLE);
+    }
+}
+
+const COLUMNS: &[Column] = &[
+    Column::NAME,
+    Column::string("Policy")
+        .with(|row| row.object.pointer("/spec/schedulingPolicy/gang").map_or("Basic", |_| "Gang").into()),
+    Column::string("Workload").with(|row| row.or("/spec/workloadRef/workloadName", "<none>")),
+    Column::string("Status").with(status_cell),
+    Column::AGE,
+];
+
+fn status_cell(row: &Row<'_>) -> Value {
+    let condition = |kind: &str| row.list("/status/conditions").iter().find(|condition| condition["type"] == kind);
+    match (condition("DisruptionTarget"), condition("PodGroupInitiallyScheduled")) {
+        (Some(disruption), _) => disruption["reason"].clone(),
+        (None, Some(scheduled)) if scheduled["status"] == "True" => "Scheduled".into(),
+        (None, Some(_)) => "Unschedulable".into(),
+        (None, None) => "Pending".into(),
+    }
+}

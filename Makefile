@@ -152,7 +152,7 @@ fuzz-lint:
 	cargo clippy --manifest-path fuzz/Cargo.toml --locked -- -D warnings
 
 conformance-sample:
-	@$(if $(wildcard $(PEERS)/e2e.test),$(CONFORMANCE) "$(CACHE)/conformance-sample" --sample,\
+	@$(if $(wildcard $(VERSION_PEERS)/e2e.test),$(CONFORMANCE) "$(CACHE)/conformance-sample" --sample,\
 		echo "SKIPPED: the sample of the conformance tests needs e2e.test")
 
 .PHONY: fuzz
@@ -222,10 +222,15 @@ languages: setup ## records again what Go makes of generated patterns, YAML and 
 	@cd tests/upstream && go run ./languages -seed $(or $(SEED),1)
 	@cargo test -p kelson-common -p kelson-cel --lib --no-fail-fast _recorded
 
-CONFORMANCE = tests/suites/conformance.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" --kubectl "$(KUBECTL)"
-conformance: build peers ## Kubernetes' conformance tests, as root: make conformance ARGS="--only ConfigMap"
-	@bash .ci/kubernetes "$(PEERS)" e2e.test
-	@$(CONFORMANCE) "$(CACHE)/conformance" $(ARGS)
+# KUBERNETES=1.34 selects a version for `conformance` and `differential`. An older one has folders of its own.
+OLDER = $(filter-out $(shell sed -n 's|.*k8s.io/kubernetes v\(1\.[0-9]*\).*|\1|p' tests/upstream/go.mod),$(KUBERNETES))
+VERSION_PEERS = $(PEERS)$(OLDER:%=/%)
+BUILD_VERSION = bash .ci/kubernetes $(OLDER:%=--version %) "$(VERSION_PEERS)"
+
+CONFORMANCE = tests/suites/conformance.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(VERSION_PEERS)" $(OLDER:%=--kubernetes=%) --kubectl "$(KUBECTL)"
+conformance: build peers ## Kubernetes' conformance tests, as root: make conformance KUBERNETES=1.34 ARGS="--only ConfigMap"
+	@$(BUILD_VERSION) e2e.test
+	@$(CONFORMANCE) "$(CACHE)/conformance$(OLDER:%=-%)" $(ARGS)
 
 .PHONY: workers
 workers: build peers ## workers of `kelson server` on routed networks and behind a NAT, with real containers, as root
@@ -238,9 +243,11 @@ high-availability: build peers ## three servers and two workers with real contai
 	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" $(ARGS)
 
 .PHONY: differential integration envtest-suites operators suites-test
-differential: build ## random requests to Kelson and to kube-apiserver: make differential ARGS="--seeds 10000"
-	@bash .ci/kubernetes "$(PEERS)" kube-apiserver
-	@tests/suites/differential.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/differential" $(ARGS)
+differential: build ## random requests to Kelson and to kube-apiserver: make differential KUBERNETES=1.34 ARGS="--seeds 10000"
+	@$(BUILD_VERSION) kube-apiserver
+	@$(if $(OLDER),ln -sf ../etcd "$(VERSION_PEERS)/etcd")
+	@tests/suites/differential.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(VERSION_PEERS)" "$(CACHE)/differential$(OLDER:%=-%)" \
+		$(OLDER:%=--kubernetes=%) $(ARGS)
 
 # It runs after the other tests, which would compete for its ports. `cargo test` has built the program.
 .PHONY: differential-sample

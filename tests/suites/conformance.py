@@ -2,7 +2,8 @@
 """Runs Kubernetes' conformance tests, and compares the failures with known/conformance.txt.
 
 tests/conformance/tests.txt says which nodes each test needs. Each process of e2e.test for simulated nodes has a cluster
-of its own. The others share one with two real nodes, which needs root.
+of its own. The others share one with two real nodes, which needs root. Older versions run only the tests for
+simulated nodes.
 """
 
 import argparse
@@ -18,13 +19,14 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from conformance_clusters import Programs, control_plane, real_cluster
 from conformance_images import build_programs
-from control_plane import KNOWN, REPOSITORY, is_isolated, restart_isolated
-from outcomes import FAILED, PASSED, KnownFailures, Outcomes, rows
+from control_plane import REPOSITORY, is_isolated, restart_isolated
+from outcomes import FAILED, PASSED, Outcomes, rows
+from releases import NEWEST, add_release_argument
 
 LIST = REPOSITORY / "tests/conformance/tests.txt"
 SIMULATED, REAL = "simulated", "real"
@@ -51,6 +53,23 @@ class ConformanceTest:
 def listed_tests() -> list[ConformanceTest]:
     columns = [(nodes, *rest.split("\t")) for nodes, rest in rows(LIST)]
     return [ConformanceTest(name, nodes, int(seconds)) for nodes, seconds, name in columns]
+
+
+def test_names(listing: str) -> list[str]:
+    """Reads the YAML of `e2e.test --list-conformance-tests`, in which a name is quoted and may be folded."""
+    quoted = re.findall(r"^  codename: '((?:[^']|'')*)'$", listing, re.MULTILINE)
+    if len(quoted) != listing.count("\n  codename:"):
+        sys.exit("e2e.test lists a name that is not in single quotes; extend `test_names`")
+    return [re.sub(r"\n +", " ", name).replace("''", "'") for name in quoted]
+
+
+def tests_named(names: Sequence[str]) -> list[ConformanceTest]:
+    """Returns the listed tests under the full names that one version gives them."""
+    listed = {test.name: test for test in listed_tests()}
+    short = {name: re.sub(r" \[[^]]*\]", "", name) for name in names}
+    if missing := [name for name in short.values() if name not in listed]:
+        sys.exit("\n".join([f"add these tests to {LIST}:", *missing]))
+    return [replace(listed[short[name]], name=name) for name in names]
 
 
 def sample(tests: Sequence[ConformanceTest]) -> list[ConformanceTest]:
@@ -166,12 +185,12 @@ class ConformanceRun:
                 raise
 
     def run_simulated(self, tests: Sequence[ConformanceTest]) -> None:
-        self.run(tests, lambda folder: control_plane(self.programs.kelson, folder / "kelson.log"), self.options.jobs)
+        self.run(tests, lambda folder: control_plane(self.programs, folder / "kelson.log"), self.options.jobs)
 
     def run_real(self, tests: Sequence[ConformanceTest]) -> None:
         serial = [test for test in tests if "[Serial]" in test.name or "[Disruptive]" in test.name]
         with real_cluster(self.programs, Path(tempfile.mkdtemp("", "real-", self.options.results / "logs"))) as config:
-            for part, jobs in ([test for test in tests if test not in serial], self.options.jobs), (serial, 1):
+            for part, jobs in (([test for test in tests if test not in serial], self.options.jobs), (serial, 1)):
                 self.run(part, lambda _: contextlib.nullcontext(config), jobs)
 
 
@@ -180,6 +199,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("kelson", type=Path)
     parser.add_argument("programs", type=Path, help="folder with e2e.test; the programs of real nodes are built there")
     parser.add_argument("results", type=Path)
+    add_release_argument(parser)
     parser.add_argument("--kubectl", type=Path, default=shutil.which("kubectl"), help="default: the one on the path")
     parser.add_argument("--etcd", type=Path, help="for the image of that name; default: the one beside e2e.test")
     parser.add_argument("--nodes", choices=(SIMULATED, REAL), help="run only the tests for these nodes")
@@ -192,6 +212,10 @@ def parse_arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if not options.kubectl:
         parser.error("kubectl is not on the path; name it with --kubectl")
+    if options.release != NEWEST:
+        if options.nodes == REAL:
+            parser.error(f"real nodes and their images are those of {NEWEST.minor}; leave out --kubernetes")
+        options.nodes = SIMULATED
     options.results = options.results.resolve()
     return options
 
@@ -199,13 +223,15 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> bool:
     options = parse_arguments()
     paths = options.kelson, options.kubectl, options.etcd or options.programs / "etcd", options.programs
-    programs = Programs(*(path.absolute() for path in paths))
+    programs = Programs(options.release, *(path.absolute() for path in paths))
+    suite = programs.folder / "e2e.test"
+    options.release.check(suite)
     resume = options.resume or options.retry
     if not resume:
         shutil.rmtree(options.results / "logs", ignore_errors=True)
     (options.results / "logs").mkdir(parents=True, exist_ok=True)
     outcomes = Outcomes(options.results / "outcomes.txt", resume)
-    listed = listed_tests()
+    listed = tests_named(test_names(subprocess.check_output([suite, "--list-conformance-tests"], text=True)))
     finished = {PASSED} if options.retry else {PASSED, FAILED}
     tests = [
         test
@@ -221,14 +247,17 @@ def main() -> bool:
         if real:
             build_programs(programs.folder)
         restart_isolated()
-    print(f"{len(tests)} of {len(listed)} tests to run, {len(real)} of them on real nodes", flush=True)
+    print(
+        f"{len(tests)} of {len(listed)} tests of {options.release.version} to run, {len(real)} on real nodes",
+        flush=True,
+    )
     run = ConformanceRun(programs, options, outcomes, len(tests))
     run.run_simulated([test for test in tests if test.nodes == SIMULATED])
     if real:
         run.run_real(real)
     print(f"logs and outcomes are in {options.results}")
     is_complete = all(test.name in outcomes.by_test for test in listed)
-    return KnownFailures(KNOWN / "conformance.txt").judge(outcomes.by_test, is_complete)
+    return options.release.known_failures("conformance").judge(outcomes.by_test, is_complete)
 
 
 if __name__ == "__main__":

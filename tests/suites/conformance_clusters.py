@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from conformance_images import AGNHOST, REGISTRY, Images
+from conformance_images import REGISTRY, Images
 from control_plane import poll, running
+from releases import Release
 
 SUITES = Path(__file__).resolve().parent
 SIMULATED_NODES = 4
@@ -28,6 +29,7 @@ JOIN_SECONDS = 900
 
 @dataclass(frozen=True)
 class Programs:
+    release: Release
     kelson: Path
     kubectl: Path
     etcd: Path
@@ -50,12 +52,15 @@ def until_ready(command: Sequence[str | Path], log: Path, **options: Any) -> Ite
 
 
 @contextlib.contextmanager
-def control_plane(kelson: Path, log: Path, nodes: int = SIMULATED_NODES, address: str = "127.0.0.1") -> Iterator[Path]:
+def control_plane(
+    programs: Programs, log: Path, nodes: int = SIMULATED_NODES, address: str = "127.0.0.1"
+) -> Iterator[Path]:
     """Runs `kelson dev` on free ports, and yields its kubeconfig."""
     kubeconfig = log.with_suffix(".kubeconfig")
     kubeconfig.unlink(missing_ok=True)
-    command = [str(kelson), "dev", "--ephemeral", f"--nodes={nodes}", f"--kubeconfig={kubeconfig}"]
+    command = [str(programs.kelson), "dev", "--ephemeral", f"--nodes={nodes}", f"--kubeconfig={kubeconfig}"]
     command += [f"--api-listen={address}:0", "--client-listen=127.0.0.1:0", "--portal-listen=127.0.0.1:0"]
+    command += [f"--kubernetes-version={programs.release.minor}"]
     # One test waits for two compactions.
     command += ["--etcd-compaction-interval=1m"]
     with until_ready(command, log):
@@ -114,11 +119,11 @@ def write_node_settings(etc: Path) -> None:
     (etc / "resolv.conf").write_text(f"nameserver {GATEWAY}\n")
 
 
-def wait_for_pod_network(kubectl: Callable[..., bytes]) -> None:
+def wait_for_pod_network(kubectl: Callable[..., bytes], agnhost: str) -> None:
     """Waits until pods of all nodes reach each other without NAT. The tests assume this, and do not check it."""
     for node in REAL_NODES:
         placement = json.dumps({"spec": {"nodeName": node, "terminationGracePeriodSeconds": 0}})
-        kubectl("run", node, f"--image={AGNHOST}", f"--overrides={placement}", "--", "netexec")
+        kubectl("run", node, f"--image={agnhost}", f"--overrides={placement}", "--", "netexec")
     kubectl("wait", "pods", *REAL_NODES, "--for=condition=Ready", f"--timeout={JOIN_SECONDS}s")
     addresses = {pod: kubectl("get", "pod", pod, "--output=jsonpath={.status.podIP}").decode() for pod in REAL_NODES}
 
@@ -143,7 +148,7 @@ def real_cluster(programs: Programs, folder: Path) -> Iterator[Path]:
         images = Images(kelson, programs.folder, programs.etcd, scratch)
         registry = [SUITES / "registry.py", GATEWAY, str(REGISTRY_PORT), *images.pulled]
         stack.enter_context(running(list(map(str, registry)), folder / "registry.log"))
-        kubeconfig = stack.enter_context(control_plane(kelson, folder / "kelson.log", 0, GATEWAY))
+        kubeconfig = stack.enter_context(control_plane(programs, folder / "kelson.log", 0, GATEWAY))
 
         def kubectl(*arguments: str, data: bytes = b"") -> bytes:
             return subprocess.check_output([programs.kubectl, f"--kubeconfig={kubeconfig}", *arguments], input=data)
@@ -164,5 +169,5 @@ def real_cluster(programs: Programs, folder: Path) -> Iterator[Path]:
         ip(f"route add {SERVICE_RANGE} via {REAL_NODES['worker-1']}")
         kubectl("apply", "--filename=-", data=subprocess.check_output([kelson, "node", "dns"]))
         kubectl("rollout", "status", "--namespace=kube-system", "deployment/coredns", f"--timeout={JOIN_SECONDS}s")
-        wait_for_pod_network(kubectl)
+        wait_for_pod_network(kubectl, images.agnhost)
         yield kubeconfig

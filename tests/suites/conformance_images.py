@@ -10,8 +10,12 @@ from pathlib import Path
 from control_plane import REPOSITORY
 
 REGISTRY = "registry.k8s.io"
-TEST_IMAGES = f"{REGISTRY}/e2e-test-images"
-AGNHOST = f"{TEST_IMAGES}/agnhost:2.63.0"
+# By their names in Kubernetes' list of test images.
+REPOSITORIES = {
+    "PromoterE2eRegistry": f"{REGISTRY}/e2e-test-images",
+    "GcRegistry": REGISTRY,
+    "GcEtcdRegistry": REGISTRY,
+}
 BUSYBOX = "/bin/busybox"
 # The programs that `.ci/kubernetes` builds for nodes and images.
 BUILT = ["kubelet", "kube-proxy", "containerd", "containerd-shim-runc-v2", "ctr"]
@@ -40,6 +44,13 @@ def kubernetes_source() -> Path:
     return Path(subprocess.check_output(command, cwd=REPOSITORY / "tests/upstream", text=True).strip())
 
 
+def image_names() -> dict[str, str]:
+    """Returns the name and tag that the tests ask for, by the image's constant in Go."""
+    manifest = (kubernetes_source() / "test/utils/image/manifest.go").read_text()
+    entries = re.findall(r'configs\[(\w+)\] = Config\{list\.(\w+), "(.*)", "(.*)"\}', manifest)
+    return {key: f"{REPOSITORIES[place]}/{name}:{tag}" for key, place, name, tag in entries if place in REPOSITORIES}
+
+
 def libraries(program: str) -> list[str]:
     listing = subprocess.run(["ldd", program], capture_output=True, text=True).stdout
     return re.findall(r"(/\S+) \(0x", listing)
@@ -51,6 +62,8 @@ class Images:
     def __init__(self, kelson: Path, programs: Path, etcd: Path, folder: Path) -> None:
         self.kelson, self.folder = kelson, folder
         source = kubernetes_source() / "test/images"
+        names = image_names()
+        self.agnhost = names["Agnhost"]
         bash = shutil.which("bash")
         # The shell of Debian's busybox ignores PATH, so it would not find these tools.
         tools = [f"{bash}=/bin/sh"]
@@ -72,20 +85,20 @@ class Images:
             return [f"{page}=/{page.name}" for page in sorted((source / name / "html").iterdir())]
 
         self.imported = [
-            self.pack(AGNHOST, agnhost, "pause"),
-            self.pack(f"{TEST_IMAGES}/agnhost:2.55", agnhost, "pause"),
-            self.pack(f"{TEST_IMAGES}/busybox:1.37.0-1", shells),
-            self.pack(f"{TEST_IMAGES}/glibc-dns-testing:2.0.0", tools),
-            self.pack(f"{TEST_IMAGES}/nautilus:1.8", [server, *pages("nautilus")], "test-webserver"),
-            self.pack(f"{TEST_IMAGES}/nonewprivs:1.4", [f"{folder}/nonewprivs=/usr/local/bin/nnp"]),
-            self.pack(f"{TEST_IMAGES}/sample-apiserver:1.29.2", [f"{programs}/sample-apiserver=/sample-apiserver"]),
-            self.pack(f"{REGISTRY}/etcd:3.6.8-0", [f"{etcd}=/usr/local/bin/etcd"]),
-            self.pack(f"{REGISTRY}/pause:3.10.2", [f"{folder}/pause=/pause"]),
+            self.pack(self.agnhost, agnhost, "pause"),
+            self.pack(names["AgnhostPrev"], agnhost, "pause"),
+            self.pack(names["BusyBox"], shells),
+            self.pack(names["GlibcDnsTesting"], tools),
+            self.pack(names["Nautilus"], [server, *pages("nautilus")], "test-webserver"),
+            self.pack(names["Nonewprivs"], [f"{folder}/nonewprivs=/usr/local/bin/nnp"]),
+            self.pack(names["APIServer"], [f"{programs}/sample-apiserver=/sample-apiserver"]),
+            self.pack(names["Etcd"], [f"{etcd}=/usr/local/bin/etcd"]),
+            self.pack(names["Pause"], [f"{folder}/pause=/pause"]),
             self.pack(dns, [f"{programs}/coredns=/coredns"]),
         ]
         # The image of a volume that is always pulled.
         volume = [*pages("kitten"), f"{folder}/os-release=/etc/os-release"]
-        self.pulled = [self.pack(f"{TEST_IMAGES}/kitten:1.8", volume)]
+        self.pulled = [self.pack(names["Kitten"], volume)]
 
     def pack(self, name: str, files: Sequence[str], *arguments: str) -> Path:
         """Packs files (`FILE=PATH`) with their libraries and a busybox. The image starts the first one."""

@@ -2,7 +2,18 @@
 
 import unittest
 
-from conformance import BATCH_SECONDS, REAL, SAMPLE_SIZE, SIMULATED, Transcript, batches, listed_tests, sample
+from conformance import (
+    BATCH_SECONDS,
+    REAL,
+    SAMPLE_SIZE,
+    SIMULATED,
+    Transcript,
+    batches,
+    listed_tests,
+    sample,
+    test_names,
+    tests_named,
+)
 from outcomes import FAILED, PASSED
 
 OUTPUT = """\
@@ -19,6 +30,15 @@ S [SKIPPED] [0.010 seconds]
 panic: nil map
 """
 
+LISTING = """\
+- testname: Folded
+  codename: '[sig-node] Containers should be able to override the image''s default
+    command and arguments [Conformance] [NodeConformance]'
+  description: 'A text.'
+- testname: Labelled
+  codename: '[sig-api-machinery] Namespaces [Serial] should patch a Namespace [Conformance]'
+"""
+
 
 class ConformanceDriverTest(unittest.TestCase):
     def test_only_a_test_that_ends_without_a_mark_has_passed(self) -> None:
@@ -29,6 +49,17 @@ class ConformanceDriverTest(unittest.TestCase):
         outcomes.update(transcript.end(FAILED))
         self.assertEqual(outcomes, {names[0]: PASSED} | dict.fromkeys(names[1:4], FAILED))
         self.assertEqual(transcript.pending, names[4:])
+
+    def test_the_tests_of_a_version_are_found_whatever_their_labels(self) -> None:
+        folded, labelled = tests_named(test_names(LISTING))
+        self.assertEqual((folded.nodes, labelled.nodes), (REAL, SIMULATED))
+        self.assertIn("image's default command and arguments [Conformance] [NodeConformance]", folded.name)
+
+    def test_no_test_of_a_version_is_left_out_silently(self) -> None:
+        with self.assertRaisesRegex(SystemExit, r"\[sig-a\] is new"):
+            tests_named(["[sig-a] is new [Conformance]"])
+        with self.assertRaises(SystemExit):
+            test_names(LISTING + "- testname: Plain\n  codename: plain\n")
 
     def test_each_listed_test_is_in_one_batch(self) -> None:
         tests = listed_tests()

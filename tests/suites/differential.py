@@ -2,7 +2,8 @@
 """Sends random sequences of requests to Kelson and to a real kube-apiserver, and reports the differences.
 
 The results of the real server are recorded once for each seed. Later runs only need Kelson.
-A difference in a status code or an object must be listed in known/differential.txt. Messages and warnings are counted.
+A difference in a status code or an object must be listed in known/differential.txt, or for one version in
+known/differential-1.N.txt. Messages and warnings are counted.
 RESULTS/differences.txt gets a sequence for each signature that is not listed.
 """
 
@@ -21,15 +22,16 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from control_plane import KNOWN, REPOSITORY, TOKEN, api_server, is_isolated, link_programs, restart_isolated
+from control_plane import TOKEN, api_server, is_isolated, link_programs, restart_isolated
 from outcomes import FAILED, PASSED, KnownFailures
+from releases import NEWEST, UPSTREAM, Release, add_release_argument
 
-UPSTREAM = REPOSITORY / "tests/upstream"
+OBJECTS = UPSTREAM / "vectors/samples"
 SAMPLE = UPSTREAM / "differential/testdata/sample.jsonl.gz"
 SAMPLE_SIZE = 100
 # Seeds in one file of recordings.
 BLOCK = 100
-# A run of this many sequences must show each listed difference.
+# A run of this many sequences on the newest version must show each listed difference.
 COMPLETE = 10_000
 # Further runs of a sequence with a difference. The change of a second between two requests can cause one.
 REPEATS = 1
@@ -55,6 +57,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("kelson", type=Path)
     parser.add_argument("real", type=Path, help="folder with the real kube-apiserver and etcd")
     parser.add_argument("results", type=Path)
+    add_release_argument(parser)
     parser.add_argument("--seeds", type=int, default=500, help="number of sequences")
     parser.add_argument("--first", type=int, default=0, help="first seed")
     parser.add_argument("--jobs", type=int, default=1, help="servers that run sequences at the same time")
@@ -66,16 +69,19 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--write-sample", action="store_true", help="replace the committed sequences after the run")
     parser.add_argument("--show", default="^(?!message|warning)", help="pattern of the signatures that get a sequence")
     parser.add_argument("--replays", type=int, default=0, help="most replays on both servers to shrink a sequence")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.release != NEWEST and (options.sample or options.write_sample):
+        parser.error(f"the committed sequences are those of {NEWEST.minor}; leave out --kubernetes")
+    return options
 
 
-def recordings_folder(results: Path) -> Path:
-    """The name has a digest of all that a recording depends on. go.mod has the version of the real server."""
+def recordings_folder(results: Path, release: Release) -> Path:
+    """The name has a digest of all that a recording depends on."""
     sources = [path for path in (UPSTREAM / "differential").iterdir() if path.name not in COMPARING]
     digest = hashlib.sha256(" ".join(FLAGS).encode())
-    for path in sorted([*sources, *(UPSTREAM / "vectors/samples").iterdir()]):
+    for path in sorted([*sources, *OBJECTS.iterdir()]):
         digest.update(path.read_bytes())
-    digest.update("".join(re.findall(r"k8s\.io/kubernetes v\S+", (UPSTREAM / "go.mod").read_text())).encode())
+    digest.update(release.version.encode())
     return results / f"recordings-{digest.hexdigest()[:12]}"
 
 
@@ -83,14 +89,17 @@ def recordings_folder(results: Path) -> Path:
 def program(options: argparse.Namespace, sides: list[str], job: int = 0) -> Iterator[Ask]:
     """Runs the Go program with new servers for the sides `reference` and `kelson`."""
     with contextlib.ExitStack() as stack:
-        command = [str(options.results / "differential"), f"-token={TOKEN}", f"-samples={UPSTREAM}/vectors"]
+        command = [str(options.results / "differential"), f"-token={TOKEN}", f"-samples={OBJECTS}"]
         for side in sides:
             real = options.real if side == "reference" else None
             programs = link_programs(options.results / f"{side}-{job}", options.kelson, real)
             if options.store and not real:
                 (programs / "etcd").unlink()
                 (programs / "etcd").symlink_to(options.store.resolve())
-            command.append(f"-{side}={stack.enter_context(api_server(programs, FLAGS))}")
+            if real:
+                options.release.check(real / "kube-apiserver")
+            flags = FLAGS if real else [*FLAGS, f"--emulated-version={options.release.minor}"]
+            command.append(f"-{side}={stack.enter_context(api_server(programs, flags))}")
         pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         process = stack.enter_context(subprocess.Popen(command, **pipes))
 
@@ -111,7 +120,8 @@ def in_jobs(options: argparse.Namespace, files: list[Path], work: Callable[[int,
 
 def record(options: argparse.Namespace) -> Selection:
     """Runs the blocks of seeds that have no recording yet on the real server."""
-    folder, seeds = recordings_folder(options.results), range(options.first, options.first + options.seeds)
+    folder = recordings_folder(options.results, options.release)
+    seeds = range(options.first, options.first + options.seeds)
     folder.mkdir(exist_ok=True)
     starts = range(seeds.start - seeds.start % BLOCK, seeds.stop, BLOCK)
     blocks = {folder / f"{start}.jsonl.gz": range(start, start + BLOCK) for start in starts}
@@ -203,7 +213,7 @@ def report(options: argparse.Namespace, results: list[Any], known: KnownFailures
     print(f"the differences are in {options.results}/differences.txt")
 
 
-def judge(results: list[Any], known: KnownFailures) -> bool:
+def judge(results: list[Any], known: KnownFailures, release: Release) -> bool:
     totals: Counter[str] = Counter()
     outcomes = {}
     for result in results:
@@ -217,7 +227,7 @@ def judge(results: list[Any], known: KnownFailures) -> bool:
     print(f"{totals['unsteady']} sequences had a difference that did not occur in a replay")
     print(f"{totals['undecided']} sequences ended early, because a request could not repeat the times of its object")
     print("below, each sequence without a difference has passed, and each signature is one failure")
-    return known.judge(outcomes, complete=len(results) >= COMPLETE)
+    return known.judge(outcomes, complete=release == NEWEST and len(results) >= COMPLETE)
 
 
 def write_sample(results: list[Any]) -> None:
@@ -253,7 +263,7 @@ def main() -> bool:
     os.environ.setdefault("GOMAXPROCS", "1")
     if options.fast_paths_off:
         os.environ["KELSON_FAST_PATHS_OFF"] = options.fast_paths_off
-    known = KnownFailures(KNOWN / "differential.txt")
+    known = options.release.known_failures("differential")
     selection: Selection = {SAMPLE: None}
     if not options.sample:
         selection = failed_before(options, known) if options.again else record(options)
@@ -263,7 +273,7 @@ def main() -> bool:
     report(options, results, known)
     if options.write_sample:
         write_sample(results)
-    return judge(results, known)
+    return judge(results, known, options.release)
 
 
 if __name__ == "__main__":

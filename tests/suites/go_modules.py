@@ -1,6 +1,6 @@
-"""Builds other projects' Go code in the cache folder, with the dependency versions of tests/upstream.
+"""Builds other projects' Go code in the cache folder, with the dependency versions of one of our modules.
 
-With these versions, Go's build cache already has most packages after kube-apiserver has been built.
+With the same versions, the projects share most packages in Go's build cache.
 """
 
 import json
@@ -15,8 +15,9 @@ from typing import Any
 
 from control_plane import REPOSITORY
 
-UPSTREAM = REPOSITORY / "tests/upstream"
-# The release for the libraries of Kubernetes 1.36.
+# The libraries of Kubernetes 1.36, which the tested releases of operators are written for.
+PROJECTS = REPOSITORY / "tests/peers/projects"
+# The release for these libraries.
 CONTROLLER_RUNTIME = {"sigs.k8s.io/controller-runtime": "v0.24.1"}
 
 
@@ -29,24 +30,25 @@ def replace_once(file: Path, pattern: str, replacement: str) -> None:
 
 
 class Workspace:
-    """A main module in a folder. Its go.mod begins as that of tests/upstream."""
+    """A main module in a folder. Its go.mod begins as that of the module `base`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, base: Path = PROJECTS) -> None:
         self.folder = folder
+        self.base = base
 
     def is_current(self, stamp: str) -> bool:
         file = self.folder / "stamp"
-        return file.exists() and file.read_text() == stamp + (UPSTREAM / "go.mod").read_text()
+        return file.exists() and file.read_text() == stamp + (self.base / "go.mod").read_text()
 
     def begin(self) -> None:
         print(f"preparing the Go modules in {self.folder}", flush=True)
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir(parents=True)
         for name in ("go.mod", "go.sum"):
-            shutil.copy(UPSTREAM / name, self.folder)
+            shutil.copy(self.base / name, self.folder)
 
     def finish(self, stamp: str) -> None:
-        (self.folder / "stamp").write_text(stamp + (UPSTREAM / "go.mod").read_text())
+        (self.folder / "stamp").write_text(stamp + (self.base / "go.mod").read_text())
 
     def go(self, *arguments: str | Path) -> str:
         done = subprocess.run(["go", *arguments], cwd=self.folder, stdout=subprocess.PIPE, text=True)
@@ -77,14 +79,14 @@ class Workspace:
         return copied
 
     def copy_required(self, module: str) -> Path:
-        """Copies a module of tests/upstream."""
+        """Copies a module of the base."""
         return self.copy(module, Path(self.download([module])[module]["Dir"]))
 
     def add(self, module: str, version: str, overrides: dict[str, str]) -> Path:
-        """Adds a copy of a module, and those of its dependencies that tests/upstream lacks.
+        """Adds a copy of a module, and those of its dependencies that the base lacks.
 
         Each gets a go.mod without requirements, or it would raise the versions of the shared dependencies.
-        `overrides` has other versions for some dependencies, which may be those of tests/upstream.
+        `overrides` has other versions for some dependencies, which may be those of the base.
         """
         own = self.description(self.folder / "go.mod")
         present = {required["Path"] for required in own["Require"]}

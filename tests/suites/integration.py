@@ -12,6 +12,7 @@ from go_modules import Workspace
 from go_tests import Package, Runner, parse_arguments
 from integration_sources import COMBINED, EXTENSIONS, KUBERNETES, folders, prepare, tests_in
 from outcomes import PASSED, SKIPPED, KnownFailures
+from releases import UPSTREAM
 
 # The tests look for a store at this port. All servers of a test share it, each with a prefix of its own.
 # The last two lines of a log are the CPU times of the shell and of all other processes.
@@ -74,7 +75,8 @@ def packages(workspace: Workspace) -> list[Package]:
 
 def main() -> bool:
     options = parse_arguments(__doc__, seconds=600)
-    runner, workspace = IntegrationRunner(options), Workspace(options.results / "workspace")
+    runner = IntegrationRunner(options)
+    workspace = Workspace(options.results / "workspace", UPSTREAM)
     if options.real and not (options.real / "kube-controller-manager").exists():
         print(f"{options.real} has no kube-controller-manager: controllers run inside the tests")
         (runner.programs / "kube-controller-manager").unlink()

@@ -9,7 +9,8 @@ import shutil
 from collections import defaultdict
 from pathlib import Path
 
-from go_modules import UPSTREAM, Workspace, replace_once
+from go_modules import Workspace, replace_once
+from releases import UPSTREAM
 
 KUBERNETES, EXTENSIONS = "k8s.io/kubernetes", "k8s.io/apiextensions-apiserver"
 

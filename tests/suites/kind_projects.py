@@ -1,4 +1,4 @@
-"""Downloads, generates and compiles the Go projects of kind.py. All use the dependency versions of tests/upstream."""
+"""Downloads, generates and compiles the Go projects of kind.py, with the libraries of tests/peers/projects."""
 
 import os
 import shutil

@@ -19,6 +19,7 @@ from conformance_clusters import BRIDGE, GATEWAY, SUITES, control_groups, ip
 from conformance_images import BUSYBOX, libraries
 from control_plane import REPOSITORY, is_isolated, poll, restart_isolated, running
 from go_modules import Workspace
+from releases import UPSTREAM
 
 NODE, ADDRESS = "control", "198.51.100.11"
 POD_RANGE = "10.244.0.0/16"
@@ -32,7 +33,7 @@ WAIT_SECONDS = 240
 
 def build_kubeadm(folder: Path) -> Path:
     """Builds the kubeadm of the Kubernetes version that tests/upstream has."""
-    workspace = Workspace(folder)
+    workspace = Workspace(folder, UPSTREAM)
     if not workspace.is_current(""):
         workspace.begin()
         workspace.finish("")

@@ -27,11 +27,11 @@ def rows(path: Path) -> list[tuple[str, str]]:
 
 
 class KnownFailures:
-    """A committed list of the tests that are expected to fail."""
+    """Committed lists of the tests that are expected to fail."""
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self.patterns = {name: re.compile(".*".join(map(re.escape, name.split("*")))) for name, _ in rows(path)}
+    def __init__(self, *paths: Path) -> None:
+        self.files = {name: path.name for path in paths for name, _ in rows(path)}
+        self.patterns = {name: re.compile(".*".join(map(re.escape, name.split("*")))) for name in self.files}
 
     def entry(self, test: str) -> str | None:
         """Returns the entry that lists a test."""
@@ -45,11 +45,13 @@ class KnownFailures:
             if outcome == FAILED and entry is None:
                 complaints.append(f"new failure: {test}")
             elif outcome == PASSED and entry is not None:
-                complaints.append(f"passes, but {self.path.name} lists it: {test}")
+                complaints.append(f"passes, but {self.files[entry]} lists it: {test}")
             if outcome != SKIPPED:
                 used.add(entry)
         if complete:
-            complaints += [f"did not occur, but {self.path.name} lists it: {e}" for e in self.patterns if e not in used]
+            complaints += [
+                f"did not occur, but {file} lists it: {e}" for e, file in self.files.items() if e not in used
+            ]
         totals = Counter(outcomes.values())
         if not totals[PASSED] + totals[FAILED]:
             complaints.append("no test ran")

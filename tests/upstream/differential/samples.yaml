@@ -77,3 +77,48 @@ spec:
   selector: {matchLabels: {app: a}}
   template: {metadata: {labels: {app: a}}, spec: {containers: [{name: a, image: a, ports: [{containerPort: 80}]}]}}
 status: {replicas: 2, readyReplicas: 1, conditions: [{type: Available, status: "False", reason: Starting}]}
+---
+apiVersion: certificates.k8s.io/v1
+kind: ClusterTrustBundle
+metadata: {name: roots}
+spec:
+  trustBundle: |
+    -----BEGIN CERTIFICATE-----
+    MIIBNDCB56ADAgECAhQ0RvOj11suDMx7XCn/7iH4upL4cDAFBgMrZXAwDzENMAsG
+    A1UEAwwEcm9vdDAgFw0yNjEyMjkwODE0MzlaGA8yMTI2MTIwNTA4MTQzOVowDzEN
+    MAsGA1UEAwwEcm9vdDAqMAUGAytlcAMhAB6/hjODUA6O28XY4OGbQNyIIHPxNRx7
+    dFsn5jpxW5tTo1MwUTAdBgNVHQ4EFgQUDmLcKUpjO2IwDT4btjG2sKR1YTswHwYD
+    VR0jBBgwFoAUDmLcKUpjO2IwDT4btjG2sKR1YTswDwYDVR0TAQH/BAUwAwEB/zAF
+    BgMrZXADQQA8E5movldAUm06YMRYMq3rz+ScgV1A3SiXdXOtFgTlXvWwpi75T8ku
+    bC4EIL5KXKG7dDgllDZ+q066dR4vA7QC
+    -----END CERTIFICATE-----
+---
+apiVersion: certificates.k8s.io/v1
+kind: PodCertificateRequest
+metadata: {name: denied}
+spec:
+  signerName: example.com/signer
+  podName: a
+  podUID: uid-1
+  serviceAccountName: default
+  serviceAccountUID: uid-2
+  nodeName: n1
+  nodeUID: uid-3
+  maxExpirationSeconds: 3600
+  unverifiedUserAnnotations: {example.com/a: b}
+  stubPKCS10Request: MH8wMwIBADAAMCowBQYDK2VwAyEAHr+GM4NQDo7bxdjg4ZtA3Iggc/E1HHt0WyfmOnFbm1OgADAFBgMrZXADQQDItt28tNZUqJDXYt9PyvCap2eQeXS95Kpj4rX4eZODl99mXMflhdicVhoH9L1rGDsuVu55c71exhW8uDIZtRgP
+status: {conditions: [{type: Denied, status: "True", reason: Policy, message: a, lastTransitionTime: "2026-01-01T00:00:00Z"}]}
+---
+apiVersion: resource.k8s.io/v1
+kind: DeviceTaintRule
+metadata: {name: broken}
+spec:
+  deviceSelector: {driver: gpu.example.com, pool: a, device: gpu-0}
+  taint: {key: example.com/broken, value: a, effect: NoExecute}
+status: {conditions: [{type: EvictionInProgress, status: "False", reason: Completed, message: a, lastTransitionTime: "2026-01-01T00:00:00Z"}]}
+---
+apiVersion: storagemigration.k8s.io/v1
+kind: StorageVersionMigration
+metadata: {name: deployments}
+spec: {resource: {group: apps, resource: deployments}}
+status: {conditions: [{type: Running, status: "True", reason: Started, message: a, lastTransitionTime: "2026-01-01T00:00:00Z"}]}

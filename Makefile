@@ -215,8 +215,8 @@ robustness: build ## etcd's robustness validator, 7 s for each run: make robustn
 vectors: setup ## records again what Kubernetes' own validation returns (needs Go): make vectors ONLY=pods
 	@$(if $(ONLY),,cd tests/upstream && go run ./custom | gzip -9n >../../api/kubernetes/schema/testdata/custom.jsonl.gz)
 	@cd tests/upstream && go run ./vectors -api "$$(go list -m -f '{{.Dir}}' k8s.io/api)" \
-		-out ../../api/kubernetes/schema/testdata/vectors vectors/samples/$(or $(ONLY),*).yaml
-	@$(if $(ONLY),KELSON_VECTORS=$(ONLY)) KELSON_VECTORS_WRITE=1 cargo test -p kelson-schema --lib validation_vectors
+		-out ../../api/kubernetes/schema/testdata/vectors/1.37 vectors/*/$(or $(ONLY),*).yaml
+	@$(if $(ONLY),KELSON_VECTORS=$(ONLY)) KELSON_VECTORS_WRITE=1 cargo test -p kelson-schema --lib validation_vectors_of_1_37
 
 languages: setup ## records again what Go makes of generated patterns, YAML and CEL (needs Go): make languages SEED=2
 	@cd tests/upstream && go run ./languages -seed $(or $(SEED),1)

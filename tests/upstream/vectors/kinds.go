@@ -78,10 +78,13 @@ import (
 	"k8s.io/kubernetes/pkg/registry/rbac/role"
 	"k8s.io/kubernetes/pkg/registry/rbac/rolebinding"
 	"k8s.io/kubernetes/pkg/registry/resource/deviceclass"
+	"k8s.io/kubernetes/pkg/registry/resource/devicetaintrule"
 	"k8s.io/kubernetes/pkg/registry/resource/resourceclaim"
 	"k8s.io/kubernetes/pkg/registry/resource/resourceclaimtemplate"
 	"k8s.io/kubernetes/pkg/registry/resource/resourceslice"
+	"k8s.io/kubernetes/pkg/registry/scheduling/podgroup"
 	"k8s.io/kubernetes/pkg/registry/scheduling/priorityclass"
+	"k8s.io/kubernetes/pkg/registry/scheduling/workload"
 	"k8s.io/kubernetes/pkg/registry/storage/csidriver"
 	"k8s.io/kubernetes/pkg/registry/storage/csinode"
 	"k8s.io/kubernetes/pkg/registry/storage/csistoragecapacity"
@@ -180,6 +183,10 @@ var kinds = map[string]kind{
 	"rbac.authorization.k8s.io/v1 Role":               {"roles", role.Strategy},
 	"rbac.authorization.k8s.io/v1 RoleBinding":        {"rolebindings", rolebinding.Strategy},
 
+	"scheduling.k8s.io/v1beta1 PodGroup": {"podgroups", podgroup.NewStrategy()},
+	"scheduling.k8s.io/v1beta1 Workload": {"workloads", workload.Strategy},
+
+	"resource.k8s.io/v1 DeviceTaintRule":       {"devicetaintrules", devicetaintrule.Strategy},
 	"resource.k8s.io/v1 DeviceClass":           {"deviceclasses", deviceclass.Strategy},
 	"resource.k8s.io/v1 ResourceClaim":         {"resourceclaims", claimStrategy},
 	"resource.k8s.io/v1 ResourceClaimTemplate": {"resourceclaimtemplates", resourceclaimtemplate.NewStrategy(adminNamespaces{})},
@@ -202,6 +209,7 @@ var subresources = map[string]rest.RESTUpdateStrategy{
 	"customresourcedefinitions/status":    customresourcedefinition.NewStatusStrategy(legacyscheme.Scheme),
 	"daemonsets/status":                   daemonset.StatusStrategy,
 	"deployments/status":                  deployment.StatusStrategy,
+	"devicetaintrules/status":             devicetaintrule.StatusStrategy,
 	"flowschemas/status":                  flowschema.StatusStrategy,
 	"horizontalpodautoscalers/status":     horizontalpodautoscaler.StatusStrategy,
 	"ingresses/status":                    ingress.StatusStrategy,
@@ -212,6 +220,7 @@ var subresources = map[string]rest.RESTUpdateStrategy{
 	"persistentvolumeclaims/status":       persistentvolumeclaim.StatusStrategy,
 	"persistentvolumes/status":            persistentvolume.StatusStrategy,
 	"poddisruptionbudgets/status":         poddisruptionbudget.StatusStrategy,
+	"podgroups/status":                    podgroup.NewStatusStrategy(podgroup.NewStrategy()),
 	"pods/ephemeralcontainers":            pod.EphemeralContainersStrategy,
 	"pods/resize":                         pod.ResizeStrategy,
 	"pods/status":                         pod.StatusStrategy,

@@ -34,10 +34,10 @@ static DEVICE: LazyLock<(Type, Sizes)> = LazyLock::new(|| {
     (structure("kubernetes.DRADevice", types), Sizes { fields, ..Sizes::default() })
 });
 
-fn check(source: &str, dialect: Dialect) -> Result<(Checked, Program), String> {
+fn check(source: &str, dialect: Dialect, minor: u32) -> Result<(Checked, Program), String> {
     let declarations = |name: &str| (name == "device").then(|| DEVICE.0.clone());
-    let checked =
-        Checked::new(source, &declarations, dialect).map_err(|error| format!("compilation failed: {error}"))?;
+    let checked = Checked::in_version(source, &declarations, dialect, minor)
+        .map_err(|error| format!("compilation failed: {error}"))?;
     if dialect != Dialect::Stored && !matches!(checked.ty, Type::Bool | Type::Any) {
         return Err(format!("must evaluate to bool or the unknown type, not {}", checked.ty));
     }
@@ -50,7 +50,15 @@ fn check(source: &str, dialect: Dialect) -> Result<(Checked, Program), String> {
 /// # Errors
 /// Its mistakes, in the words of Kubernetes.
 pub fn highest_cost(source: &str) -> Result<u64, String> {
-    check(source, Dialect::Device).map(|(checked, _)| checked.highest_cost(&DEVICE.1))
+    highest_cost_in(source, u32::MAX)
+}
+
+/// [`highest_cost`] with only the functions that Kubernetes 1.`minor` allows.
+///
+/// # Errors
+/// The same.
+pub fn highest_cost_in(source: &str, minor: u32) -> Result<u64, String> {
+    check(source, Dialect::Device, minor).map(|(checked, _)| checked.highest_cost(&DEVICE.1))
 }
 
 /// A device as selectors see it. A name without a domain belongs to the domain of the driver.
@@ -71,7 +79,7 @@ impl Selector {
     /// # Errors
     /// If it is malformed.
     pub fn new(source: &str) -> Result<Selector, String> {
-        check(source, Dialect::Stored).map(|(_, program)| Selector(program))
+        check(source, Dialect::Stored, u32::MAX).map(|(_, program)| Selector(program))
     }
 
     /// Whether the selector accepts a device.

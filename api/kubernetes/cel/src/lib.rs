@@ -1,4 +1,4 @@
-//! The Common Expression Language as Kubernetes 1.36 has it: cel-go's language, checks and costs, with the libraries of
+//! The Common Expression Language as Kubernetes 1.37 has it: cel-go's language, checks and costs, with the libraries of
 //! the API server's base environment.
 //!
 //! [`Checked::new`] parses an expression and works out its types, [`Checked::highest_cost`] estimates what it may cost,

@@ -12,15 +12,23 @@ pub type Declarations<'d> = dyn Fn(&str) -> Option<Type> + Sync + 'd;
 struct Checker<'c> {
     declarations: &'c Declarations<'c>,
     has_patches: bool,
+    /// The minor version of Kubernetes.
+    minor: u32,
     /// The variables of the comprehensions around the node.
     locals: Vec<(String, Type)>,
     inference: Inference,
     issues: Vec<Issue>,
 }
 
-pub fn check(tree: &mut Expr, declarations: &Declarations<'_>, has_patches: bool) -> Vec<Issue> {
-    let mut checker =
-        Checker { declarations, has_patches, locals: Vec::new(), inference: Inference::default(), issues: Vec::new() };
+pub fn check(tree: &mut Expr, declarations: &Declarations<'_>, has_patches: bool, minor: u32) -> Vec<Issue> {
+    let mut checker = Checker {
+        declarations,
+        has_patches,
+        minor,
+        locals: Vec::new(),
+        inference: Inference::default(),
+        issues: Vec::new(),
+    };
     checker.check(tree);
     let mut waiting = vec![tree];
     while let Some(expr) = waiting.pop() {
@@ -147,7 +155,8 @@ impl Checker<'_> {
     }
 
     fn function(&self, name: &str) -> Option<&'static library::Declared> {
-        library::find(name).filter(|_| self.has_patches || name != "jsonpatch.escapeKey")
+        let is_in_dialect = self.has_patches || name != "jsonpatch.escapeKey";
+        library::find(name).filter(|_| is_in_dialect && self.minor >= library::allowed_since(name))
     }
 
     fn call(&mut self, call: &mut Call, offset: usize) -> Type {

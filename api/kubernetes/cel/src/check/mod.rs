@@ -39,11 +39,24 @@ impl Checked {
     /// # Errors
     /// Its mistakes, in the words and the layout of cel-go.
     pub fn new(source: &str, declarations: &Declarations<'_>, dialect: Dialect) -> Result<Checked, String> {
+        Checked::in_version(source, declarations, dialect, u32::MAX)
+    }
+
+    /// [`Checked::new`] with only the functions that Kubernetes 1.`minor` allows in new expressions.
+    ///
+    /// # Errors
+    /// Also for a later function, as for an unknown one.
+    pub fn in_version(
+        source: &str,
+        declarations: &Declarations<'_>,
+        dialect: Dialect,
+        minor: u32,
+    ) -> Result<Checked, String> {
         let analyze = || {
             let has_bind = matches!(dialect, Dialect::Device | Dialect::Stored);
             let mut tree = syntax::parse(source, has_bind)?;
             let has_patches = matches!(dialect, Dialect::Mutation | Dialect::Stored);
-            let mut issues = checker::check(&mut tree, declarations, has_patches);
+            let mut issues = checker::check(&mut tree, declarations, has_patches, minor);
             if issues.is_empty() {
                 literals::check(&tree, false, &mut issues);
             }

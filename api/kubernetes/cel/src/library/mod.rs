@@ -37,3 +37,13 @@ static FUNCTIONS: LazyLock<HashMap<String, Declared>> = LazyLock::new(|| {
 pub fn find(name: &str) -> Option<&'static Declared> {
     FUNCTIONS.get(name)
 }
+
+/// The first minor version of Kubernetes that allows a function in new expressions. That is one after the version
+/// which has added it, so that a cluster can be rolled back.
+pub fn allowed_since(name: &str) -> u32 {
+    match name {
+        "semver" | "isSemver" | "major" | "minor" | "patch" => 34,
+        "distinct" | "flatten" | "lists.range" | "reverse" | "slice" | "sort" | "@sortByAssociatedKeys" => 35,
+        _ => 0,
+    }
+}

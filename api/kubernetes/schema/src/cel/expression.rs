@@ -21,7 +21,7 @@ pub fn check(
     accept: impl FnOnce(&Type) -> Result<(), String>,
 ) -> Result<Checked, String> {
     long_work::run_if(source.len() > LONG, || {
-        let checked = Checked::new(source, declarations, dialect);
+        let checked = Checked::in_version(source, declarations, dialect, crate::versions::current());
         let checked =
             checked.map_err(|error| format!("{what} compilation failed: {error}").trim_start().to_string())?;
         accept(&checked.ty)?;

@@ -207,7 +207,10 @@ impl Schema {
 
     /// `format`, empty if it has no effect.
     pub(crate) fn checked_format(&self) -> &str {
-        self.rules.as_ref().filter(|rules| rules.is_format_known).map_or("", |rules| &rules.format)
+        self.rules
+            .as_ref()
+            .filter(|rules| rules.is_format_known && formats::is_in_version(&rules.format))
+            .map_or("", |rules| &rules.format)
     }
 
     /// The schema of a property, or of a value of a map. `additionalProperties: true` is none.

@@ -9,6 +9,7 @@ use crate::table::{Column, Row, Table};
 use crate::validate::check::{domain_path, if_set, max_bytes};
 use crate::validate::read::{child, text};
 use crate::validate::{Errors, Path, format, meta};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
@@ -45,7 +46,9 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 }
 
 const COLUMNS: &[Column] = &[
-    Column::NAME.with(|row| row.default_name(&["ingressclass.kubernetes.io/is-default-class"])),
+    Column::NAME.with(|row| {
+        if since(36) { row.default_name(&["ingressclass.kubernetes.io/is-default-class"]) } else { row.name() }
+    }),
     Column::string("Controller").with(|row| row.text("/spec/controller")),
     Column::string("Parameters").with(parameters_cell),
     Column::AGE,

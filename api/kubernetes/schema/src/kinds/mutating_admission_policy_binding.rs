@@ -22,6 +22,9 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
+    validate_create: static_name::validate,
+    warn_create: static_name::warn,
+    warn_update: |object, _, warnings| static_name::warn(object, warnings),
     table: validating_admission_policy_binding::STRATEGY.table,
     gate: Some(Gate::MutatingAdmissionPolicy),
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicyBinding")

@@ -9,6 +9,7 @@ use crate::validate::read::{child, int, list, text};
 use crate::validate::selector::label_selector;
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, network};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
@@ -66,7 +67,7 @@ fn network_port(port: &Value, path: &Path<'_>, errors: &mut Errors) {
         Some(None) => errors.invalid(&path, end, "may not be specified when `port` is non-numeric"),
         Some(Some(first)) => {
             if end < first {
-                errors.invalid(&path, first, "must be greater than or equal to `port`");
+                errors.invalid(&path, if since(37) { end } else { first }, "must be greater than or equal to `port`");
             }
             port_number(end, &path, errors);
         }

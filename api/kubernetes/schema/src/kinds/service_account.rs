@@ -17,7 +17,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_update: |account, _| only_secret_names(account),
     warn_create: |account, warnings| warn_update(account, &Value::Null, warnings),
     warn_update,
-    table: Table::borrowed(COLUMNS, |text, now| view::read::<ServiceAccountView<'_>>(text, now)),
+    table: Table::borrowed(COLUMNS, |text, now| view::read::<ServiceAccountView<'_>>(text, now))
+        .before(35, &WITH_SECRETS),
     ..Strategy::new("v1", "ServiceAccount")
 };
 
@@ -36,6 +37,8 @@ fn warn_update(account: &Value, old: &Value, warnings: &mut Warnings) {
 }
 
 const COLUMNS: &[Column] = &[Column::NAME, Column::AGE];
+const WITH_SECRETS: Table =
+    Table::new(&[Column::NAME, Column::string("Secrets").with(|row| row.count("/secrets")), Column::AGE]);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, bound = "'de: 'a")]

@@ -32,6 +32,8 @@ pub struct Table {
     view: Option<ReadView>,
     /// Brings an object into the version that the cells read.
     convert: Option<fn(&mut Map<String, Value>)>,
+    /// The minor version that changed the columns, and the table before it.
+    pub(super) earlier: Option<(u32, &'static Table)>,
 }
 
 impl Table {
@@ -42,17 +44,27 @@ impl Table {
 
     /// A table whose columns read their cells from the parsed object: see [`Column::with`].
     pub(crate) const fn new(columns: &'static [Column]) -> Table {
-        Table { columns, view: None, convert: None }
+        Table { columns, view: None, convert: None, earlier: None }
     }
 
     /// A table whose cells come from a view that borrows from the object's text: for kinds with long lists.
     pub(crate) const fn borrowed(columns: &'static [Column], read: ReadView) -> Table {
-        Table { columns, view: Some(read), convert: None }
+        Table { columns, view: Some(read), convert: None, earlier: None }
     }
 
     /// The same table for another version of the kind, whose objects `convert` brings into this one.
     pub(crate) const fn after(self, convert: fn(&mut Map<String, Value>)) -> Table {
         Table { convert: Some(convert), ..self }
+    }
+
+    /// The same table, with another one for the versions before 1.`minor`.
+    pub(crate) const fn before(self, minor: u32, earlier: &'static Table) -> Table {
+        Table { earlier: Some((minor, earlier)), ..self }
+    }
+
+    /// The earlier table, if the current version has it.
+    pub(super) fn replacement(&self) -> Option<&'static Table> {
+        self.earlier.filter(|(minor, _)| !crate::versions::since(*minor)).map(|(_, table)| table)
     }
 
     /// Whether the cells come from a view.
@@ -68,6 +80,9 @@ impl Table {
 
     /// The cells of one object. An object that does not fit its kind has only its name.
     pub(super) fn cells(&self, object: &Value, now: SystemTime) -> Cells {
+        if let Some(table) = self.replacement() {
+            return table.cells(object, now);
+        }
         if let (Some(convert), Value::Object(served)) = (self.convert, object) {
             let mut converted = served.clone();
             convert(&mut converted);
@@ -96,6 +111,7 @@ impl Table {
     ) -> Result<(), serde_json::Error> {
         if let Some(read) = self.view
             && self.convert.is_none()
+            && self.replacement().is_none()
             && let Some(viewed) = read(object, now)
         {
             return write_parts(&viewed.cells, viewed.completion, object, include, out);

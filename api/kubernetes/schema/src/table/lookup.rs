@@ -10,21 +10,29 @@ use super::column::Column;
 use super::layout::{Include, Table};
 use crate::resources;
 
-/// Tables with their `columnDefinitions`, by plural name.
-type GroupTables = FxHashMap<&'static str, (Table, Value)>;
+/// A table with its `columnDefinitions`, and those of its earlier form.
+struct DescribedTable {
+    table: Table,
+    columns: Value,
+    earlier_columns: Value,
+}
+
+fn describe(table: Table) -> DescribedTable {
+    let earlier_columns = table.earlier.map_or(Value::Null, |(_, earlier)| earlier.definitions());
+    DescribedTable { table, columns: table.definitions(), earlier_columns }
+}
+
+/// Tables by plural name.
+type GroupTables = FxHashMap<&'static str, DescribedTable>;
 
 /// The tables of each group; of a resource with several versions, that of the preferred one.
 static TABLES: LazyLock<FxHashMap<&str, GroupTables>> = LazyLock::new(|| {
     let mut tables = FxHashMap::<_, GroupTables>::default();
     for resource in resources::builtin() {
         let table = resource.strategy.table;
-        tables
-            .entry(resource.ty.group())
-            .or_default()
-            .entry(resource.plural)
-            .or_insert_with(|| (table, table.definitions()));
+        tables.entry(resource.ty.group()).or_default().entry(resource.plural).or_insert_with(|| describe(table));
     }
-    tables.entry("autoscaling").or_default().insert("scales", (SCALE, SCALE.definitions()));
+    tables.entry("autoscaling").or_default().insert("scales", describe(SCALE));
     tables
 });
 
@@ -36,20 +44,21 @@ const SCALE: Table = Table::new(&[
     Column::AGE,
 ]);
 
-static PLAIN: LazyLock<(Table, Value)> = LazyLock::new(|| (Table::PLAIN, Table::PLAIN.definitions()));
+static PLAIN: LazyLock<DescribedTable> = LazyLock::new(|| describe(Table::PLAIN));
 
-fn find(group: &str, plural: &str) -> &'static (Table, Value) {
+fn find(group: &str, plural: &str) -> &'static DescribedTable {
     TABLES.get(group).and_then(|tables| tables.get(plural)).unwrap_or(&PLAIN)
 }
 
 /// `columnDefinitions` of a resource's table.
 pub fn columns(group: &str, plural: &str) -> &'static Value {
-    &find(group, plural).1
+    let found = find(group, plural);
+    if found.table.replacement().is_some() { &found.earlier_columns } else { &found.columns }
 }
 
 /// The cells of one object. Ages count from `now`. An object that does not fit its kind has empty cells.
 pub fn row(group: &str, plural: &str, object: &Value, now: SystemTime) -> Vec<Value> {
-    find(group, plural).0.cells(object, now)
+    find(group, plural).table.cells(object, now)
 }
 
 /// Appends one row of a table (`{"cells":[…],"object":{…}}`) made from an object's stored JSON.
@@ -64,5 +73,5 @@ pub fn write_row(
     include: Include,
     out: &mut Vec<u8>,
 ) -> Result<(), serde_json::Error> {
-    find(group, plural).0.write_row(object, now, include, out)
+    find(group, plural).table.write_row(object, now, include, out)
 }

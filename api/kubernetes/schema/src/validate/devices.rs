@@ -176,7 +176,7 @@ pub(crate) fn selectors(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn expression(source: &str, path: &Path<'_>, errors: &mut Errors) {
-    match device::highest_cost(source) {
+    match device::highest_cost_in(source, crate::versions::current()) {
         Err(detail) => errors.invalid(path, source, detail),
         Ok(cost) if cost > device::MAX_COST => errors.forbidden(path, "too complex, exceeds cost limit"),
         Ok(_) => {}

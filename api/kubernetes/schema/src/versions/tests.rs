@@ -72,3 +72,25 @@ fn a_resource_is_available_in_the_versions_that_had_it() {
     assert_eq!(serving("v1beta1", "servicecidrs"), [33, 34, 35, 36]);
     assert!(serving("v1beta1", "podgroups").is_empty());
 }
+
+#[test]
+fn a_function_of_cel_is_allowed_one_version_after_its_addition() {
+    let allowing = |source| {
+        those_where(|| crate::cel::check(source, &|_| None, crate::cel::Dialect::Base, "", |_| Ok(())).is_ok())
+    };
+    assert_eq!(allowing("isSemver('1.0.0')"), [34, 35, 36, 37]);
+    assert_eq!(allowing("[2, 1].sort()"), [35, 36, 37]);
+}
+
+#[test]
+fn a_table_has_the_columns_of_its_version() {
+    let with_columns = |group, plural, count| {
+        those_where(|| {
+            let cells = crate::table::row(group, plural, &json!({}), std::time::UNIX_EPOCH);
+            assert_eq!(crate::table::columns(group, plural).as_array().unwrap().len(), cells.len());
+            cells.len() == count
+        })
+    };
+    assert_eq!(with_columns("", "serviceaccounts", 3), [33, 34]);
+    assert_eq!(with_columns("apiextensions.k8s.io", "customresourcedefinitions", 8), [37]);
+}

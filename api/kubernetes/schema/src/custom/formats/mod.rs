@@ -11,6 +11,7 @@ pub(crate) use email::is_email;
 pub(crate) use uri::has_scheme_and_host;
 
 use crate::validate::format;
+use crate::versions::since;
 
 /// Whether a string has a format.
 pub(crate) type FormatCheck = fn(&str) -> bool;
@@ -68,4 +69,12 @@ fn is_hex(text: &str) -> bool {
 /// The white space of Go's regular expressions.
 fn is_space(letter: char) -> bool {
     letter.is_ascii_whitespace()
+}
+
+/// Whether the current version checks a known format.
+pub(crate) fn is_in_version(name: &str) -> bool {
+    match name {
+        "int32" | "int64" | "float" | "double" => since(36),
+        _ => !name.starts_with("k8s") || since(35),
+    }
 }

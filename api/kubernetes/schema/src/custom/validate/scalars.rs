@@ -4,6 +4,7 @@ use kelson_common::strconv::format_float;
 use serde_json::{Number, Value};
 
 use super::findings::Findings;
+use crate::custom::formats::is_in_version;
 use crate::custom::go_values::is_nearly_integer;
 use crate::custom::schema::{Kind, Rules, Schema};
 use crate::validate::Path;
@@ -58,7 +59,7 @@ pub(super) fn check_string(text: &str, rules: &Rules, path: &Path<'_>, found: &m
     } else if let Some(pattern) = rules.pattern.as_ref().filter(|pattern| !pattern.matches(text)) {
         found.invalid(path, text, format_args!("should match '{}'", pattern.text));
     }
-    if rules.format_check.is_some_and(|has_format| !has_format(text)) {
+    if rules.format_check.is_some_and(|has_format| !has_format(text)) && is_in_version(&rules.format) {
         found.wrong_type(path, &rules.format, text);
     }
 }

@@ -3,13 +3,14 @@
 mod approval;
 mod conversion;
 mod defaults;
-mod formats;
 mod open_api;
 mod rules;
 pub mod status;
 mod structure;
+mod table;
 mod validate;
 mod version;
+mod warnings;
 
 use serde_json::{Map, Value};
 
@@ -30,8 +31,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ratchets: false,
     validate_update: validate::update,
     validate_status_update: |definition, _, errors| validate::accepted_names(definition, errors),
-    warn_create: |definition, warnings| warnings.extend(formats::warnings(definition, None)),
-    warn_update: |definition, old, warnings| warnings.extend(formats::warnings(definition, Some(old))),
+    warn_create: |definition, warnings| warnings.extend(warnings::warnings(definition, None)),
+    warn_update: |definition, old, warnings| warnings.extend(warnings::warnings(definition, Some(old))),
+    table: table::TABLE,
     ..Strategy::new("apiextensions.k8s.io/v1", "CustomResourceDefinition")
 };
 

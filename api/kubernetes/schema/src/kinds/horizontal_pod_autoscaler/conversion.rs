@@ -6,6 +6,7 @@ use crate::defaults::edit::{child_mut, remove_annotations, set_default};
 use crate::schema;
 use crate::validate::decode;
 use crate::validate::read::text;
+use crate::versions::since;
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
@@ -101,7 +102,7 @@ fn nest(mut metric: Value, side: &str) -> Value {
 
 fn set_target_type(source: &str, target: &mut Map<String, Value>) {
     let is_average = source == "object" && target.contains_key("averageValue");
-    if is_average && target.get("value").is_some_and(|value| value == "0") {
+    if is_average && target.get("value").is_some_and(|value| value == "0") && since(36) {
         target.remove("value");
     }
     let kind = match (target.contains_key("averageUtilization"), target.contains_key("value") && !is_average) {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use crate::features::FeatureGates;
 use compare::{Aspect, Difference};
 
 /// The reason that a rewritten list gives to its new entries.
@@ -113,10 +114,21 @@ fn check(path: &Path, comparison: &Comparison) -> usize {
     new + stale.len()
 }
 
-#[test]
-fn validation_vectors() {
+/// Declares a test for each minor version that has recordings.
+macro_rules! versions {
+    ($($name:ident $minor:literal),+) => {$(
+        #[test]
+        fn $name() {
+            FeatureGates::new($minor, &[].into()).unwrap().sync_scope(compare_recordings);
+        }
+    )+};
+}
+
+versions!(validation_vectors_of_1_36 36, validation_vectors_of_1_37 37);
+
+fn compare_recordings() {
     // Cargo runs tests in the folder of their crate.
-    let directory = Path::new("testdata/vectors");
+    let directory = PathBuf::from(format!("testdata/vectors/1.{}", crate::versions::current()));
     let files: BTreeSet<PathBuf> = directory.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     let only = std::env::var("KELSON_VECTORS").ok();
     let is_selected = |name: &str| only.as_ref().is_none_or(|only| only.split(',').any(|one| one == name));

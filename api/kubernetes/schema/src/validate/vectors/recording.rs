@@ -44,9 +44,9 @@ impl Base {
 
     pub fn gates(&self) -> FeatureGates {
         if self.gates.is_empty() {
-            return FeatureGates::DEFAULT;
+            return FeatureGates::current();
         }
-        FeatureGates::new(FeatureGates::NEWEST_MINOR, &self.gates).unwrap()
+        FeatureGates::new(crate::versions::current(), &self.gates).unwrap()
     }
 
     pub fn ty(&self) -> &'static Type {

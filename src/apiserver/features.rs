@@ -52,7 +52,7 @@ fn own_component(setting: &str, separator: char) -> Result<&str, String> {
     }
 }
 
-pub fn emulated_minor(values: &FlagValues) -> Result<u32, String> {
+fn emulated_minor(values: &FlagValues) -> Result<u32, String> {
     let mut chosen = None;
     for setting in values.list("emulated-version") {
         let version = own_component(&setting, '=')?;

@@ -7,12 +7,13 @@ use anyhow::Result;
 use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::PrivateKeyPem;
-use kelson_kube::{AuthenticationConfig, RequestHeaderConfig};
+use kelson_kube::{AuthenticationConfig, FeatureGates, RequestHeaderConfig};
 use kelson_nodesim::{KubeletConfig, Simulator};
 use kelson_wire::kube::Client;
 use tokio_util::sync::CancellationToken;
 
 use crate::certificates::Certificates;
+use crate::standalone;
 
 /// Connections to the simulated kubelets at a time.
 pub const KUBELET_CONNECTIONS: usize = 256;
@@ -89,9 +90,20 @@ pub fn start_simulator(tasks: &mut Tasks, name: &'static str, simulator: Simulat
 }
 
 /// Runs a scheduler with the default configuration. Its metrics are not served.
-pub async fn run_scheduler(client: Client, stop: CancellationToken) -> Result<(), kelson_controllers::Error> {
+pub async fn run_scheduler(
+    client: Client,
+    gates: FeatureGates,
+    stop: CancellationToken,
+) -> Result<(), kelson_controllers::Error> {
     let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
-    kelson_scheduler::run(client, kelson_scheduler::Config::default(), metrics, stop).await;
+    kelson_scheduler::run_with(
+        client,
+        kelson_scheduler::Config::default(),
+        standalone::scheduler_features(gates),
+        metrics,
+        stop,
+    )
+    .await;
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use kelson_common::shell_words::quote_path;
 use kelson_common::tasks::Tasks;
 use kelson_common::umask;
 use kelson_etcd::{LocalStore, ServerOptions};
-use kelson_kube::{Gateway, User};
+use kelson_kube::{FeatureGates, Gateway, KubernetesVersion, User};
 use kelson_managed::logs::collector::Demand;
 use kelson_nodesim::{Handle, Simulator};
 use kelson_raft::{Config, Data, Node};
@@ -28,7 +28,7 @@ use crate::folder::Folder;
 use crate::node::LocalNode;
 use crate::portal::PortalListen;
 use crate::progress::Progress;
-use crate::{components, interval, listen, logs, portal, shutdown};
+use crate::{components, interval, listen, logs, portal, shutdown, standalone};
 
 /// Time between two checks of the objects that the start waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -52,6 +52,10 @@ pub struct DevOptions {
     /// Number of simulated nodes; none by default with --real-node. Further ones of an earlier start are deleted.
     #[arg(long, visible_alias = "node-count", default_value_t = 100, default_value_if("real_node", "true", "0"), value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     nodes: u32,
+    /// Kubernetes version, such as 1.35 or v1.35.2. An existing cluster can move to the next minor version [default:
+    /// that of the data dir, or the newest].
+    #[arg(long, value_name = "VERSION")]
+    kubernetes_version: Option<KubernetesVersion>,
     /// Run this machine as a node, too, with real containers. kubelet, containerd and others must be installed. The API
     /// server listens on the machine's own address then.
     #[arg(long)]
@@ -128,7 +132,11 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let certificates = Certificates::open(&folder.path().join("pki"), api_address)?;
     let store = Arc::new(LocalStore::new(node.clone(), serving.max_request_bytes).with_quota(serving.quota_bytes));
     let advertise = SocketAddr::new(listen::reachable(api_address.ip()), api_address.port());
+    let version = KubernetesVersion::of_cluster(&*store, options.kubernetes_version).await?;
+    let gates = FeatureGates::new(version.minor, &[].into())?;
     let config = kelson_kube::Config {
+        version: version.numbers(),
+        features: gates,
         compaction_interval: options.etcd_compaction_interval,
         ..components::gateway_config(&certificates, advertise)?
     };
@@ -152,9 +160,10 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let lease_interval = components::lease_interval(options.nodes);
     settings.node_monitor_grace_period = settings.node_monitor_grace_period.max(5 * lease_interval);
     settings.node_monitor_period = settings.node_monitor_period.max(lease_interval / 2);
-    clients.start("controllers", kelson_controllers::run(controllers, settings, token.clone()));
+    let features = standalone::controller_features(gates);
+    clients.start("controllers", kelson_controllers::run_with(controllers, settings, features, token.clone()));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
-    clients.start("scheduler", components::run_scheduler(scheduler, token));
+    clients.start("scheduler", components::run_scheduler(scheduler, gates, token));
     let agents = client(SIMULATED_NODES).with_field_manager("kubelet");
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut settings = components::nodesim_config(options.nodes, listen, &certificates)?;
@@ -163,6 +172,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     settings.timings.lease = lease;
     let earlier = settings.clone();
     let (simulator, nodes) = Simulator::new(agents, settings).await?;
+    let simulator = simulator.with_gates(standalone::kubelet_gates(gates)).with_kubelet_version(&version.to_string());
     components::start_simulator(&mut clients, "nodesim", simulator);
 
     let token = clients.token();
@@ -199,7 +209,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
         }
         wait_for_nodes(options.nodes, &nodes, timeout).await;
         let ready_nodes = nodes.progress().ready.min(options.nodes as usize);
-        announce(ready_nodes, real, &file, addresses, &folder, &stop).await;
+        announce(version, ready_nodes, real, &file, addresses, &folder, &stop).await;
     };
     let ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
@@ -262,6 +272,7 @@ struct StartingNode {
 
 /// Prints the addresses and `ready`, and waits for the shutdown.
 async fn announce(
+    version: KubernetesVersion,
     ready_nodes: usize,
     real: Option<StartingNode>,
     kubeconfig: &Path,
@@ -280,6 +291,7 @@ async fn announce(
     }
     table.add_row(["kubeconfig", &kubeconfig.display().to_string()]);
     table.add_row(["data", &data]);
+    table.add_row(["version", &version.to_string()]);
     table.add_row(["nodes", &format!("{ready_nodes} Ready")]);
     if let Some(StartingNode { name, ready }) = real {
         if ready.await.is_err() {

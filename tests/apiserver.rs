@@ -33,7 +33,7 @@ fn ends(arguments: &[&str]) -> (Option<i32>, String, String) {
 
 #[test]
 fn it_answers_as_kube_apiserver_to_what_tools_ask() {
-    assert_eq!(ends(&["--version"]), (Some(0), "Kubernetes v1.36.3\n".into(), String::new()));
+    assert_eq!(ends(&["--version"]), (Some(0), "Kubernetes v1.37.3\n".into(), String::new()));
     let (code, help, _) = ends(&["--help"]);
     assert!(code == Some(0) && help.contains("--etcd-servers") && !help.contains("--insecure-port"), "{help}");
     assert_eq!(ends(&["--nonsense=1"]), (Some(1), String::new(), "Error: unknown flag: --nonsense\n".into()));
@@ -242,7 +242,7 @@ fn the_assets_directory_has_links_to_this_program() {
     let output = Command::new(KELSON).arg("envtest").arg(&directory).output().expect("kelson starts");
     let expected = format!("export KUBEBUILDER_ASSETS={}\n", directory.display());
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
-    for (name, sign) in [("kube-apiserver", "Kubernetes v1.36.3"), ("etcd", "etcd Version: ")] {
+    for (name, sign) in [("kube-apiserver", "Kubernetes v1.37.3"), ("etcd", "etcd Version: ")] {
         let output = Command::new(directory.join(name)).arg("--version").output().expect("the link starts");
         let mut text = String::new();
         (&output.stdout[..]).read_to_string(&mut text).expect("text");

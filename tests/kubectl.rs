@@ -154,7 +154,7 @@ fn looks_around(kubectl: &Kubectl) {
         let row = row.unwrap_or_else(|| panic!("{name} is not in:\n{resources}"));
         assert!(short.is_empty() || row.split_whitespace().any(|word| word == short), "{row}");
     }
-    shows(&kubectl.ok(&["version"]), &["Server Version: v1.36"]);
+    shows(&kubectl.ok(&["version"]), &["Server Version: v1.37"]);
     shows(&kubectl.ok(&["get", "namespaces"]), &["default", "kube-node-lease", "kube-public", "kube-system", "Active"]);
     let nodes = kubectl.ok(&["get", "nodes", "-o", "wide"]);
     assert_eq!(nodes.lines().filter(|line| line.contains(" Ready ")).count(), 5, "{nodes}");

@@ -171,6 +171,7 @@ fn a_cluster_of_kelson_dev_goes_on() {
         let lost: Vec<String> = before.difference(&objects(&kubectl)).cloned().collect();
         assert!(lost.is_empty(), "{release}: lost or made anew: {lost:#?}");
         assert_eq!(kubectl.ok(&["get", "configmap", "settings", "-o", "jsonpath={.data.colour}"]), "blue");
+        assert!(kubectl.ok(&["get", "--raw", "/version"]).contains("v1.36.3"), "{release}");
         serves_all_resources(&kubectl, release);
         has_all_metrics(&kubectl, &cluster.etcd, release);
         // The first release had neither custom resources nor server-side apply.

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use kelson_kube::FeatureGates;
 use kelson_server::ApiSettings;
 
-use super::{ProgramName, serving, settings, validate};
+use super::{ProgramName, features, serving, settings, validate};
 use crate::flags::embedded;
 
 /// Flags for what the server decides itself. A name that ends with a dash stands for all that begin with it.
@@ -59,4 +60,15 @@ pub fn api_settings(flags: &[String], advertise: SocketAddr) -> Result<ApiSettin
         tls: serving::tls_options(&values)?,
         key_exchange_groups: serving::key_exchange_groups(&values)?,
     })
+}
+
+/// The gates of these flags in a cluster of Kubernetes 1.`minor`.
+pub fn api_gates(flags: &[String], minor: u32) -> Result<FeatureGates> {
+    let values = embedded::parse(ProgramName::Kelson.into(), flags, |_| false)?;
+    let gates = features::gates_in(&values, minor).map_err(anyhow::Error::msg)?;
+    ensure!(
+        gates.emulated_minor() <= minor,
+        "emulated-version is above the cluster's 1.{minor}: use --kubernetes-version"
+    );
+    Ok(gates)
 }

@@ -44,7 +44,7 @@ pub const FLAGS: &[Flag] = &[
 
     flag(Generic, "advertise-address", Ip, "", Same, "Address at which the cluster reaches this API server: its endpoint of the kubernetes Service. Empty: that of --bind-address, or the machine's first address."),
     flag(Generic, "cors-allowed-origins", List, "", Nothing, "Patterns of origins whose web pages may read responses."),
-    flag(Generic, "emulated-version", List, "", Same, "Version from 1.33 to 1.36 whose APIs are served, and whose defaults the feature gates have."),
+    flag(Generic, "emulated-version", List, "", Same, "Version from 1.33 to 1.37 whose APIs are served, and whose defaults the feature gates have."),
     flag(Generic, "emulation-forward-compatible", Bool, "false", Nothing, "Serves newer API versions beside an emulated one."),
     flag(Generic, "external-hostname", Text, "", Same, "Host name in the generated serving certificate."),
     flag(Generic, "feature-gates", Switches, "", Same, "Features by name, as NAME=true or NAME=false; not all of them take effect."),

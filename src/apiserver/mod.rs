@@ -17,7 +17,7 @@ mod validate;
 
 use std::process::ExitCode;
 
-pub use embedded::{api_settings, check_flag};
+pub use embedded::{api_gates, api_settings, check_flag};
 pub use flags::ProgramName;
 
 use crate::flags::run::{refuse_usage, run_as_upstream, with_flags};
@@ -56,6 +56,9 @@ fn run_as_kube_apiserver(values: &FlagValues) -> anyhow::Result<()> {
 }
 
 fn serve(values: &FlagValues) -> anyhow::Result<()> {
+    if let Some(warning) = features::fallback_warning(values) {
+        tracing::warn!("{warning}");
+    }
     let runtime = kelson_kube::build_runtime()?;
     let ended = runtime.block_on(run::run(values));
     // Blocking tasks that still wait for a name server must not delay the end.

@@ -15,7 +15,7 @@ use super::backup_commands::BackupCommand;
 use super::create::{Create, Creation, tier_parser};
 use super::data_dir::DataDir;
 use super::documents::{Invoice, Resource};
-use super::{images, log_export, names, simulate, tables};
+use super::{images, log_export, names, simulate, tables, upgrade_check};
 use crate::output::{self, OutputFormat, print};
 use crate::progress::during;
 
@@ -79,9 +79,12 @@ enum Command {
     Upgrade {
         #[command(flatten)]
         cluster: Named,
-        /// The version to go to, such as 1.35 or 1.35.0.
-        #[arg(long, value_name = "VERSION")]
-        kubernetes_version: String,
+        /// The version to go to, such as 1.35 or 1.35.0 [default with --dry-run: the next minor version].
+        #[arg(long, value_name = "VERSION", required_unless_present = "dry_run")]
+        kubernetes_version: Option<String>,
+        /// Change nothing; list the stored objects and recent requests that the version would refuse or change.
+        #[arg(long)]
+        dry_run: bool,
         /// Leave the nodes as they are.
         #[arg(long)]
         control_plane_only: bool,
@@ -227,7 +230,11 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
             during("scale", clusters.scale(&name, nodepool.as_deref(), node_count)).await?;
             (name, "is scaled".into())
         }
-        Command::Upgrade { cluster: Named { name }, kubernetes_version, control_plane_only, force } => {
+        Command::Upgrade { cluster: Named { name }, kubernetes_version, dry_run: true, .. } => {
+            return upgrade_check::run(clusters, &name, kubernetes_version.as_deref(), format).await;
+        }
+        Command::Upgrade { cluster: Named { name }, kubernetes_version, control_plane_only, force, dry_run: false } => {
+            let kubernetes_version = kubernetes_version.context("--kubernetes-version is missing")?;
             during("upgrade", clusters.upgrade(&name, &kubernetes_version, !control_plane_only, force)).await?;
             (name, format!("is upgraded to {kubernetes_version}"))
         }

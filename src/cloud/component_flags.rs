@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result, bail};
 use kelson_common::strconv::parse_bool;
-use kelson_kube::{AuthenticationConfig, Feature, FeatureGates};
+use kelson_kube::{AuthenticationConfig, FeatureGates, Gate};
 use kelson_managed::test_cluster::{ComponentFlags, TestProfile};
 
 use crate::flags::embedded::is_among;
@@ -14,58 +14,64 @@ use crate::{apiserver, standalone};
 const OWNED: &[&str] = &["egress-selector-config-file", "emulated-version", "storage-media-type", "tls-"];
 /// The beginning of the flag for gates.
 const GATES: &str = "feature-gates=";
-/// Gates that take effect only in the controllers.
-const CONTROLLER_GATES: [&str; 2] = ["PodDeletionCost", "SeparateTaintEvictionController"];
 
 /// What the flags ask for. A component without any has `None`.
 pub struct FlaggedSettings {
     api_server: Option<kelson_kube::Config>,
     controllers: Option<kelson_controllers::Config>,
     scheduler: Option<kelson_scheduler::Config>,
+    controller_gates: FeatureGates,
+    scheduler_gates: FeatureGates,
 }
 
-/// The flags of a component after `shared` ones; `None` if there are none.
-fn all_flags(shared: Vec<String>, own: &ComponentFlags) -> Option<Vec<String>> {
-    Some([shared, own.pairs()].concat()).filter(|all| !all.is_empty())
+/// The flags of a component; `None` if there are none.
+fn all_flags(own: &ComponentFlags) -> Option<Vec<String>> {
+    Some(own.pairs()).filter(|all| !all.is_empty())
+}
+
+/// `own` with the gates that `asked` has changed.
+fn with_changes(own: FeatureGates, asked: FeatureGates) -> FeatureGates {
+    asked.changed_gates().fold(own, |gates, gate| gates.with_gate(gate, asked.is_on(gate)))
 }
 
 impl FlaggedSettings {
     /// Reads the flags for Kubernetes 1.`minor`, and the files that they name.
     pub fn read(profile: &TestProfile, minor: u32) -> Result<FlaggedSettings> {
-        let gates = FeatureGates::new(minor, &profile.feature_gates).context("featureGates")?;
+        FeatureGates::new(minor, &profile.feature_gates).context("featureGates")?;
         let api_server = read_api_server(profile, minor)?;
 
-        // The controllers know neither `AllAlpha` nor `AllBeta`.
-        let changed = gates.changed().map(|gate| format!("{GATES}{}={}", gate.name(), gates.enabled(gate)));
-        let flags = all_flags(changed.collect(), &profile.controller_manager_flags);
+        let gates = |own: &ComponentFlags| standalone::component_gates(minor, &profile.feature_gates, &own.pairs());
+
+        let flags = all_flags(&profile.controller_manager_flags);
         let controllers = flags.as_deref().map(standalone::controllers_config).transpose();
 
-        let flags = all_flags(Vec::new(), &profile.scheduler_flags);
+        let flags = all_flags(&profile.scheduler_flags);
         let scheduler = flags.as_deref().map(standalone::scheduler_config).transpose();
         Ok(FlaggedSettings {
             api_server,
             controllers: controllers.context("controllerManagerFlags")?,
             scheduler: scheduler.context("schedulerFlags")?,
+            controller_gates: gates(&profile.controller_manager_flags).context("controllerManagerFlags")?,
+            scheduler_gates: gates(&profile.scheduler_flags).context("schedulerFlags")?,
         })
     }
 
     /// The changed gates that no component of the control plane reads.
     pub fn idle_gates(&self) -> Vec<&'static str> {
-        let changed = self.api_server.iter().flat_map(|config| config.features.changed());
-        let idle = changed.filter(|gate| !gate.takes_effect()).map(Feature::name);
-        idle.filter(|name| !CONTROLLER_GATES.contains(name)).collect()
+        let changed = self.api_server.iter().flat_map(|config| config.features.changed_gates());
+        let idle = changed.filter(|gate| !gate.takes_effect()).map(Gate::name);
+        idle.filter(|name| !standalone::reads_gate(name)).collect()
     }
 
     /// The API server's settings with the keys, addresses and version of `own`.
     pub fn api_server(&self, own: kelson_kube::Config) -> kelson_kube::Config {
         let Some(flagged) = self.api_server.clone() else { return own };
-        let asked = flagged.features;
         kelson_kube::Config {
             advertise: own.advertise,
             service_network: own.service_network,
             service_prefix: own.service_prefix,
             version: own.version,
-            features: asked.changed().fold(own.features, |gates, gate| gates.with(gate, asked.enabled(gate))),
+            features: with_changes(own.features, flagged.features),
             audit: flagged.audit.or(own.audit),
             kubelets_started: own.kubelets_started,
             kubelet_client: own.kubelet_client,
@@ -97,6 +103,16 @@ impl FlaggedSettings {
             cluster_cidrs: own.cluster_cidrs,
             ..flagged
         }
+    }
+
+    /// The controllers' features in a cluster that has the gates `own` without flags.
+    pub fn controller_features(&self, own: FeatureGates) -> kelson_controllers::Features {
+        standalone::controller_features(with_changes(own, self.controller_gates))
+    }
+
+    /// The same for the scheduler.
+    pub fn scheduler_features(&self, own: FeatureGates) -> kelson_scheduler::Features {
+        standalone::scheduler_features(with_changes(own, self.scheduler_gates))
     }
 
     pub fn scheduler(&self) -> kelson_scheduler::Config {
@@ -147,8 +163,8 @@ mod tests {
         let profile = json!({"featureGates": gates, "apiServerFlags": {"feature-gates": "EnvFiles=true"}});
         let flagged = FlaggedSettings::read(&serde_json::from_value(profile).unwrap(), 36).unwrap();
         assert_eq!(flagged.idle_gates(), ["MemoryQoS"]);
-        assert!(flagged.api_server(kelson_kube::Config::default()).features.enabled(Feature::EnvFiles));
-        assert!(!flagged.controllers(kelson_controllers::Config::default()).pod_deletion_cost);
+        assert!(flagged.api_server(kelson_kube::Config::default()).features.is_on(Gate::EnvFiles));
+        assert!(!flagged.controller_gates.is_on(Gate::PodDeletionCost));
     }
 
     #[test]

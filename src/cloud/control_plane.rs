@@ -205,11 +205,12 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     let certificates = Certificates::open(&settings.folder.join("pki"), address)?.with_services(settings.services);
     let (service_network, service_prefix) = settings.services;
     let flagged = FlaggedSettings::read(&settings.profile, version.1)?;
+    let gates = feature_gates::of_cluster(&*store, version.1).await?;
     let mut config = flagged.api_server(kelson_kube::Config {
         service_network,
         service_prefix,
         version: (version.0, version.1, version.2),
-        features: feature_gates::of_cluster(&*store, version.1).await?,
+        features: gates,
         audit: Some(audit(settings)),
         kubelets_started: Some(NodeStart::ended(&settings.folder)),
         ..components::gateway_config(&certificates, address)?
@@ -241,12 +242,14 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         configured.cluster_cidrs = vec![pods.clone()];
     }
     configured.simulated_provisioners = PROVISIONERS.map(String::from).into();
-    let run = move |token| kelson_controllers::run(controllers.clone(), configured.clone(), token);
+    let features = flagged.controller_features(gates);
+    let run = move |token| kelson_controllers::run_with(controllers.clone(), configured.clone(), features, token);
     parts.clients.start("controllers", lead(elected, token.clone(), run));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
     let elected = election(&scheduler, "kube-scheduler");
     let configured = flagged.scheduler();
-    let run = move |token| schedule(scheduler.clone(), configured.clone(), token);
+    let features = flagged.scheduler_features(gates);
+    let run = move |token| schedule(scheduler.clone(), configured.clone(), features, token);
     parts.clients.start("scheduler", lead(elected, token.clone(), run));
     let folder = settings.folder.clone();
     let id = settings.id.clone();
@@ -256,9 +259,14 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
 }
 
 /// Runs the scheduler. Its metrics are not served.
-async fn schedule(client: Client, config: kelson_scheduler::Config, stop: CancellationToken) -> Result<(), Error> {
+async fn schedule(
+    client: Client,
+    config: kelson_scheduler::Config,
+    features: kelson_scheduler::Features,
+    stop: CancellationToken,
+) -> Result<(), Error> {
     let metrics = kelson_scheduler::Metrics::of(config.profiles.iter().map(|profile| &*profile.core.name));
-    kelson_scheduler::run(client, config, metrics, stop).await;
+    kelson_scheduler::run_with(client, config, features, metrics, stop).await;
     Ok(())
 }
 

@@ -53,7 +53,7 @@ pub struct Create {
     /// VM size of the first pool [default: chosen by the region].
     #[arg(long, value_name = "SIZE")]
     node_vm_size: Option<String>,
-    /// Kubernetes version from 1.33 to 1.36, such as 1.35 or v1.35.2 [default: 1.35, or that of a real kubelet].
+    /// Kubernetes version from 1.33 to 1.37, such as 1.35 or v1.35.2 [default: 1.35, or that of a real kubelet].
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<String>,
     /// The control plane has one member in the free tier, and three in the others [default: free].

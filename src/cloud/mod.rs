@@ -23,6 +23,7 @@ mod service;
 mod simulate;
 mod store_member;
 mod tables;
+mod upgrade_check;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;

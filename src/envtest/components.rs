@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::PrivateKeyPem;
 use kelson_kube::pki::{Authority, Identity};
-use kelson_kube::{Gateway, KubeletClient, User};
+use kelson_kube::{FeatureGates, Gateway, KubeletClient, KubernetesVersion, User};
 use kelson_nodesim::{KubeletConfig, Simulator};
 use kelson_wire::kube::Client;
 
@@ -16,6 +16,7 @@ use super::selection::{Selection, VARIABLE};
 use super::version::Version;
 use crate::certificates::SIMULATED_NODES;
 use crate::components::{KUBELET_CONNECTIONS, run_scheduler};
+use crate::standalone;
 
 /// Longest wait for the nodes before the API server serves. envtest waits for 20 s.
 const NODES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,6 +27,8 @@ pub struct Components {
     controllers: Option<kelson_controllers::Config>,
     has_scheduler: bool,
     nodes: Option<kelson_nodesim::Config>,
+    gates: FeatureGates,
+    kubelet_version: String,
 }
 
 impl Components {
@@ -54,7 +57,11 @@ impl Components {
             ..kelson_controllers::Config::default()
         });
         let nodes = has_nodes.then(|| nodes_config(selection.nodes, config)).transpose()?;
-        Ok(Some(Components { controllers, has_scheduler: selection.has_scheduler, nodes }))
+        let gates = config.features;
+        let (major, minor, patch) = config.version;
+        let emulated = KubernetesVersion::of_minor(gates.emulated_minor()).filter(|emulated| emulated.minor != minor);
+        let kubelet_version = emulated.map_or(format!("{major}.{minor}.{patch}"), |emulated| emulated.to_string());
+        Ok(Some(Components { controllers, has_scheduler: selection.has_scheduler, nodes, gates, kubelet_version }))
     }
 
     /// Starts them as some of `tasks`, and waits until the nodes are Ready.
@@ -69,16 +76,23 @@ impl Components {
         };
         if let Some(config) = self.controllers {
             let client = client("system:kube-controller-manager", "kube-controller-manager");
-            let controllers = kelson_controllers::run(client, config, tasks.token());
+            let controllers = kelson_controllers::run_with(
+                client,
+                config,
+                standalone::controller_features(self.gates),
+                tasks.token(),
+            );
             start_task(tasks, "controllers", controllers);
         }
         if self.has_scheduler {
             let client = client("system:kube-scheduler", "kube-scheduler");
-            start_task(tasks, "scheduler", run_scheduler(client, tasks.token()));
+            start_task(tasks, "scheduler", run_scheduler(client, self.gates, tasks.token()));
         }
         let Some(config) = self.nodes else { return Ok(()) };
         let total = config.nodes;
         let (simulator, nodes) = Simulator::new(client(SIMULATED_NODES, "kubelet"), config).await?;
+        let simulator =
+            simulator.with_gates(standalone::kubelet_gates(self.gates)).with_kubelet_version(&self.kubelet_version);
         start_task(tasks, "nodesim", simulator.run(tasks.token()).map(Ok));
         let deadline = tokio::time::Instant::now() + NODES_TIMEOUT;
         while nodes.progress().ready < total && tokio::time::Instant::now() < deadline {

@@ -10,8 +10,12 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use kelson_common::cidr::{self, Ipv4Net};
 use kelson_common::umask;
+use kelson_kube::KubernetesVersion;
 use kelson_node::discovery::PARTS;
-use kelson_server::{DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, wait_for_address};
+use kelson_server::{
+    ComponentFeatures, DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, VersionOptions,
+    wait_for_address,
+};
 
 use crate::node::WorkerOptions;
 use crate::{apiserver, interval, listen, shutdown, standalone};
@@ -46,6 +50,10 @@ pub struct ServerFlags {
     /// Further name or address in the API server's certificate, such as that of a load balancer.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     tls_san: Vec<String>,
+    /// Kubernetes version, such as 1.35 or v1.35.2. An existing cluster can move to the next minor version [default:
+    /// that of the cluster, or the newest].
+    #[arg(long, value_name = "VERSION")]
+    kubernetes_version: Option<KubernetesVersion>,
     /// Addresses of pods, fixed at the first start [default: 10.112.0.0/12].
     #[arg(long, value_name = "CIDR", value_parser = range)]
     cluster_cidr: Option<Ipv4Net>,
@@ -111,6 +119,41 @@ impl ServerFlags {
         kept.unwrap_or_else(|| listen::routed(self.bind_address))
     }
 
+    fn version_options(&self) -> Result<VersionOptions> {
+        let api_server = self.kube_apiserver_arg.clone();
+        let controllers = self.kube_controller_manager_arg.clone();
+        let scheduler = self.kube_scheduler_arg.clone();
+        let is_chosen = self.kubernetes_version.is_some();
+        VersionOptions::new(self.kubernetes_version, move |minor| {
+            let in_version = |minor| -> Result<_> {
+                let gates = apiserver::api_gates(&api_server, minor).context("--kube-apiserver-arg")?;
+                let own = |flags| standalone::component_gates(gates.emulated_minor(), &[].into(), flags);
+                let mut features = ComponentFeatures::new(gates);
+                features.controllers =
+                    standalone::controller_features(own(&controllers).context("--kube-controller-manager-arg")?);
+                features.scheduler = standalone::scheduler_features(own(&scheduler).context("--kube-scheduler-arg")?);
+                Ok(features)
+            };
+
+            // The flags may have been written for an earlier release.
+            let earlier = KubernetesVersion::UNRECORDED.minor;
+            in_version(minor).or_else(|error| match in_version(earlier) {
+                Ok(features) if !is_chosen && minor > earlier => {
+                    tracing::warn!("Kubernetes 1.{earlier} is emulated until the flags suit 1.{minor}: {error:#}");
+                    Ok(features)
+                }
+                _ => Err(error),
+            })
+        })
+    }
+
+    /// The API server's flags, with the version for which their gates are checked before the start.
+    fn api_flags(&self) -> Vec<String> {
+        let flags = &self.kube_apiserver_arg;
+        let version = self.kubernetes_version.filter(|_| !flags.iter().any(|flag| flag.contains("emulated-version")));
+        flags.iter().cloned().chain(version.map(|version| format!("emulated-version={version}"))).collect()
+    }
+
     async fn options(&self, data_dir: DataDir) -> Result<ServerOptions> {
         let host_name =
             || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_lowercase();
@@ -144,7 +187,7 @@ impl ServerFlags {
             service_cidr: self.service_cidr,
             disabled,
             certificate_lifetime: self.certificate_lifetime,
-            api: apiserver::api_settings(&self.kube_apiserver_arg, SocketAddr::new(advertise, self.api_port))
+            api: apiserver::api_settings(&self.api_flags(), SocketAddr::new(advertise, self.api_port))
                 .context("--kube-apiserver-arg")?,
             controllers: standalone::controllers_config(&self.kube_controller_manager_arg)
                 .context("--kube-controller-manager-arg")?,
@@ -161,7 +204,7 @@ pub async fn run(flags: ServerFlags, dir: DataDir) -> Result<()> {
     let Some(options) = stop.run_until_cancelled(flags.options(dir.clone())).await else { return Ok(()) };
     let options = options?;
     let url = options.api_url();
-    kelson_server::run(options, stop, |_server, _tasks| {
+    kelson_server::run_with(options, flags.version_options()?, stop, |_server, _tasks| {
         println!("Kubernetes API  {url}\nkubeconfig      {}\nready", dir.admin_kubeconfig().display());
         if let Err(error) = kelson_store::notify_ready() {
             tracing::warn!(%error, "the service manager cannot be notified");

@@ -92,7 +92,7 @@ fn gates_flags_names_and_any_patch_version_hold_through_a_restart_and_an_upgrade
 fn a_mistake_in_the_file_is_named_before_anything_starts() {
     let user = User::new();
     for (text, expected) in [
-        ("kubernetesVersion: v1.32.1", "Choose 1.33 to 1.36"),
+        ("kubernetesVersion: v1.32.1", "Choose 1.33 to 1.37"),
         ("featureGates: {Nonsense: true}", "featureGates: unrecognized feature gate: Nonsense"),
         ("runtimeConfig: {batch/v2alpha1: true}", "batch/v2alpha1 has no effect"),
         ("apiServerFlags: {secure-port: 1}", "decides secure-port itself"),

@@ -69,3 +69,28 @@ fn the_help_of_commands_ends_with_examples() {
         assert!(help.contains(&format!("\nExamples:\n  kelson {command} ")), "{help}");
     }
 }
+
+#[test]
+fn a_data_dir_keeps_its_kubernetes_version_until_it_is_moved_on() {
+    let user = User::new();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    for (flag, version) in
+        [(" --kubernetes-version v1.33.7", "v1.33.7"), ("", "v1.33.7"), (" --kubernetes-version 1.34", "v1.34.4")]
+    {
+        let program = start(&user, &format!("--nodes 1{flag}"));
+        let client = client(&user.path("home/.local/share/kelson/kubeconfig"));
+        let get = |path: &str| runtime.block_on(client.get_path::<Value>(path, &[]));
+        assert_eq!(get("/version").expect("the version")["gitVersion"], format!("{version}+kelson"));
+        assert_eq!(get("/apis/resource.k8s.io/v1").is_ok(), version == "v1.34.4");
+        poll::until("the node has the version", START, || {
+            let node = get("/api/v1/nodes/node-00000").expect("the node");
+            if node["status"]["nodeInfo"]["kubeletVersion"] == version { Ok(()) } else { Err(node) }
+        });
+        program.kill();
+    }
+
+    for (version, why) in [("1.33", "cannot go back"), ("1.36", "1.35 first"), ("1.32", "choose 1.33 to")] {
+        let refusal = user.refusal(&format!("dev {FREE_PORTS} --kubernetes-version {version}"));
+        assert!(refusal.contains(why), "{refusal}");
+    }
+}

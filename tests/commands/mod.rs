@@ -11,6 +11,7 @@ mod kind;
 mod run;
 mod self_managed;
 mod tutorials;
+mod upgrade_check;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

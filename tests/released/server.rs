@@ -23,8 +23,8 @@ fn server(data: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-fn start(data: &Path) -> Program {
-    let mut program = Program::start("kelson server", server(data, &PLACE).arg("--no-node"));
+fn start(data: &Path, flags: &[&str]) -> Program {
+    let mut program = Program::start("kelson server", server(data, &PLACE).arg("--no-node").args(flags));
     program.wait_until_ready(START);
     program
 }
@@ -62,17 +62,26 @@ fn a_server_goes_on_and_its_backup_is_restored() {
     let backup = folder.path().join(newest);
     std::fs::copy(data.join("backups").join(newest), &backup).expect("a copy of the backup");
 
-    let program = start(&data);
+    let program = start(&data, &[]);
     let Some(kubectl) = Kubectl::new(&data.join("admin.kubeconfig")) else { return };
     assert_complete(&kubectl, folder.path(), &data);
     kubectl.ok(&["get", "configmap", "later"]);
+    assert!(kubectl.ok(&["get", "--raw", "/version"]).contains("v1.36.3"));
     program.kill();
+
+    // The second flag is that of a server whose settings lag behind the cluster.
+    for version in ["v1.37.1", "1.36"] {
+        let program = start(&data, &["--kubernetes-version", version]);
+        assert!(kubectl.ok(&["get", "--raw", "/version"]).contains("v1.37.1"));
+        kubectl.ok(&["get", "--raw", "/apis/certificates.k8s.io/v1/clustertrustbundles"]);
+        program.kill();
+    }
 
     let restored = folder.path().join("restored");
     let mut restore = server(&restored, &["restore"]);
     restore.arg(&backup).arg("--token-file").arg(folder.path().join("server-token.txt"));
     succeeds(restore.output().expect("kelson starts"));
-    let _program = start(&restored);
+    let _program = start(&restored, &[]);
     let Some(kubectl) = Kubectl::new(&restored.join("admin.kubeconfig")) else { return };
     assert_complete(&kubectl, folder.path(), &restored);
     kubectl.fails(&["get", "configmap", "later"], "NotFound");

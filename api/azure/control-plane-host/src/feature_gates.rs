@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use kelson_schema::features::{Feature, FeatureGates, drop_disabled_fields};
+use kelson_schema::features::{FeatureGates, Gate, drop_disabled_fields};
 use kelson_wire::store::{ListOptions, Store};
 use serde_json::{Value, json};
 
@@ -53,7 +53,7 @@ pub async fn of_cluster(store: &dyn Store, minor: u32) -> Result<FeatureGates> {
         }
     }
 
-    for feature in gates.changed() {
+    for feature in gates.changed_gates() {
         tracing::warn!("the feature gate {} is on, unlike in 1.{minor}: a stored template uses it", feature.name());
     }
     Ok(gates)
@@ -61,18 +61,19 @@ pub async fn of_cluster(store: &dyn Store, minor: u32) -> Result<FeatureGates> {
 
 /// These gates, with those turned on that an object has fields of.
 fn with_used_features(gates: FeatureGates, kind: &str, object: &Value) -> FeatureGates {
-    let loses_fields = |gates: FeatureGates| {
+    let kept = |gates: FeatureGates| {
         let mut kept = object.clone();
         gates.sync_scope(|| drop_disabled_fields(kind, &mut kept, None));
-        kept != *object
+        kept
     };
-    if !loses_fields(gates) {
+    if kept(gates) == *object {
         return gates;
     }
 
-    let off = Feature::ALL.iter().copied().filter(|feature| !gates.enabled(*feature));
-    let used = off.filter(|feature| loses_fields(FeatureGates::DEFAULT.with(*feature, false)));
-    used.fold(gates, |gates, feature| gates.with(feature, true))
+    let off = Gate::ALL.iter().copied().filter(|gate| !gates.is_on(*gate) && FeatureGates::DEFAULT.is_on(*gate));
+    let of_newest = kept(FeatureGates::DEFAULT);
+    let used = off.filter(|gate| kept(FeatureGates::DEFAULT.with_gate(*gate, false)) != of_newest);
+    used.fold(gates, |gates, feature| gates.with_gate(feature, true))
 }
 
 #[cfg(test)]
@@ -96,7 +97,7 @@ mod tests {
         assert_eq!((plain.emulated_minor(), plain.changed().count()), (34, 0));
 
         put("special", json!({"hostnameOverride": "other"})).await;
-        assert_eq!(of_cluster(&store, 34).await.unwrap(), plain.with(Feature::HostnameOverride, true));
+        assert_eq!(of_cluster(&store, 34).await.unwrap(), plain.with_gate(Gate::HostnameOverride, true));
         assert_eq!(of_cluster(&store, 35).await.unwrap().changed().count(), 0);
     }
 }

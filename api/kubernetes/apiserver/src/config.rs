@@ -18,8 +18,12 @@ use tokio_util::sync::CancellationToken;
 use crate::KubeletClient;
 use crate::audit::AuditConfig;
 use crate::auth::{AuthenticationConfig, AuthorizationMode};
+use crate::cluster_version::KubernetesVersion;
 use crate::pki::Identity;
-use crate::registry::{Resource, RuntimeConfig, Served, Storage, builtin_resources};
+use crate::registry::{Resource, RuntimeConfig, Served, Storage, builtin, builtin_resources};
+
+/// Groups that the node authorizer and admission read, also in versions without their stable resources.
+const ALWAYS_CACHED: [&str; 2] = ["resource.k8s.io", "storage.k8s.io"];
 
 /// Settings of a gateway. [`Config::default`] is what a cluster on one machine wants.
 #[derive(Clone, Debug)]
@@ -145,7 +149,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Config {
         Config {
-            version: (1, 36, 3),
+            version: KubernetesVersion::NEWEST.numbers(),
             features: FeatureGates::DEFAULT,
             runtime_config: RuntimeConfig::default(),
             store_prefix: "/registry".into(),
@@ -223,10 +227,19 @@ impl Config {
 
     /// The built-in resources, also the disabled ones. `start` makes the storage of each.
     pub(crate) fn resources(&self, start: impl FnMut(&Arc<Resource>) -> Arc<Storage>) -> Vec<Arc<Served>> {
-        let is_enabled = |resource: &Resource| self.runtime_config.serves(resource, &self.features);
-        // The gateway itself needs no resource in beta, so one that is disabled gets no cache.
+        let is_released = |resource: &Resource| resource.strategy.exists_in(self.version.1);
+        // An emulated version also has the beta versions that were removed since.
+        let is_emulated = self.features.emulated_minor() < self.version.1;
+        let is_enabled = |resource: &Resource| {
+            (is_emulated || is_released(resource)) && self.runtime_config.serves(resource, &self.features)
+        };
+        // A disabled resource gets a cache if the gateway may read it, or if it stores another version's objects.
         let exists = |resource: &Resource| {
-            resource.strategy.since <= self.version.1 && (resource.strategy.beta.is_none() || is_enabled(resource))
+            let is_read = is_released(resource) || ALWAYS_CACHED.contains(&resource.group.as_str());
+            let mut versions = builtin().iter().filter(|other| other.is_stored_as(resource));
+            is_enabled(resource)
+                || is_read && resource.strategy.beta.is_none()
+                || versions.any(|other| is_enabled(&other.resource))
         };
         let all = builtin_resources(exists, start).into_iter();
         all.map(|served| if is_enabled(&served.resource) { served } else { served.disabled() }).collect()

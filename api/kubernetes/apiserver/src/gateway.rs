@@ -30,6 +30,7 @@ use crate::server::metrics::Metrics;
 use crate::server::offload::Offload;
 use crate::server::openapi::OpenApiCache;
 use crate::server::{ServerState, local, recovery, revocation};
+use crate::upgrade_check::RecentRequests;
 use crate::{Config, Error, User};
 
 /// Seats of Priority and Fairness at most, which keeps its sums small.
@@ -51,7 +52,7 @@ impl Gateway {
     pub fn start(store: Arc<dyn Store>, config: Config) -> BoxFuture<'static, Result<Gateway, Error>> {
         Box::pin(async move {
             let fast_paths = FastPaths::from_environment().map_err(Error::Configuration)?;
-            Gateway::open(store, config, fast_paths, admission::table).await
+            config.features.scope(Gateway::open(store, config, fast_paths, admission::table)).await
         })
     }
 
@@ -79,6 +80,13 @@ impl Gateway {
         admission::initialize_metrics(&cluster.registry);
         let audit = AuditRecorder::open(&cluster)?.map(Arc::new);
         let mut background = maintenance(&cluster, &access);
+        if !admission.manifests.is_unused() {
+            let manifests = admission.manifests.clone();
+            let registry = cluster.registry.clone();
+            let gates = config.features;
+            let follow = move || gates.scope(manifests.clone().follow(registry.clone()));
+            background.push(AbortOnDropHandle::new(recovery::spawn(follow)));
+        }
         // Reports a store that cannot be read, which the caches would wait for.
         for backend in Vec::from_iter(cluster.stores.all()) {
             backend.store.get(Bytes::from_static(b"/registry/.revision")).await?;
@@ -104,6 +112,7 @@ impl Gateway {
             openapi: OpenApiCache::default(),
             audit,
             metrics: Metrics::default(),
+            recent_requests: RecentRequests::new(config),
             flow: config.priority_and_fairness.then(|| FlowControl::new(seats)),
             flow_changes: Arc::default(),
             limits: InflightLimits::new(config),
@@ -144,7 +153,8 @@ impl Gateway {
         mut run: impl FnMut(Weak<ServerState>) -> F + Send + 'static,
     ) {
         let state = Arc::downgrade(&self.0);
-        recovery::spawn(move || run(state.clone()));
+        let gates = self.0.cluster.config.features;
+        recovery::spawn(move || gates.scope(run(state.clone())));
     }
 
     /// Waits until the APIServices of this server's own versions are written. A webhook can delay that, so the wait

@@ -4,14 +4,11 @@ use serde_json::{Value, json};
 
 use crate::Config;
 
-/// The Kubernetes release that defines the API.
-pub const GIT_VERSION: &str = "v1.36.3";
-
 /// The body of `/version` for the release that the configuration names.
 pub fn document(config: &Config) -> Value {
     let (major, minor, patch) = config.version;
     let emulated = minor.min(config.features.emulated_minor());
-    let compatible = emulated.saturating_sub(1).max(minor.saturating_sub(3));
+    let compatible = emulated.saturating_sub(1).max(minor.saturating_sub(3)).min(emulated);
     json!({
         "major": major.to_string(),
         "minor": minor.to_string(),

@@ -12,6 +12,7 @@ use crate::VERSION;
 use crate::backup::BackupHandle;
 use crate::credentials::{Credentials, MASTERS};
 use crate::keys::ClusterKeys;
+use crate::kubernetes_version::ComponentFeatures;
 use crate::options::ServerOptions;
 use crate::records::Records;
 
@@ -29,6 +30,7 @@ pub struct ServerContext {
     pub records: Records,
     pub credentials: watch::Receiver<Arc<Credentials>>,
     pub gateway: Gateway,
+    pub features: ComponentFeatures,
     pub backups: BackupHandle,
     pub scheduler_metrics: Arc<kelson_scheduler::Metrics>,
 }

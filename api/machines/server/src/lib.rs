@@ -24,6 +24,7 @@ mod data_dir;
 mod identity;
 mod join;
 mod keys;
+mod kubernetes_version;
 mod leader;
 mod local_node;
 mod member;
@@ -44,12 +45,13 @@ pub use backup::BackupSettings;
 pub use data_dir::DataDir;
 pub use identity::{RecordedIdentity, wait_for_address};
 pub use keys::RotationKind;
+pub use kubernetes_version::{ComponentFeatures, VersionOptions};
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset};
 pub use repair::{Repaired, repair_certificates};
 pub use restore::restore;
-pub use run::{RemovedServer, RunningServer, run};
+pub use run::{RemovedServer, RunningServer, run, run_with};
 
 /// Version of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, anyhow, bail};
 use futures_util::future::BoxFuture;
 use kelson_common::tasks::Tasks;
-use kelson_kube::Gateway;
+use kelson_kube::{FeatureGates, Gateway};
 use kelson_node::tunnel::TunnelServer;
 use kelson_raft::{Error, Node};
 use kelson_wire::kube::Client;
@@ -22,6 +22,7 @@ use crate::credentials::{self, Credentials};
 use crate::data_dir::MemberRecord;
 use crate::join::{self, Sponsor};
 use crate::keys::check_clock;
+use crate::kubernetes_version::{ComponentFeatures, VersionOptions};
 use crate::options::ServerOptions;
 use crate::records::{RETRY_INTERVAL, Records};
 use crate::routes::Routes;
@@ -68,6 +69,26 @@ struct TaskGroups {
 pub async fn run(
     options: ServerOptions,
     stop: CancellationToken,
+    on_ready: impl FnMut(&RunningServer, &mut Tasks),
+) -> Result<()> {
+    let own = options.api.config.features;
+    let features = move |minor: u32| {
+        let defaults = FeatureGates::new(minor.min(own.emulated_minor()), &[].into())?;
+        Ok(ComponentFeatures::new(
+            own.changed_gates().fold(defaults, |gates, gate| gates.with_gate(gate, own.is_on(gate))),
+        ))
+    };
+    run_with(options, VersionOptions::new(None, features)?, stop, on_ready).await
+}
+
+/// [`run`] with a choice of the Kubernetes version.
+///
+/// # Errors
+/// As above.
+pub async fn run_with(
+    options: ServerOptions,
+    version: VersionOptions,
+    stop: CancellationToken,
     mut on_ready: impl FnMut(&RunningServer, &mut Tasks),
 ) -> Result<()> {
     options.check()?;
@@ -89,7 +110,7 @@ pub async fn run(
             has_served = true;
             on_ready(server, tasks);
         };
-        let ended = run_member(&options, &mut record, listener, &stop, &mut announce).await;
+        let ended = run_member(&options, &version, &mut record, listener, &stop, &mut announce).await;
         match ended.as_ref().err().and_then(|error| error.downcast_ref()) {
             Some(Error::Replaced) => tracing::info!("the store starts again, from a snapshot of the leader"),
             // The leader has given up on an earlier attempt.
@@ -148,6 +169,7 @@ fn undo_join<'a>(options: &'a ServerOptions, record: &'a MemberRecord, ended: Re
 /// Runs the server from the opening of its store to its closing.
 async fn run_member(
     options: &Arc<ServerOptions>,
+    version: &VersionOptions,
     record: &mut MemberRecord,
     listener: TcpListener,
     stop: &CancellationToken,
@@ -163,7 +185,7 @@ async fn run_member(
     let renewing = credentials::keep_fresh(options.clone(), records.known.subscribe(), renewed);
     start_until_stopped(&mut tasks.keys, "certificates", renewing);
     let serving = async {
-        let context = start_serving(options, record, &node, &records, credentials, &mut tasks).await?;
+        let context = start_serving(options, version, record, &node, &records, credentials, &mut tasks).await?;
         on_ready(&RunningServer { admin: context.admin(), node: node.clone() }, &mut tasks.clients);
         let failure = tokio::select! {
             failure = tasks.clients.failed() => failure,
@@ -190,6 +212,7 @@ async fn run_member(
 #[inline(never)]
 fn start_serving<'a>(
     options: &'a Arc<ServerOptions>,
+    version: &'a VersionOptions,
     record: &'a mut MemberRecord,
     node: &'a Node,
     records: &'a Records,
@@ -203,7 +226,7 @@ fn start_serving<'a>(
         start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
         start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());
         start_until_stopped(&mut tasks.keys, "quota", quota::run(node.clone()));
-        let context = start_api(options, node, records, credentials, tasks).await?;
+        let context = start_api(options, version, node, records, credentials, tasks).await?;
         start_clients(&context, &mut tasks.clients)?;
         Ok(context)
     })
@@ -273,6 +296,7 @@ async fn load_keys(records: &Records, options: &ServerOptions, record: &mut Memb
 /// Starts the API server with the current keys.
 async fn start_api(
     options: &Arc<ServerOptions>,
+    version: &VersionOptions,
     node: &Node,
     records: &Records,
     mut credentials: watch::Receiver<Arc<Credentials>>,
@@ -281,7 +305,11 @@ async fn start_api(
     let renewed = credentials.wait_for(|renewed| renewed.keys == *records.known.borrow()).await;
     let current =
         renewed.map(|renewed| renewed.clone()).map_err(|_| anyhow!("the renewal of certificates has ended"))?;
-    let config = api_server::config(options, &current)?;
+    let mut config = api_server::config(options, &current)?;
+    let (version, features) = version.resolve(&*records.store).await?;
+    config.version = version.numbers();
+    config.features = features.api_server;
+    tracing::info!("the cluster has Kubernetes {version}");
     let gateway = loop {
         match Gateway::start(records.store.clone(), config.clone()).await {
             Err(kelson_kube::Error::Store(error)) => tracing::warn!(%error, "the API server waits for the store"),
@@ -298,6 +326,7 @@ async fn start_api(
         records: records.clone(),
         credentials,
         gateway: gateway.clone(),
+        features,
         backups,
         scheduler_metrics: kelson_scheduler::Metrics::of(profiles),
     });

@@ -9,8 +9,16 @@ use crate::error::{ArmError, ArmResult};
 pub struct Version(pub u32, pub u32, pub u32);
 
 /// All versions on offer, oldest first.
-pub const VERSIONS: &[Version] =
-    &[Version(1, 34, 1), Version(1, 34, 4), Version(1, 35, 0), Version(1, 35, 3), Version(1, 36, 0), Version(1, 36, 3)];
+pub const VERSIONS: &[Version] = &[
+    Version(1, 34, 1),
+    Version(1, 34, 4),
+    Version(1, 35, 0),
+    Version(1, 35, 3),
+    Version(1, 36, 0),
+    Version(1, 36, 3),
+    Version(1, 37, 0),
+    Version(1, 37, 3),
+];
 
 /// The minor version that only test clusters can run, with the patch that it stands for.
 const OLDEST_FOR_TESTS: Version = Version(1, 33, 0);
@@ -141,8 +149,8 @@ mod tests {
         for (asked, found) in [("1.33", "1.33.0"), ("1.33.12", "1.33.12"), ("1.36.1", "1.36.1"), ("1.34", "1.34.4")] {
             assert_eq!(Version::resolve_for_tests(asked).unwrap().to_string(), found);
         }
-        for unknown in ["1.32.9", "1.37.0", "2.34.0", "1.34.07", "1.34.x", "latest"] {
-            assert!(Version::resolve_for_tests(unknown).unwrap_err().message.contains("1.33 to 1.36"), "{unknown}");
+        for unknown in ["1.32.9", "1.38.0", "2.34.0", "1.34.07", "1.34.x", "latest"] {
+            assert!(Version::resolve_for_tests(unknown).unwrap_err().message.contains("1.33 to 1.37"), "{unknown}");
         }
     }
 

@@ -110,9 +110,9 @@ mod tests {
         assert_eq!(next("patch", "1.34.4"), None);
         assert_eq!(next("stable", "1.34.1").as_deref(), Some("1.35.3"));
         assert_eq!(next("stable", "1.35.3"), None);
-        assert_eq!(next("stable", "1.36.0"), None);
+        assert_eq!(next("stable", "1.37.0"), None);
         assert_eq!(next("rapid", "1.34.1").as_deref(), Some("1.35.3"));
-        assert_eq!(next("rapid", "1.36.0").as_deref(), Some("1.36.3"));
+        assert_eq!(next("rapid", "1.37.0").as_deref(), Some("1.37.3"));
         assert_eq!(next("none", "1.34.1"), None);
     }
 }

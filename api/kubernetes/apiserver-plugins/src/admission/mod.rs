@@ -8,6 +8,7 @@ mod tests;
 mod webhook_credentials;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use kelson_objects::Object;
@@ -75,6 +76,26 @@ impl AdmissionConfig {
         runs: &dyn Fn(&str) -> bool,
         http: &Arc<dyn HttpClient>,
     ) -> Result<AdmissionConfig, String> {
+        let (config, folders) = AdmissionConfig::load_with_manifests(file, runs, http)?;
+        match folders.keys().next() {
+            None => Ok(config),
+            Some(name) => Err(format!(
+                "couldn't init admission plugin {name:?}: staticManifestsDir needs the feature gate \
+                 ManifestBasedAdmissionControlConfig"
+            )),
+        }
+    }
+
+    /// [`AdmissionConfig::load`] that accepts `staticManifestsDir`, and returns these folders by their plugins.
+    ///
+    /// # Errors
+    /// As above.
+    pub fn load_with_manifests(
+        file: Option<&ConfigFile>,
+        runs: &dyn Fn(&str) -> bool,
+        http: &Arc<dyn HttpClient>,
+    ) -> Result<(AdmissionConfig, BTreeMap<&'static str, PathBuf>), String> {
+        let mut folders = BTreeMap::new();
         let entries = file.map(entries).transpose().map_err(|why| format!("failed to read plugin config: {why}"))?;
         let mut config = AdmissionConfig::default();
         for name in PLUGINS.into_iter().filter(|name| runs(name)) {
@@ -82,10 +103,14 @@ impl AdmissionConfig {
                 (Some(entry), Some(file)) => entry.document(file),
                 _ => Ok(Value::Null),
             };
-            let added = document.and_then(|document| config.add(name, document, http));
+            let added = document.and_then(|document| {
+                let folder = ConfigDocument::of(&document).static_manifests_dir();
+                folders.extend((!folder.is_empty()).then(|| (name, folder.into())));
+                config.add(name, document, http)
+            });
             added.map_err(|why| format!("couldn't init admission plugin {name:?}: {why}"))?;
         }
-        Ok(config)
+        Ok((config, folders))
     }
 
     fn add(&mut self, plugin: &str, document: Value, http: &Arc<dyn HttpClient>) -> Result<(), String> {
@@ -94,9 +119,7 @@ impl AdmissionConfig {
                 return Err("no config specified: name it in --admission-control-config-file".into());
             }
             _ if document.is_null() => {}
-            _ if !ConfigDocument::of(&document).static_manifests_dir().is_empty() => {
-                return Err("staticManifestsDir is not supported: create the objects through the API".into());
-            }
+            "MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy" => settings::check_policy(&document)?,
             "EventRateLimit" => self.event_rate = Some(EventRateLimit::new(document)?),
             "ImagePolicyWebhook" => self.image_policy = Some(ImagePolicy::new(&document, http.clone())?),
             "MutatingAdmissionWebhook" => self.mutating_credentials = WebhookCredentials::new(document)?,

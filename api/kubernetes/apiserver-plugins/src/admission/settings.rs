@@ -108,3 +108,12 @@ pub(super) fn node_selectors(document: &Value) -> Result<BTreeMap<String, String
     let selectors = Option::deserialize(selectors).map_err(|error| error.to_string())?;
     selectors.ok_or_else(|| "podNodeSelectorPluginConfig: Required value".into())
 }
+
+/// Refuses unknown fields in the settings of the plugins for policies: a misspelt folder would enforce nothing.
+pub(super) fn check_policy(document: &Value) -> Result<(), String> {
+    let is_known = |name: &str| ["apiVersion", "kind", "staticManifestsDir"].contains(&name);
+    match document.as_object().into_iter().flatten().find(|(name, value)| !is_known(name) || !value.is_string()) {
+        Some((name, _)) => Err(format!("strict decoding error: unknown or mistyped field {name:?}")),
+        None => Ok(()),
+    }
+}

@@ -47,8 +47,8 @@ pub use dynamic::type_check;
 pub use nodes::topology_labels;
 pub use phases::{connect, delete, has_hooks, is_configured_by, mutate, validate};
 pub use plugins::{Plugin, PluginSet};
-pub use pod_security::has_repeatable_annotations;
 pub use pod_security::metrics::initialize as initialize_metrics;
+pub use pod_security::{enforced_violations, has_repeatable_annotations};
 #[cfg(test)]
 pub use quota::initial_status;
 pub use state::AdmissionState;

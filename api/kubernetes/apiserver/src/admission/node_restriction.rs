@@ -9,6 +9,7 @@ use kelson_objects::certificates::CertificateSigningRequest;
 use kelson_objects::core::{Node, Pod};
 use kelson_objects::resource::ResourceSlice;
 use kelson_schema::features::{self, Feature};
+use kelson_schema::versions;
 use serde_json::Value;
 
 use super::{Attributes, Operation, token_audiences};
@@ -316,7 +317,8 @@ fn pod_certificate(attributes: &Attributes<'_>, node: &str, spec: &Value) -> Api
              pod ({actual:?})"
         )));
     }
-    find(&core.service_accounts, account, text("serviceAccountUID")).map(|_| Ok(()))
+    find(&core.service_accounts, account, text("serviceAccountUID"))?;
+    Ok(pod_signer(attributes, &pod, text("signerName")))
 }
 
 /// A kubelet gets tokens for the pods of its node only. Kelson's nodes also get one for kube-proxy, which the handler
@@ -370,10 +372,33 @@ fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> A
     if attributes.request.authorize("request-serviceaccounts-token-audience", resource) == Decision::Allow {
         return Ok(());
     }
+
+    let user = &attributes.request.user.name;
+    if versions::since(37) {
+        return Err(format!("{user} is not authorized to request tokens for audience {audience:?}"));
+    }
     Err(format!(
-        "audience {audience:?} not found in pod spec volume, {} is not authorized to request tokens for this audience",
-        attributes.request.user.name
+        "audience {audience:?} not found in pod spec volume, {user} is not authorized to request tokens for this audience"
     ))
+}
+
+/// The signer of a pod's certificate must be one that the pod asks for, unless the node has a right of its own.
+fn pod_signer(attributes: &Attributes<'_>, pod: &Pod, signer: &str) -> Answer {
+    let mut sources = pod.spec().volumes().iter().flat_map(|volume| volume.projected().sources().iter());
+    if !versions::since(37) || sources.any(|source| source.json()["podCertificate"]["signerName"] == signer) {
+        return Ok(());
+    }
+
+    let resource = auth::ResourceAttributes {
+        resource: &signer.replace('/', ":"),
+        name: pod.spec().service_account_name(),
+        ..attributes.request.target.attributes()
+    };
+    if attributes.request.authorize("request-serviceaccounts-podcertificate-signer", resource) == Decision::Allow {
+        return Ok(());
+    }
+    let name = format!("{}/{}", attributes.namespace, pod.metadata().name());
+    Err(format!("pod {name:?} does not mount a podCertificate projected volume for signer {signer:?}"))
 }
 
 fn slice(attributes: &Attributes<'_>, node: &str, slice: &ResourceSlice) -> Answer {

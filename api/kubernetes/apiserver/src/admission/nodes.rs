@@ -71,15 +71,14 @@ fn node(attributes: &Attributes<'_>, pod: &Value, name: &str) -> ApiResult<Node>
     Ok(serde_json::from_slice(&entry.object_bytes()).unwrap_or_default())
 }
 
-/// Refuses a resize that the pod's node does not declare to support. Kubelets declare features since version 1.36.
+/// Refuses a resize that the pod's node does not declare to support.
 ///
 /// # Errors
 /// 403 with the missing features.
 pub fn check_features(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
     let new = Pod::of(pod);
     let name = new.spec().node_name();
-    let is_checked = !name.is_empty() && attributes.request.cluster.config.version.1 >= 36;
-    let Some(old) = attributes.old.filter(|_| is_checked).map(Pod::of) else { return Ok(()) };
+    let Some(old) = attributes.old.filter(|_| !name.is_empty()).map(Pod::of) else { return Ok(()) };
     let size = |of: &ResourceRequirements| [of.requests(), of.limits()].map(|list| resource_list(Some(list.json())));
     let init_sizes = |pod: &Pod| -> Vec<_> {
         let containers = pod.spec().init_containers().iter();

@@ -1,6 +1,6 @@
 //! The admission plugins by their names in kube-apiserver, and which of them run.
 
-use kelson_schema::features::{Feature, FeatureGates};
+use kelson_schema::features::{FeatureGates, Gate};
 
 /// Every plugin of kube-apiserver, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,12 +143,15 @@ impl PluginSet {
         Ok(set)
     }
 
-    /// This set without the plugins whose feature is off.
+    /// This set without the plugins whose feature is off, or that the version lacks.
     pub fn gated(self, gates: &FeatureGates) -> PluginSet {
-        if gates.enabled(Feature::PodTopologyLabelsAdmission) {
-            return self;
-        }
-        PluginSet(self.0 & !PluginSet::bit(Plugin::PodTopologyLabels))
+        let conditional = [
+            (PodTopologyLabels, gates.is_on(Gate::PodTopologyLabelsAdmission)),
+            (NodeDeclaredFeatureValidator, gates.is_on(Gate::NodeDeclaredFeatures)),
+            (PodResizeValidator, gates.emulated_minor() >= 36),
+        ];
+        let off = conditional.into_iter().filter(|(_, is_on)| !is_on);
+        PluginSet(off.fold(self.0, |set, (plugin, _)| set & !PluginSet::bit(plugin)))
     }
 
     fn bit(plugin: Plugin) -> u64 {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use http::Method;
+use kelson_schema::features::{self, Gate};
 use kelson_schema::{allocated_devices as allocated, device_key};
 use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
@@ -54,7 +55,9 @@ pub async fn check(request: &ApiRequest<'_>, old: Option<&Value>, new: &Value) -
                 [new, old].map(|claim| allocated(claim).iter().position(|one| one["adminAccess"] == true));
             let at = at.filter(|_| granted.is_none());
             admin_access(request, "status.allocation.devices.results", at, &mut errors).await?;
-            claim_status(request, old, new, &mut errors);
+            if features::enabled(Gate::DRAResourceClaimGranularStatusAuthorization) {
+                claim_status(request, old, new, &mut errors);
+            }
         }
         (CERTIFICATES, "PodCertificateRequest", Some(old)) if old["status"] != new["status"] => {
             let user = &request.user.name;

@@ -81,7 +81,8 @@ impl Checker {
             Value::Object(members) => {
                 for (name, value) in members {
                     let (member, is_named) = ty.member(name);
-                    if !is_named && !takes_any_member {
+                    let is_declared = ty.structure().map_or(is_named, |ty| ty.served_field(name).is_some());
+                    if !is_declared && !takes_any_member {
                         return self.report(&format!(".{name}"), "field not declared in schema");
                     }
                     self.descend(&format!(".{name}"), value, member, is_open);

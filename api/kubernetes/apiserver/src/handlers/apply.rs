@@ -1,6 +1,7 @@
 //! Server-side apply of a configuration.
 
 use http::{Response, StatusCode};
+use kelson_schema::versions;
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
@@ -74,12 +75,14 @@ pub async fn apply(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 /// 400 if it is malformed, or has duplicate fields under strict validation.
 pub(crate) fn configuration(request: &ApiRequest<'_>) -> ApiResult<Value> {
     let (config, duplicates) = validate::parse_strict_yaml(request.body).map_err(|error| {
-        StatusError::bad_request(format!("error decoding YAML: error converting YAML to JSON: {error}"))
+        let step = if versions::since(37) { "encoding patch" } else { "decoding YAML: error converting YAML to JSON" };
+        StatusError::bad_request(format!("error {step}: {error}"))
     })?;
     match FieldValidation::of(request) {
         FieldValidation::Strict if !duplicates.is_empty() => {
             let why = format!("error converting YAML to JSON: {}", validate::join_findings(&duplicates));
-            return Err(StatusError::bad_request(format!("error strict decoding YAML: {why}")));
+            let subject = if versions::since(37) { "patch" } else { "YAML" };
+            return Err(StatusError::bad_request(format!("error strict decoding {subject}: {why}")));
         }
         FieldValidation::Warn => request.notes.warn_all(duplicates),
         _ => {}

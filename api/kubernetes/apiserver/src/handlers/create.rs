@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
+use kelson_schema::versions;
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
@@ -43,9 +44,10 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Res
     }
     let version = metadata_text(&value, "resourceVersion").to_owned();
     let has_version = is_post && version.parse::<u64>().is_ok_and(|version| version != 0);
-    // Only a POST cannot create an object that is being deleted.
+    // Before 1.37, an update or an apply can create an object that is being deleted.
+    let keeps_deletion = !is_post && !versions::since(37);
     let deletion = ["deletionTimestamp", "deletionGracePeriodSeconds"]
-        .map(|name| value["metadata"].get(name).filter(|_| !is_post).map(|kept| (name.to_owned(), kept.clone())));
+        .map(|name| value["metadata"].get(name).filter(|_| keeps_deletion).map(|kept| (name.to_owned(), kept.clone())));
     system_fields::clear(resource, namespace, &mut value)?;
     metadata_mut(&mut value)?.extend(deletion.into_iter().flatten());
     let served = &request.target.served;

@@ -8,7 +8,7 @@ use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
 use super::deletion_marks::{DeletionMarks, positive};
-use super::{encode, list};
+use super::{encode, list, unsafe_delete};
 use crate::admission::{self, Attributes, Operation};
 use crate::cluster::{ClusterState, CurrentObject, serialize};
 use crate::fast_path::{FastPath, deletion};
@@ -46,6 +46,10 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<(DeleteOptions, bool)> {
 /// `DELETE` of an object.
 pub async fn delete(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let (options, dry_run) = options(request)?;
+    if options.is_unsafe() {
+        return Box::pin(unsafe_delete::delete(request, dry_run)).await;
+    }
+
     let target = &request.target;
     if let Some(why) = (kinds::hooks(target.resource()).forbids_deletion)(&target.name) {
         return Err(StatusError::forbidden(target.resource(), &target.name, why));

@@ -2,9 +2,10 @@
 
 use futures_util::future::BoxFuture;
 use http::{Method, Response};
+use kelson_schema::versions;
 use kelson_wire::kube::Body;
 
-use super::{component_status, create, delete, get, list, patch, update, watch};
+use super::{component_status, create, delete, get, list, patch, unsafe_delete, update, watch};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::request::path::is_dots;
@@ -56,14 +57,17 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     if target.resource().codec.is_some() && lacks_namespace && !matches!(request.verb, "list" | "watch") {
         return Err(StatusError::no_such_path());
     }
-    request.notes.warn_all(target.served.resource.deprecation_warning.clone());
+    if target.served.resource.strategy.beta.is_none_or(|beta| versions::since(beta.deprecated)) {
+        request.notes.warn_all(target.served.resource.deprecation_warning.clone());
+    }
     if target.served.needs_webhook() {
         request.notes.warn_all(target.served.conversion_warning().await);
     }
     if method == Method::HEAD && target.subresource != Some(Subresource::Proxy) {
         return Err(StatusError::method_not_allowed());
     }
-    check_restrictions(request)?;
+    // An unsafe deletion skips admission, and is the way to remove a restriction that cannot be decoded.
+    check_restrictions(request).or_else(|error| if unsafe_delete::is_asked(request) { Ok(()) } else { Err(error) })?;
     if let Some(subresource) = target.subresource {
         if !subresource.allows(method) {
             return Err(StatusError::method_not_allowed());

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kelson_schema::features::FeatureGates;
 use kelson_wire::kube::{Body, full};
 use serde_json::Value;
 
@@ -166,6 +167,8 @@ pub struct Rows {
     /// The table's `apiVersion`.
     version: &'static str,
     include: Include,
+    /// Columns depend on the version, and a stream writes its rows outside of the request's scope.
+    gates: FeatureGates,
 }
 
 impl Rows {
@@ -184,7 +187,13 @@ impl Rows {
             }
         };
         let is_scale = request.target.subresource == Some(Subresource::Scale);
-        Ok(Rows { resource: request.target.served.resource.clone(), is_scale, version, include })
+        Ok(Rows {
+            resource: request.target.served.resource.clone(),
+            is_scale,
+            version,
+            include,
+            gates: request.cluster.config.features,
+        })
     }
 
     /// The beginning of a table, up to the first row; `metadata` is JSON text.
@@ -192,7 +201,7 @@ impl Rows {
         let columns = match (has_columns, self.is_scale) {
             (false, _) => &Value::Null,
             (true, true) => table::columns("autoscaling", "scales"),
-            (true, false) => strategy::columns(&self.resource),
+            (true, false) => self.gates.sync_scope(|| strategy::columns(&self.resource)),
         };
         let version = self.version;
         format!(
@@ -210,7 +219,7 @@ impl Rows {
             let written = table::write_row("autoscaling", "scales", text, SystemTime::now(), Include::None, to);
             written.map_err(StatusError::internal)?;
         } else {
-            strategy::append_row(&self.resource, text, to)?;
+            self.gates.sync_scope(|| strategy::append_row(&self.resource, text, to))?;
         }
         // The row is opened again: its object has the table's version.
         to.pop();

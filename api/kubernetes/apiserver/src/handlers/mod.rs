@@ -17,12 +17,13 @@ mod list;
 mod metadata_repair;
 mod patch;
 mod prepare_update;
+mod unsafe_delete;
 mod update;
 mod watch;
 mod watch_encoder;
 
 pub(crate) use apply::configuration;
-pub(crate) use decode::{check_options, decode};
+pub(crate) use decode::{check_options, decode, to_storage};
 pub(crate) use delete::{Deleted, check_preconditions, delete_object};
 pub(crate) use deletion_marks::DeletionMarks;
 pub(crate) use encode::{entry, finish, success_created, written};

@@ -1,7 +1,9 @@
 //! Patching an object, or its status.
 
 use http::Response;
+use kelson_schema::versions;
 use kelson_wire::kube::Body;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use super::decode::{FieldValidation, check_options, normalize_written};
@@ -40,8 +42,11 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Response<Body>> {
-    // An absent object is reported before a malformed patch.
+    // An absent object is reported before a malformed patch; since 1.37 only if that is JSON.
     let mut parsed = ParsedPatch::parse(request, kind);
+    if parsed.is_err() && versions::since(37) && serde_json::from_slice::<IgnoredAny>(request.body).is_err() {
+        return Err(StatusError::bad_request("invalid JSON patch"));
+    }
     let resource = &request.target.served.resource;
     let keeps_entries = kind != PatchKind::Json && parsed.as_ref().is_ok_and(ParsedPatch::keeps_entries);
     // The first attempt consumes the document. Further attempts and refusals are rare, and parse it again.

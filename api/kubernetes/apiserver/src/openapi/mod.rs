@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kelson_schema::features::FeatureGates;
 use serde_json::Map;
 
 use crate::schema::Type;
@@ -57,12 +58,14 @@ impl OpenApi {
 
     /// [`OpenApi::new`] with or without the possible values of strings (the feature OpenAPIEnums).
     pub(crate) fn with_enums(resources: Vec<Resource<'static>>, version: &str, has_enums: bool) -> OpenApi {
+        // Fields depend on the version, and a part is made when it is first requested.
+        let gates = FeatureGates::current();
         let part = |resources: Vec<Resource<'static>>| {
             let inputs = format!("{version} {has_enums} {resources:?}");
             Part::new(inputs.as_bytes(), move |format| {
-                let mut content = content(&resources, format);
+                let mut content = gates.sync_scope(|| content(&resources, format));
                 if has_enums {
-                    schemas::add_enums(&mut content.schemas);
+                    gates.sync_scope(|| schemas::add_enums(&mut content.schemas));
                 }
                 content
             })

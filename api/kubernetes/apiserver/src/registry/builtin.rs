@@ -14,6 +14,15 @@ pub struct Builtin {
     pub stored_as: Option<(String, String)>,
 }
 
+impl Builtin {
+    /// Whether its objects are stored in this other version.
+    pub fn is_stored_as(&self, other: &Resource) -> bool {
+        let is_other =
+            |(group, version): &(String, String)| other.is(group, &self.resource.plural) && other.version == *version;
+        self.stored_as.as_ref().is_some_and(is_other)
+    }
+}
+
 static BUILTIN: LazyLock<Vec<Builtin>> = LazyLock::new(|| resources::builtin().iter().map(describe).collect());
 
 /// Every built-in resource, core group first.

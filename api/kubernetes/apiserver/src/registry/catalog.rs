@@ -204,11 +204,7 @@ pub fn builtin_resources(
     let mut served: Vec<_> =
         stored.map(|entry| Served::new(entry.resource.clone(), storage(&entry.resource))).collect();
     for entry in builtin() {
-        let Some((group, version)) = &entry.stored_as else { continue };
-        let same = |other: &&Arc<Served>| {
-            let resource = &other.resource;
-            resource.plural == entry.resource.plural && resource.group == *group && resource.version == *version
-        };
+        let same = |other: &&Arc<Served>| entry.is_stored_as(&other.resource);
         if let Some(storage) = served.iter().find(same).map(|other| other.storage.clone()) {
             served.push(Served::new(entry.resource.clone(), storage));
         }

@@ -3,17 +3,10 @@
 use std::collections::BTreeMap;
 
 use kelson_common::strconv::parse_bool;
-use kelson_schema::features::{Feature, FeatureGates};
+use kelson_schema::features::FeatureGates;
 
 use super::builtin::builtin;
 use super::resource::Resource;
-
-/// Resources that an emulated version may lack: group, start of the plural name, first minor version, and gate.
-const RECENT: [(&str, &str, u32, Feature); 3] = [
-    ("admissionregistration.k8s.io", "mutatingadmissionpolic", 36, Feature::MutatingAdmissionPolicy),
-    ("resource.k8s.io", "", 34, Feature::DynamicResourceAllocation),
-    ("storage.k8s.io", "volumeattributesclasses", 34, Feature::VolumeAttributesClass),
-];
 
 /// The settings of `--runtime-config`. Without any, all stable APIs are served.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,15 +52,8 @@ impl RuntimeConfig {
 
     /// Whether clients are served a built-in resource.
     pub(crate) fn serves(&self, resource: &Resource, gates: &FeatureGates) -> bool {
-        let lacks = |(group, plural, since, feature): &(&str, &str, u32, Feature)| {
-            let is_absent = gates.emulated_minor() < *since || !gates.enabled(*feature);
-            is_absent && resource.group == *group && resource.plural.starts_with(plural)
-        };
         let setting = keys(resource).iter().find_map(|key| self.settings.get(key).copied());
-        match resource.strategy.beta {
-            Some(beta) => beta.is_available(gates) && setting == Some(true),
-            None => !RECENT.iter().any(lacks) && setting != Some(false),
-        }
+        resource.strategy.is_available(gates) && setting.unwrap_or(resource.strategy.beta.is_none())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
+use kelson_schema::features::{self, Gate};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -13,6 +14,7 @@ use crate::validate::{Errors, Path};
 
 /// Longest body that is read without a tree, in bytes.
 const MAX_PLAIN_BODY: usize = 250;
+const UNSAFE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 
 /// `DeleteOptions`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -24,6 +26,7 @@ pub struct DeleteOptions {
     pub orphan_dependents: Option<bool>,
     pub propagation_policy: Option<String>,
     dry_run: Option<Vec<String>>,
+    ignore_store_read_error_with_cluster_breaking_potential: Option<bool>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -51,6 +54,7 @@ impl DeleteOptions {
                 preconditions: has_preconditions.then_some(preconditions),
                 orphan_dependents: query.has("orphanDependents").then(|| query.flag("orphanDependents")),
                 propagation_policy: text("propagationPolicy"),
+                ignore_store_read_error_with_cluster_breaking_potential: query.has(UNSAFE).then(|| query.flag(UNSAFE)),
                 ..DeleteOptions::default()
             }
         } else {
@@ -61,8 +65,33 @@ impl DeleteOptions {
             options.dry_run = Some(query.all("dryRun").map(String::from).collect());
         }
         options.check()?;
+        if options.is_unsafe() {
+            options.check_unsafe(request.target.name.is_empty())?;
+        }
         let dry_run = options.is_dry_run()?;
         Ok((options, dry_run))
+    }
+
+    /// Whether the deletion is meant for an object that cannot be read.
+    pub fn is_unsafe(&self) -> bool {
+        self.ignore_store_read_error_with_cluster_breaking_potential == Some(true)
+            && features::enabled(Gate::AllowUnsafeMalformedObjectDeletion)
+    }
+
+    /// Refuses the options that need the content of the object.
+    fn check_unsafe(&self, is_collection: bool) -> ApiResult<()> {
+        let mut errors = Errors::default();
+        let path = Path::ROOT.field(UNSAFE);
+        let set = self.to_value();
+        for name in ["propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"] {
+            if set.get(name).is_some() {
+                errors.invalid(&path, true, format!("cannot be set together with .{name}"));
+            }
+        }
+        if is_collection && errors.0.is_empty() {
+            errors.invalid(&path, true, "is not allowed with DELETECOLLECTION, try again after removing the option");
+        }
+        StatusError::of_options("DeleteOptions", &errors)
     }
 
     /// The options as an object, as far as they are set.

@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicBool;
 
 use http::{HeaderMap, HeaderValue, header};
 use parking_lot::Mutex;
+use serde::de::IgnoredAny;
 
 /// Characters of all warnings of a response. Beyond them each warning is cut.
 const MAX_TOTAL: usize = 4 * 1024;
@@ -52,6 +53,17 @@ impl Notes {
         let mut annotations = self.annotations.lock();
         if annotations.iter().all(|(known, _)| *known != key) {
             annotations.push((key, value.into()));
+        }
+    }
+
+    /// Adds JSON text to an annotation that is an array, unless that has `limit` items.
+    pub fn annotate_list(&self, key: &str, item: &str, limit: usize) {
+        let mut annotations = self.annotations.lock();
+        let Some((_, list)) = annotations.iter_mut().find(|(known, _)| known == key) else {
+            return annotations.push((key.into(), format!("[{item}]")));
+        };
+        if serde_json::from_str::<Vec<IgnoredAny>>(list).is_ok_and(|items| items.len() < limit) {
+            list.insert_str(list.len() - 1, &format!(",{item}"));
         }
     }
 
@@ -106,6 +118,13 @@ mod tests {
         let sent = headers(&warnings);
         assert_eq!(sent.len(), MAX_TOTAL / MAX_WARNING);
         assert!(sent.iter().all(|value| value.len() == MAX_WARNING + "299 - \"\"".len()));
+    }
+
+    #[test]
+    fn a_list_grows_up_to_its_limit() {
+        let notes = Notes::default();
+        ["1", "{}", "3"].into_iter().for_each(|item| notes.annotate_list("a", item, 2));
+        assert_eq!(notes.annotations()[0].1, "[1,{}]");
     }
 
     #[test]

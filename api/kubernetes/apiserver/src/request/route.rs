@@ -13,6 +13,8 @@ pub enum Route {
     Version,
     /// `/metrics`, `/flagz`, `/statusz`, and the paths below `/metrics` and `/debug`.
     Diagnosis,
+    /// The paths below `/debug/upgrade`.
+    UpgradeCheck,
     /// `/`, the list of paths.
     Root,
     /// `/openapi/v2`.
@@ -91,6 +93,7 @@ pub fn of_path(path: &DecodedPath<'_>) -> Route {
         // A rule for `/metrics/*` does not allow `/metrics`.
         ["metrics"] if path.text == "/metrics" => Route::Diagnosis,
         ["metrics", "slis"] | ["flagz" | "statusz"] | ["debug", "api_priority_and_fairness", _] => Route::Diagnosis,
+        ["debug", "upgrade", _] => Route::UpgradeCheck,
         ["openapi", "v2"] => Route::OpenApiV2,
         ["openapi", "v3", rest @ ..] => Route::OpenApiV3(rest.join("/")),
         [".well-known", "openid-configuration"] => Route::OpenIdConfiguration,

@@ -1,5 +1,6 @@
 //! Paths that show the state of the server: metrics, `/flagz`, `/statusz` and the queues of Priority and Fairness.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,9 +13,11 @@ use kelson_schema::features::Feature;
 use kelson_wire::kube::{Body, full};
 
 use super::{ServerState, health};
+use crate::auth::user::MASTERS;
 use crate::request::info::RequestInfo;
-use crate::status::{ApiResult, StatusError, response_with};
-use crate::version;
+use crate::status::{ApiResult, StatusError, json, response_with};
+use crate::upgrade_check::{OBJECTS_PATH, REQUESTS_PATH, VersionComparison};
+use crate::{User, version};
 
 /// Time that a store gets to report its size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,6 +75,32 @@ pub async fn answer(server: &ServerState, info: &RequestInfo<'_>, parts: &Parts)
         }
     };
     page.map(|page| page.map(full)).ok_or_else(|| StatusError::not_acceptable(NOT_ACCEPTABLE))
+}
+
+/// Reports what the next version of Kubernetes would refuse or change.
+///
+/// # Errors
+/// 403 for others than administrators, because findings quote objects of all namespaces. 400 in the newest version.
+pub async fn check_upgrade(server: &ServerState, user: &User, info: &RequestInfo<'_>) -> ApiResult<Response<Body>> {
+    if !user.is_in(MASTERS) {
+        return Err(StatusError::new(
+            StatusCode::FORBIDDEN,
+            "Forbidden",
+            format!("this path needs the group {MASTERS}"),
+        ));
+    }
+    let recent = server.recent_requests.as_ref();
+    let recent = recent.ok_or_else(|| StatusError::bad_request("the cluster has the newest version of Kubernetes"))?;
+
+    let comparison = VersionComparison::new(&server.cluster, &server.admission);
+    let work = pin!(async {
+        match info.path {
+            OBJECTS_PATH => comparison.of_objects(info.query.get("continue")).await,
+            REQUESTS_PATH => Ok(comparison.of_requests(recent).await),
+            _ => Err(StatusError::no_such_path()),
+        }
+    });
+    Ok(json(serde_json::json!(server.offload.run(true, work).await?)))
 }
 
 /// A store that does not answer in time is left out.

@@ -6,6 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use kelson_schema::features::{self, Feature};
+use kelson_schema::resources::{self, BuiltinResource};
+use kelson_schema::versions;
 use kelson_wire::kube::{Body, full};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -101,7 +103,12 @@ fn entries_with_hash(served: &Served) -> Vec<Value> {
     let stored = served.storage_version();
     let hash = Sha256::digest(format!("{group}/{}/{kind}", stored.rsplit('/').next().unwrap_or_default()));
     if !served.resource.unstored && features::enabled(Feature::StorageVersionHash) {
-        entries[0]["storageVersionHash"] = STANDARD.encode(&hash[..8]).into();
+        // A built-in kind has the hash of its release, which may store it in another version than Kelson does.
+        let is_own =
+            |one: &&BuiltinResource| served.resource.codec.is_none() && served.resource.is(one.ty.group(), one.plural);
+        let upstream =
+            resources::builtin().iter().filter(is_own).find_map(|one| one.storage_version_hash(versions::current()));
+        entries[0]["storageVersionHash"] = upstream.map_or_else(|| STANDARD.encode(&hash[..8]), String::from).into();
     }
     entries
 }

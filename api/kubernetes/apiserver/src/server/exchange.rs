@@ -247,7 +247,11 @@ impl Exchange<'_> {
             if is_long || matches!(request.target.subresource, Some(Subresource::Log | Subresource::Proxy)) {
                 Box::pin(delivery.wait_for_room(&user.name)).await?;
             }
-            dispatch::run(&request).await
+            let response = dispatch::run(&request).await?;
+            if let Some(recent) = gateway.recent_requests.as_ref().filter(|_| !internal) {
+                recent.record(&request);
+            }
+            Ok(response)
         });
         let work = if request.target.served.needs_webhook() {
             Either::Left(Box::pin(offload::run_with_webhook(is_long, work)))
@@ -315,9 +319,12 @@ impl Exchange<'_> {
             Route::Health => Ok(health::answer(gateway, info.path, &info.query).await),
             Route::Version => Ok(json(version::document(&gateway.cluster.config))),
             Route::OpenIdConfiguration | Route::OpenIdKeys => openid(gateway, &info.route),
+            Route::UpgradeCheck => diagnosis::check_upgrade(gateway, user, &info).await,
             Route::Diagnosis => diagnosis::answer(gateway, &info, parts).await,
             Route::OpenApiV2 | Route::OpenApiV3(_) => {
-                let document = async { gateway.openapi.handle(catalog, &gateway.aggregator.apis(), &info, parts) };
+                let document = async {
+                    gateway.openapi.handle(&gateway.cluster.config, catalog, &gateway.aggregator.apis(), &info, parts)
+                };
                 gateway.offload.run(true, pin!(document)).await
             }
             other => {

@@ -10,6 +10,7 @@ use kelson_common::prometheus::{Kind, TextWriter};
 use kelson_generic::flow::Load;
 use kelson_generic::metrics::{Histogram, REQUEST_BUCKETS, Registry};
 use kelson_schema::strategy::Beta;
+use kelson_schema::versions;
 use kelson_wire::kube::write_undecodable_objects;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -210,7 +211,8 @@ fn write_deprecated(requests: &[(RequestLabels, RequestStats)], catalog: &Catalo
     let name = "apiserver_requested_deprecated_apis";
     out.describe(name, Kind::Gauge, "Deprecated APIs that were requested, with the release that removes them.");
     for resource in catalog.served().map(|served| &served.resource) {
-        let beta = resource.strategy.beta.filter(Beta::is_deprecated).map(|beta| format!("1.{}", beta.removed()));
+        let is_deprecated = |beta: &Beta| versions::since(beta.deprecated);
+        let beta = resource.strategy.beta.filter(is_deprecated).map(|beta| format!("1.{}", beta.removed()));
         let Some(removed) = beta.as_deref().or(resource.strategy.deprecated) else { continue };
         if requests.iter().any(|(label, _)| label.resource == resource.labels) {
             let ResourceLabels { group, version, plural } = &*resource.labels;

@@ -1,12 +1,13 @@
 //! `/openapi/v2` and `/openapi/v3`: the schemas of everything that is served.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_schema::features::{self, Feature};
+use kelson_schema::versions;
 use kelson_wire::kube::{Body, full};
 use parking_lot::Mutex;
 
@@ -20,16 +21,29 @@ use crate::request::negotiation;
 use crate::request::route::Route;
 use crate::schema;
 use crate::status::{ApiResult, StatusError, moved, response_with};
-use crate::version::GIT_VERSION;
+use crate::{Config, KubernetesVersion};
 
-/// The documents of the stable built-in resources, which all gateways of a process share.
-static BUILTIN: LazyLock<OpenApi> = LazyLock::new(|| builtin_documents(|_| false, true));
+/// The documents of the built-in resources with default settings, which the gateways of a process share.
+static BUILTIN: OnceLock<Arc<Documents>> = OnceLock::new();
 
-/// The documents of the stable resources, and of those in beta that are served.
-fn builtin_documents(is_served: impl Fn(&Resource) -> bool, has_enums: bool) -> OpenApi {
-    let all = builtin().iter().map(|entry| &*entry.resource);
-    let resources = all.filter(|resource| resource.strategy.beta.is_none() || is_served(resource));
-    OpenApi::with_enums(resources.map(describe).collect(), GIT_VERSION, has_enums)
+/// The release that the documents describe.
+fn git_version() -> String {
+    format!("v{}", KubernetesVersion::of_minor(versions::current()).unwrap_or(KubernetesVersion::NEWEST))
+}
+
+/// The documents of the built-in resources that are served.
+fn builtin_documents(config: &Config, catalog: &Catalog) -> Arc<Documents> {
+    let make = || {
+        let is_served = |resource: &&Resource| catalog.served().any(|one| std::ptr::eq(&*one.resource, *resource));
+        let resources = builtin().iter().map(|entry| &*entry.resource).filter(is_served);
+        let has_enums = features::enabled(Feature::OpenAPIEnums);
+        OpenApi::with_enums(resources.map(describe).collect(), &git_version(), has_enums).documents().clone()
+    };
+    let default = Config::default();
+    let is_default = config.version == default.version
+        && config.features == default.features
+        && config.runtime_config == default.runtime_config;
+    if is_default { BUILTIN.get_or_init(make).clone() } else { make() }
 }
 
 /// Content type of the version 2 document in protobuf. The name in `Accept` is no valid media type.
@@ -169,11 +183,11 @@ fn documents(
     for (path, part) in added.into_iter().chain(only_v3) {
         groups.entry(path).or_insert(part);
     }
-    Arc::new(Documents::new(GIT_VERSION, groups, parts, remote))
+    Arc::new(Documents::new(&git_version(), groups, parts, remote))
 }
 
 impl OpenApiCache {
-    fn get(&self, catalog: &Arc<Catalog>, apis: &Arc<Vec<Arc<AggregatedApi>>>) -> Arc<Documents> {
+    fn get(&self, config: &Config, catalog: &Arc<Catalog>, apis: &Arc<Vec<Arc<AggregatedApi>>>) -> Arc<Documents> {
         let of_catalog = Arc::downgrade(catalog);
         let of_apis = Arc::downgrade(apis);
         let mut cached = self.current.lock();
@@ -183,14 +197,7 @@ impl OpenApiCache {
         {
             return current.documents.clone();
         }
-        let builtin = self.builtin.get_or_init(|| {
-            let has_enums = features::enabled(Feature::OpenAPIEnums);
-            if has_enums && catalog.served().all(|served| served.resource.strategy.beta.is_none()) {
-                return BUILTIN.documents().clone();
-            }
-            let is_served = |resource: &Resource| catalog.served().any(|one| std::ptr::eq(&*one.resource, resource));
-            builtin_documents(is_served, has_enums).documents().clone()
-        });
+        let builtin = self.builtin.get_or_init(|| builtin_documents(config, catalog));
         let documents = documents(builtin, catalog, apis, cached.as_ref().map(|current| &*current.documents));
         *cached = Some(Current { catalog: of_catalog, apis: of_apis, documents: documents.clone() });
         documents
@@ -202,13 +209,14 @@ impl OpenApiCache {
     /// 404 for a path that is no document, 406 if the client accepts nothing that the server has.
     pub fn handle(
         &self,
+        config: &Config,
         catalog: &Arc<Catalog>,
         apis: &Arc<Vec<Arc<AggregatedApi>>>,
         info: &RequestInfo<'_>,
         parts: &Parts,
     ) -> ApiResult<Response<Body>> {
         let route = &info.route;
-        let documents = self.get(catalog, apis);
+        let documents = self.get(config, catalog, apis);
         let is_protobuf = matches!(route, Route::OpenApiV2) && negotiation::wants(&parts.headers, PROTOBUF);
         if !is_protobuf {
             negotiation::accept(&parts.headers, negotiation::Offer { protobuf: false, ..negotiation::Offer::PLAIN })?;

@@ -20,6 +20,7 @@ use crate::auth::AccessControl;
 use crate::cluster::ClusterState;
 use crate::controlplane::progress::StartProgress;
 use crate::fast_path::FastPaths;
+use crate::upgrade_check::RecentRequests;
 
 /// State shared by all requests of a gateway.
 pub(crate) struct ServerState {
@@ -31,6 +32,8 @@ pub(crate) struct ServerState {
     pub openapi: OpenApiCache,
     pub audit: Option<Arc<AuditRecorder>>,
     pub metrics: Metrics,
+    /// `None` in the newest version of Kubernetes.
+    pub recent_requests: Option<RecentRequests>,
     /// Priority and Fairness, if it is enabled.
     pub flow: Option<FlowControl>,
     /// Reports changes of its objects.

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::{Response, StatusCode};
+use kelson_schema::features::{self, Gate};
 use kelson_wire::kube::{Body, GroupVersion, timestamp};
 use serde_json::{Value, json};
 
@@ -133,7 +134,7 @@ fn check_names(request: &ApiRequest<'_>, body: &Value, account: &Value) -> ApiRe
     }
     let given = metadata_text(body, "uid");
     let uid = metadata_text(account, "uid");
-    if !given.is_empty() && given != uid {
+    if !given.is_empty() && given != uid && features::enabled(Gate::TokenRequestServiceAccountUIDValidation) {
         let why =
             format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
         return Err(StatusError::conflict_kind(GROUP, KIND, &target.name, &why));

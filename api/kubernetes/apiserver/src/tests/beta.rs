@@ -11,9 +11,10 @@ use crate::{Feature, FeatureGates, RuntimeConfig};
 const CERTIFICATES: &str = "/apis/certificates.k8s.io/v1beta1";
 const JSON: &str = "application/json";
 
-async fn with_beta(gates: &[Feature]) -> Cluster {
+async fn with_beta(minor: u32, gates: &[Feature]) -> Cluster {
     let runtime_config = RuntimeConfig::parse(&[("api/beta".into(), "true".into())].into()).unwrap();
-    let features = gates.iter().fold(FeatureGates::DEFAULT, |features, gate| features.with(*gate, true));
+    let features =
+        gates.iter().fold(FeatureGates::new(minor, &[].into()).unwrap(), |features, gate| features.with(*gate, true));
     let enabled_admission_plugins = vec!["NodeRestriction".into()];
     let identity_host = Some("kind-control-plane".into());
     let config = Config::without_controllers();
@@ -44,7 +45,7 @@ async fn grant(cluster: &Cluster, name: &str, rule: Value) {
 
 #[tokio::test]
 async fn a_beta_version_needs_its_gate_and_shares_the_objects_of_v1() {
-    let cluster = with_beta(&[Feature::CoordinatedLeaderElection]).await;
+    let cluster = with_beta(36, &[Feature::CoordinatedLeaderElection]).await;
     for absent in [CERTIFICATES, "/apis/admissionregistration.k8s.io/v1beta1/validatingadmissionpolicies"] {
         assert_eq!(cluster.get(absent).await.code, 404, "{absent}");
     }
@@ -74,7 +75,7 @@ async fn a_beta_version_needs_its_gate_and_shares_the_objects_of_v1() {
 
 #[tokio::test]
 async fn a_trust_bundle_has_authorities_and_needs_the_consent_of_its_signer() {
-    let cluster = with_beta(&[Feature::ClusterTrustBundle]).await;
+    let cluster = with_beta(36, &[Feature::ClusterTrustBundle]).await;
     let path = format!("{CERTIFICATES}/clustertrustbundles");
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
@@ -101,8 +102,8 @@ async fn a_trust_bundle_has_authorities_and_needs_the_consent_of_its_signer() {
 
 #[tokio::test]
 async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
-    let cluster = with_beta(&[Feature::PodCertificateRequest]).await;
-    let path = format!("{CERTIFICATES}/namespaces/default/podcertificaterequests");
+    let cluster = with_beta(37, &[]).await;
+    let path = "/apis/certificates.k8s.io/v1/namespaces/default/podcertificaterequests".to_owned();
     let key = KeyPair::generate().unwrap();
     let stub = CertificateParams::default().serialize_request(&key).unwrap();
     let mut spec = json!({"signerName": "a.io/b", "stubPKCS10Request": STANDARD.encode(stub.der())});
@@ -111,7 +112,8 @@ async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
         "nodeName": "x", "serviceAccountName": "x", "containers": [{"name": "c", "image": "i"}], "volumes": [volume],
     }});
     cluster.post("/api/v1/namespaces/default/pods", pod.clone()).await.fails_with(422, "credentialBundlePath");
-    pod["spec"]["volumes"].take();
+    pod["spec"]["volumes"][0]["projected"]["sources"][0]["podCertificate"] =
+        json!({"signerName": "a.io/b", "keyType": "ECDSAP256", "credentialBundlePath": "bundle"});
     for (field, collection, object) in [
         ("node", "nodes", json!({"metadata": {"name": "x"}})),
         ("serviceAccount", "namespaces/default/serviceaccounts", json!({"metadata": {"name": "x"}})),
@@ -133,6 +135,9 @@ async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
     let mut foreign = spec.clone();
     foreign["serviceAccountName"] = "admin".into();
     ask(&node, &foreign).await.fails_with(403, "that differs from running pod");
+    let mut unmounted = spec.clone();
+    unmounted["signerName"] = "a.io/other".into();
+    ask(&node, &unmounted).await.fails_with(403, "does not mount a podCertificate projected volume for signer");
     ask(&node, &spec).await.ok();
     cluster.get(&path).await.ok();
     let own = format!("{path}/r");

@@ -336,7 +336,7 @@ async fn health_and_metrics_speak_for_the_parts() {
     );
     assert!(text.contains(&format!(r#"apiserver_request_sli_duration_seconds_count{{component="apiserver",{labels}"#)));
     assert!(text.contains("apiserver_storage_objects{resource=\"namespaces\"} 4"));
-    assert_eq!(cluster.get("/version").await.ok()["minor"], "36");
+    assert_eq!(cluster.get("/version").await.ok()["minor"], "37");
 }
 
 #[tokio::test]
@@ -409,7 +409,7 @@ async fn strict_validation_reports_fields_as_upstream_does() {
         )
         .await;
     let why = "error converting YAML to JSON: yaml: unmarshal errors:\n  line 3: key \"a\" already set in map";
-    refused.fails(400, &format!("error strict decoding YAML: {why}"));
+    refused.fails(400, &format!("error strict decoding patch: {why}"));
 }
 
 #[tokio::test]

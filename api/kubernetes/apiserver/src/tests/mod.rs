@@ -25,6 +25,7 @@ mod services;
 mod serving;
 mod strategies;
 mod tokens;
+mod upgrade_check;
 mod versions;
 mod watches;
 mod webhooks;
@@ -99,6 +100,14 @@ impl Reply {
 impl Cluster {
     async fn new() -> Cluster {
         Cluster::with(Config::without_controllers()).await
+    }
+
+    /// With the defaults of Kubernetes 1.`minor`, and with its beta APIs if they are wanted.
+    async fn of_version(minor: u32, has_beta: bool) -> Cluster {
+        let features = crate::FeatureGates::new(minor, &[].into()).unwrap();
+        let runtime_config = crate::RuntimeConfig::parse(&[("api/beta".into(), has_beta.to_string())].into()).unwrap();
+        Cluster::with(Config { version: (1, minor, 0), features, runtime_config, ..Config::without_controllers() })
+            .await
     }
 
     async fn with(config: Config) -> Cluster {

@@ -16,6 +16,7 @@ mod health;
 mod parsing;
 mod proxy;
 mod start;
+mod static_manifests;
 mod stored_forms;
 mod undecodable;
 

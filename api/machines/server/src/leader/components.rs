@@ -49,10 +49,14 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
         Client::new(Arc::new(LeaderOnly { transport, node: context.node.clone() }), &user).with_field_manager(component)
     };
     let config = controllers_config(&context.options, keys);
-    tasks.start("controllers", kelson_controllers::run(client(CONTROLLERS), config, tasks.token()));
+    tasks.start(
+        "controllers",
+        kelson_controllers::run_with(client(CONTROLLERS), config, context.features.controllers, tasks.token()),
+    );
     let config = context.options.scheduler.clone();
     let metrics = context.scheduler_metrics.clone();
-    let scheduling = kelson_scheduler::run(client(SCHEDULER), config, metrics, tasks.token());
+    let scheduling =
+        kelson_scheduler::run_with(client(SCHEDULER), config, context.features.scheduler, metrics, tasks.token());
     tasks.start("scheduler", scheduling.map(anyhow::Ok));
     let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone() });
     tasks.start("add-ons", kelson_addons::run(transport, context.info(), tasks.token()));

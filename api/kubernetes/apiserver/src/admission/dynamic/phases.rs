@@ -2,25 +2,27 @@
 
 use std::sync::Arc;
 
+use kelson_schema::features::{self, Gate};
 use serde_json::Value;
 
-use super::hooks::{self, CompiledHooks};
+use super::hooks::{self, CompiledHooks, HookList};
 use super::versions::Versions;
 use super::{MutationRounds, mutating_policy, validating_policy, webhook};
 use crate::admission::state::Computed;
 use crate::admission::{Attributes, Operation, Plugin};
-use crate::cache::Cache;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
 
 fn current_hooks(request: &ApiRequest<'_>) -> Arc<Computed<CompiledHooks>> {
-    let caches: Vec<&Cache> = request.cluster.core.admission.iter().map(|served| &*served.storage.cache).collect();
-    request.admission.hooks.get(&caches, || hooks::compile(request.cluster))
+    let manifests = &request.admission.manifests;
+    let stored: u64 = request.cluster.core.admission.iter().map(|served| served.storage.cache.changes()).sum();
+    request.admission.hooks.at(stored + manifests.changes(), || hooks::compile(request.cluster, &manifests.objects()))
 }
 
 /// Whether no hook exists.
 pub fn is_idle(request: &ApiRequest<'_>) -> bool {
-    request.cluster.core.admission.iter().all(|served| served.storage.cache.len() == 0)
+    request.admission.manifests.is_unused()
+        && request.cluster.core.admission.iter().all(|served| served.storage.cache.len() == 0)
 }
 
 /// Whether the rules of a hook have the operation and the resource of a request.
@@ -29,21 +31,28 @@ pub fn is_concerned(attributes: &Attributes<'_>) -> bool {
         return false;
     }
     let hooks = &current_hooks(attributes.request).value;
-    let webhooks = hooks.mutating_webhooks.iter().chain(&hooks.validating_webhooks).map(|webhook| &webhook.matcher);
-    let policies = hooks.mutating_policies.iter().chain(&hooks.validating_policies).map(|policy| &policy.matcher);
+    let webhooks =
+        hooks.mutating_webhooks.all.iter().chain(&hooks.validating_webhooks.all).map(|webhook| &webhook.matcher);
+    let policies =
+        hooks.mutating_policies.all.iter().chain(&hooks.validating_policies.all).map(|policy| &policy.matcher);
     webhooks.chain(policies).any(|matcher| matcher.concerns(attributes))
 }
 
-/// Whether a plugin of webhooks or policies runs for a request. Exemptions keep a cluster repairable: webhooks see no
-/// configuration of hooks, and policies see neither policies nor the reviews that authentication depends on.
-fn runs(plugin: Plugin, attributes: &Attributes<'_>) -> bool {
+/// The hooks of a plugin that may see a request, if there are any. Exemptions keep a cluster repairable: stored
+/// webhooks see no configuration of hooks, stored policies no policies, and none sees the reviews that access needs.
+fn eligible<'a, T>(hooks: &'a HookList<T>, plugin: Plugin, attributes: &Attributes<'_>) -> Option<&'a [T]> {
     let resource = attributes.resource();
-    let is_configuration = resource.group == "admissionregistration.k8s.io";
-    let is_exempt = match plugin {
-        Plugin::MutatingAdmissionWebhook | Plugin::ValidatingAdmissionWebhook => is_configuration,
-        _ => resource.unstored || is_configuration && !resource.plural.ends_with("webhookconfigurations"),
-    };
-    !is_exempt && attributes.request.admission.plugins.has(plugin)
+    let is_policy = matches!(plugin, Plugin::MutatingAdmissionPolicy | Plugin::ValidatingAdmissionPolicy);
+    let is_exempt =
+        resource.unstored && (is_policy || features::enabled(Gate::ExcludeAdmissionWebhookVirtualResources));
+    if is_exempt || !attributes.request.admission.plugins.has(plugin) {
+        return None;
+    }
+
+    let is_configuration = resource.group == "admissionregistration.k8s.io"
+        && !(is_policy && resource.plural.ends_with("webhookconfigurations"));
+    let count = if is_configuration { hooks.static_count } else { hooks.all.len() };
+    (count > 0).then(|| &hooks.all[..count])
 }
 
 /// Runs one round of mutating policies and webhooks.
@@ -52,11 +61,11 @@ fn runs(plugin: Plugin, attributes: &Attributes<'_>) -> bool {
 /// What the first of them refuses, or why it could not be asked.
 pub async fn mutate(attributes: &Attributes<'_>, object: &mut Value, rounds: &mut MutationRounds) -> ApiResult<()> {
     let hooks = &current_hooks(attributes.request).value;
-    if !hooks.mutating_policies.is_empty() && runs(Plugin::MutatingAdmissionPolicy, attributes) {
-        mutating_policy::run(&hooks.mutating_policies, attributes, object, rounds)?;
+    if let Some(policies) = eligible(&hooks.mutating_policies, Plugin::MutatingAdmissionPolicy, attributes) {
+        mutating_policy::run(policies, attributes, object, rounds)?;
     }
-    if !hooks.mutating_webhooks.is_empty() && runs(Plugin::MutatingAdmissionWebhook, attributes) {
-        webhook::mutate(&hooks.mutating_webhooks, attributes, object, rounds).await?;
+    if let Some(webhooks) = eligible(&hooks.mutating_webhooks, Plugin::MutatingAdmissionWebhook, attributes) {
+        webhook::mutate(webhooks, attributes, object, rounds).await?;
     }
     Ok(())
 }
@@ -69,11 +78,11 @@ pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<
     let hooks = &current_hooks(attributes.request).value;
     let written = (attributes.operation != Operation::Delete).then_some(object);
     let mut versions = Versions::new(attributes, written);
-    if !hooks.validating_policies.is_empty() && runs(Plugin::ValidatingAdmissionPolicy, attributes) {
-        validating_policy::run(&hooks.validating_policies, attributes, &mut versions)?;
+    if let Some(policies) = eligible(&hooks.validating_policies, Plugin::ValidatingAdmissionPolicy, attributes) {
+        validating_policy::run(policies, attributes, &mut versions)?;
     }
-    if !hooks.validating_webhooks.is_empty() && runs(Plugin::ValidatingAdmissionWebhook, attributes) {
-        webhook::validate(&hooks.validating_webhooks, attributes, &mut versions).await?;
+    if let Some(webhooks) = eligible(&hooks.validating_webhooks, Plugin::ValidatingAdmissionWebhook, attributes) {
+        webhook::validate(webhooks, attributes, &mut versions).await?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! ValidatingAdmissionPolicy: expressions that must be true for a request.
 
 use http::StatusCode;
+use kelson_schema::versions;
 use serde_json::{Value, json};
 
 use super::super::Attributes;
@@ -12,6 +13,9 @@ use crate::cel::Budget;
 use crate::long_work;
 use crate::status::{ApiResult, StatusError};
 use crate::validate::read::list;
+
+/// Failures in the audit annotation of one request.
+const MAX_AUDITED_FAILURES: usize = 50;
 
 /// Longest value of an audit annotation, in bytes.
 const MAX_ANNOTATION: usize = 10 * 1024;
@@ -133,14 +137,15 @@ fn report(attributes: &Attributes<'_>, policy: &Policy, binding: &Binding, failu
             "Audit" => {
                 // The members are in the order of kube-apiserver.
                 let value = format!(
-                    r#"[{{"message":{},"policy":{},"binding":{},"expressionIndex":{},"validationActions":{}}}]"#,
+                    r#"{{"message":{},"policy":{},"binding":{},"expressionIndex":{},"validationActions":{}}}"#,
                     json!(message),
                     json!(policy.name),
                     json!(binding.name),
                     failure.index,
                     json!(binding.actions),
                 );
-                notes.annotate("validation.policy.admission.k8s.io/validation_failure", value);
+                let limit = if versions::since(37) { MAX_AUDITED_FAILURES } else { 1 };
+                notes.annotate_list("validation.policy.admission.k8s.io/validation_failure", &value, limit);
             }
             "Warn" => notes.warn(format!(
                 "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {message}",

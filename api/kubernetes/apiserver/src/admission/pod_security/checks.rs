@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kelson_schema::versions;
 use serde_json::Value;
 
 use super::policy::{Level, Standard};
@@ -39,7 +40,7 @@ const BASELINE: [Check; 12] = [
 
 /// Everything that a pod violates.
 pub fn evaluate(standard: Standard, pod: &Value) -> Vec<Violation> {
-    let version = standard.version;
+    let version = standard.version.min(versions::current());
     let pod = Pod { metadata: &pod["metadata"], spec: &pod["spec"], version };
     let mut checks: Vec<Check> = match standard.level {
         Level::Privileged => return Vec::new(),
@@ -388,6 +389,7 @@ fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
         | "net.ipv4.tcp_keepalive_intvl"
         | "net.ipv4.tcp_keepalive_probes" => pod.version >= 29,
         "net.ipv4.tcp_rmem" | "net.ipv4.tcp_wmem" => pod.version >= 32,
+        "net.ipv4.tcp_slow_start_after_idle" | "net.ipv4.tcp_notsent_lowat" => pod.version >= 37,
         _ => false,
     };
     let set = pod.spec["securityContext"]["sysctls"].as_array().into_iter().flatten();

@@ -38,7 +38,7 @@ pub(super) fn count_exemption(attributes: &Attributes<'_>) {
 pub(super) fn count_evaluation(attributes: &Attributes<'_>, mode: &str, standard: Standard, is_allowed: bool) {
     let version = match standard.version {
         version if version == LATEST || standard.level == Level::Privileged => "latest".into(),
-        version if version > FeatureGates::NEWEST_MINOR => "future".into(),
+        version if version > FeatureGates::current().emulated_minor() => "future".into(),
         version => format!("v1.{version}"),
     };
     let decision = if is_allowed { "allow" } else { "deny" };

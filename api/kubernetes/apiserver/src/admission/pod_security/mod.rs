@@ -10,8 +10,10 @@ use rustc_hash::FxHashSet;
 use serde_json::Value;
 
 use super::chain::Resources;
-use super::{Attributes, Operation};
+use super::{AdmissionState, Attributes, Operation, Plugin};
+use crate::cluster::ClusterState;
 use crate::json_scan;
+use crate::object::metadata_text;
 use crate::registry::Resource;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
@@ -155,6 +157,30 @@ pub(super) fn template_pointer(resource: &Resource) -> &'static str {
         "cronjobs" => "/spec/jobTemplate/spec/template",
         _ => "/spec/template",
     }
+}
+
+/// Why the namespace of a pod or workload would refuse its pods, for a user who is not exempt.
+pub fn enforced_violations(
+    state: &AdmissionState,
+    cluster: &ClusterState,
+    resource: &Resource,
+    object: &Value,
+) -> Vec<String> {
+    let has_pods = resource.is("", "pods") || WORKLOADS.iter().any(|(group, plural)| resource.is(group, plural));
+    let is_checked = has_pods && state.plugins.has(Plugin::PodSecurity);
+    let Some(pod) = object.pointer(template_pointer(resource)).filter(|_| is_checked) else { return Vec::new() };
+    let namespace = metadata_text(object, "namespace");
+    let exempt = &state.settings.pod_security.exemptions;
+    if exempt.namespaces.iter().any(|name| name == namespace)
+        || exempt.runtime_classes.iter().any(|name| pod["spec"]["runtimeClassName"] == *name)
+    {
+        return Vec::new();
+    }
+
+    let namespace = cluster.core.namespaces.storage.object("", namespace).unwrap_or_default();
+    let standard = Policy::parse(&namespace["metadata"]["labels"], state.default_policy).0.enforce;
+    let violations = checks::evaluate(standard, pod).into_iter();
+    violations.map(|violation| format!("violates PodSecurity \"{standard}\": {}", violation.reason)).collect()
 }
 
 /// The violations of a standard in the form of messages; `None` if there are none.

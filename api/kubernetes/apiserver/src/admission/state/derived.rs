@@ -26,7 +26,11 @@ impl<T> Derived<T> {
     /// The value for the present objects of `caches`. `compute` makes it from them, possibly in several threads at
     /// once.
     pub fn get(&self, caches: &[&Cache], compute: impl FnOnce() -> T) -> Arc<Computed<T>> {
-        let version = caches.iter().map(|cache| cache.changes()).sum();
+        self.at(caches.iter().map(|cache| cache.changes()).sum(), compute)
+    }
+
+    /// [`Derived::get`] for a number that grows with each change of the inputs.
+    pub fn at(&self, version: u64, compute: impl FnOnce() -> T) -> Arc<Computed<T>> {
         if let Some(current) = &*self.0.load()
             && current.version == version
         {

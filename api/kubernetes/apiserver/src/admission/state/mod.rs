@@ -2,6 +2,7 @@
 
 mod derived;
 pub mod limit_ranges;
+pub mod manifests;
 pub mod priority_classes;
 mod quota_locks;
 
@@ -9,6 +10,7 @@ use std::sync::Arc;
 
 use kelson_generic::admission::AdmissionConfig;
 use kelson_generic::webhook::HttpClient;
+use kelson_schema::features::Gate;
 
 use super::chain::{Chain, Table};
 use super::dynamic::CompiledHooks;
@@ -17,6 +19,7 @@ use super::{Plugin, PluginSet};
 use crate::cluster::ClusterState;
 use derived::Derived;
 use limit_ranges::LimitRanges;
+use manifests::StaticManifests;
 use priority_classes::PriorityClasses;
 use quota_locks::QuotaLocks;
 
@@ -33,6 +36,7 @@ pub struct AdmissionState {
     pub(super) limit_ranges: Derived<LimitRanges>,
     pub(super) quota_locks: QuotaLocks,
     pub(super) hooks: Derived<CompiledHooks>,
+    pub manifests: Arc<StaticManifests>,
 }
 
 impl AdmissionState {
@@ -41,7 +45,12 @@ impl AdmissionState {
     pub fn new(plugins: PluginSet, table: Table, cluster: &ClusterState) -> Result<AdmissionState, String> {
         let runs = |name: &str| Plugin::parse(name).is_some_and(|plugin| plugins.has(plugin));
         let http: Arc<dyn HttpClient> = cluster.outbound.clone();
-        let settings = AdmissionConfig::load(cluster.config.admission.as_ref(), &runs, &http)?;
+        let file = cluster.config.admission.as_ref();
+        let (settings, folders) = if cluster.config.features.is_on(Gate::ManifestBasedAdmissionControlConfig) {
+            AdmissionConfig::load_with_manifests(file, &runs, &http)?
+        } else {
+            (AdmissionConfig::load(file, &runs, &http)?, [].into())
+        };
         Ok(AdmissionState {
             plugins,
             chain: Chain::new(table, plugins),
@@ -51,6 +60,7 @@ impl AdmissionState {
             limit_ranges: Derived::default(),
             quota_locks: QuotaLocks::default(),
             hooks: Derived::default(),
+            manifests: Arc::new(StaticManifests::load(folders)?),
         })
     }
 }

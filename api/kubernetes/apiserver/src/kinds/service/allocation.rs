@@ -36,7 +36,7 @@ impl Allocations {
         unused.addresses = &(&unused.addresses | &before.addresses) - &kept.addresses;
         unused.ports = &(&unused.ports | &before.ports) - &kept.ports;
         Box::pin(give_back(cluster, &owner, &unused)).await;
-        if new.is_none() {
+        if new.is_none() && cluster.config.features.emulated_minor() < 37 {
             Box::pin(delete_endpoints(cluster, &owner)).await;
         }
     }
@@ -94,7 +94,7 @@ async fn give_back(cluster: &ClusterState, owner: &Owner, held: &Held) {
     }
 }
 
-/// The Endpoints of a Service go with it, also those that no controller manages. Finalizers keep them.
+/// Before 1.37, the Endpoints of a Service go with it, also without a controller. Finalizers keep them.
 async fn delete_endpoints(cluster: &ClusterState, owner: &Owner) {
     let endpoints = &cluster.core.endpoints.storage;
     let key = endpoints.resource.key(&owner.namespace, &owner.name).into();

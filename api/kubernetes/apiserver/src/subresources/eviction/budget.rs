@@ -1,6 +1,7 @@
 //! What a PodDisruptionBudget says about the eviction of a pod.
 
 use http::StatusCode;
+use kelson_schema::versions;
 use kelson_wire::kube::timestamp;
 use kelson_wire::store::{ListOptions, Written};
 use serde_json::{Value, json};
@@ -93,16 +94,21 @@ fn check(budget: &Value) -> ApiResult<()> {
     if count(budget, "observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
         return Err(unsettled(name));
     }
-    let why = match count(budget, "disruptionsAllowed") {
-        ..0 => "pdb disruptions allowed is negative",
-        _ if budget["status"]["disruptedPods"].as_object().is_some_and(|pods| pods.len() > MAX_DISRUPTED) => {
-            "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
-        }
+    let (why, cause) = match count(budget, "disruptionsAllowed") {
+        ..0 => ("pdb disruptions allowed is negative", None),
+        _ if budget["status"]["disruptedPods"].as_object().is_some_and(|pods| pods.len() > MAX_DISRUPTED) => (
+            "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
+            Some("too many pending evictions not confirmed by PDB controller"),
+        ),
         0 => return Err(violation(&format!("The disruption budget {name} {}", shortage(budget)), 0)),
         1.. => return Ok(()),
     };
     let message = format!("poddisruptionbudget.policy {name:?} is forbidden: {why}");
-    Err(StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about("policy", "poddisruptionbudget", name))
+    let refusal =
+        StatusError::new(StatusCode::FORBIDDEN, "Forbidden", message).about("policy", "poddisruptionbudget", name);
+    let cause =
+        format!("The disruption budget {name} does not allow evicting pods currently: {}", cause.unwrap_or(why));
+    Err(if versions::since(37) { refusal.with_cause("DisruptionBudget", cause, "") } else { refusal })
 }
 
 /// Why a budget allows no disruption, as the end of a sentence.

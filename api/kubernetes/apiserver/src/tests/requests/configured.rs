@@ -52,6 +52,9 @@ async fn a_secret_whose_key_was_dropped_is_served_from_the_cache_and_not_deleted
     assert_eq!(cluster.delete(&path, json!({})).await.code, 500);
     assert_eq!(cluster.get(&selected).await.ok()["items"][0]["metadata"]["name"], "s");
     assert_eq!(cluster.watch(&format!("{selected}&watch=1")).await.brief().await, ("ADDED".into(), "s".into()));
+
+    cluster.delete(&path, json!({"ignoreStoreReadErrorWithClusterBreakingPotential": true})).await.ok();
+    assert_eq!(cluster.get(SECRETS).await.ok()["items"], json!([]));
 }
 
 #[tokio::test]

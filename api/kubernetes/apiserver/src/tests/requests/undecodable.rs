@@ -89,3 +89,34 @@ async fn a_failed_conversion_ends_a_watch_and_drops_no_event() {
     assert_eq!((&error["type"], &error["object"]["code"]), (&json!("ERROR"), &json!(500)), "{error}");
     assert_eq!(events.next().await, None);
 }
+
+#[tokio::test]
+async fn an_unsafe_deletion_needs_its_own_right_and_removes_only_what_cannot_be_read() {
+    let options = || json!({"ignoreStoreReadErrorWithClusterBreakingPotential": true});
+    let path = format!("{SECRETS}/b");
+    let older = Cluster::of_version(36, false).await;
+    plant(&older.store, KEY, ENCRYPTED).await;
+    assert_eq!(older.delete(&path, options()).await.code, 500);
+
+    let cluster = Cluster::new().await;
+    let user =
+        user_with(&cluster, "ada", json!({"apiGroups": [""], "resources": ["secrets"], "verbs": ["delete"]})).await;
+    cluster.post(SECRETS, named("b")).await.ok();
+    cluster.delete(&path, options()).await.fails_with(409, "the object is decodable");
+    plant(&cluster.store, KEY, ENCRYPTED).await;
+    plant(&cluster.store, &format!("{KEY}2"), ENCRYPTED).await;
+    let refused = cluster.call_as(&user, Method::DELETE, &path, &options().to_string()).await;
+    refused.fails_with(403, "unsafe-delete-ignore-read-errors");
+    cluster.delete(SECRETS, options()).await.fails_with(422, "DELETECOLLECTION");
+    let mut graceful = options();
+    graceful["gracePeriodSeconds"] = 1.into();
+    cluster.delete(&path, graceful).await.fails_with(422, "together with .gracePeriodSeconds");
+    cluster.delete(&format!("{path}?dryRun=All"), options()).await.ok();
+    cluster.delete(&path, options()).await.ok();
+    assert_eq!(cluster.delete(&path, options()).await.code, 404, "the longer key is another object");
+
+    plant(&cluster.store, "/registry/validatingwebhookconfigurations/a", ENCRYPTED).await;
+    let cluster = cluster.restart().await;
+    cluster.delete("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/a", options()).await.ok();
+    cluster.post(MAPS, config_map("a")).await.ok();
+}

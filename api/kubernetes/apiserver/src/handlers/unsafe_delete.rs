@@ -1,0 +1,56 @@
+//! Deleting an object that cannot be decrypted or decoded, without admission and finalizers.
+
+use bytes::Bytes;
+use http::{Response, StatusCode};
+use kelson_wire::kube::Body;
+use kelson_wire::store::{ListOptions, Written};
+
+use super::encode;
+use crate::auth::Decision;
+use crate::cache::Entry;
+use crate::kinds;
+use crate::request::{ApiRequest, DeleteOptions};
+use crate::status::{ApiResult, StatusError};
+
+/// The right that is needed beside `delete`.
+const VERB: &str = "unsafe-delete-ignore-read-errors";
+
+/// Whether a request is such a deletion.
+pub(super) fn is_asked(request: &ApiRequest<'_>) -> bool {
+    let is_deletion = request.verb == "delete" && request.target.subresource.is_none();
+    is_deletion && DeleteOptions::of(request).is_ok_and(|(options, _)| options.is_unsafe())
+}
+
+/// # Errors
+/// 403 without the right, 409 for an object that can be read.
+pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> ApiResult<Response<Body>> {
+    let resource = request.resource();
+    let name = &request.target.name;
+    request.notes.annotate("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
+    if let Decision::Deny(reason) = request.authorize(VERB, request.target.attributes()) {
+        return Err(StatusError::forbidden(resource, name, &format!("not permitted to do {VERB:?}, reason: {reason}")));
+    }
+
+    let store = &request.cluster.store;
+    let key = resource.key(&request.target.namespace, name);
+    // Unlike a get, a list also returns a value that cannot be decrypted.
+    let listed = store.list(Bytes::from(key.clone()), ListOptions { limit: 1, ..ListOptions::default() }).await?;
+    let stored = listed.objects.into_iter().find(|object| object.key == key);
+    let stored = stored.ok_or_else(|| StatusError::not_found(resource, name))?;
+    if Entry::new(resource, &stored).is_some() {
+        let why = format!(
+            "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: unsafe \
+             deletion is not allowed because the object is decodable from storage"
+        );
+        return Err(StatusError::conflict(resource, name, &why));
+    }
+
+    if !dry_run {
+        let Written::Done { revision } = store.delete(stored.key, stored.mod_revision).await? else {
+            return Err(StatusError::modified(resource, name));
+        };
+        tracing::warn!(user = request.user.name, key, "an object that could not be read was deleted");
+        kinds::wait_applied(request, revision).await;
+    }
+    Ok(encode::success(request, StatusCode::OK, ""))
+}

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
+use kelson_schema::versions;
 use serde_json::{Map, Value, json};
 
 use super::{Format, Resource};
@@ -28,15 +29,11 @@ pub(super) const METADATA: &str = "Standard object's metadata: name, labels, own
 static DESCRIPTIONS: LazyLock<HashMap<&str, &str>> =
     LazyLock::new(|| include_str!("descriptions.txt").lines().filter_map(|line| line.split_once(' ')).collect());
 
-/// The values of string types, by package prefix and name.
-static ENUMS: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
-    kelson_schema::versions::lines(include_str!("enums.txt"), crate::FeatureGates::NEWEST_MINOR)
-        .filter_map(|line| line.split_once(' '))
-        .collect()
-});
-
 /// Lists the possible values of the string fields of these schemas.
 pub(super) fn add_enums(schemas: &mut Map<String, Value>) {
+    // The values of string types, by package prefix and name.
+    let lines = versions::lines(include_str!("enums.txt"), versions::current());
+    let enums: HashMap<_, _> = lines.filter_map(|line| line.split_once(' ')).collect();
     for ty in schema::types() {
         let Some(described) = schemas.get_mut(&ty.openapi_name()) else { continue };
         for field in &ty.fields {
@@ -47,7 +44,7 @@ pub(super) fn add_enums(schemas: &mut Map<String, Value>) {
             let Shape::String(go_name) = shape else { continue };
             let name = go_name.rsplit('.').next().unwrap_or_default();
             // A type of another package is one of the core group.
-            let find = |prefix| ENUMS.get(&*format!("{prefix}.{name}"));
+            let find = |prefix| enums.get(&*format!("{prefix}.{name}"));
             let Some(values) = find(ty.package().prefix).or_else(|| find("io.k8s.api.core.v1")) else { continue };
             if let Some(property) = described.pointer_mut(&format!("/properties/{}{below}", field.name)) {
                 property["enum"] = values.split(',').collect();
@@ -94,7 +91,7 @@ pub(super) fn reachable(resources: &[Resource<'_>], format: Format) -> Map<Strin
         if found.contains_key(&name) {
             continue;
         }
-        waiting.extend(ty.fields.iter().filter_map(|field| held(&field.shape)));
+        waiting.extend(ty.fields_in(versions::current()).filter_map(|field| held(&field.shape)));
         found.insert(name, structure(ty, &groups, format));
     }
     found.extend(scalars(format).into_iter().map(|(name, body)| (name.to_owned(), body)));
@@ -162,11 +159,15 @@ fn structure(ty: &Type, groups: &BTreeSet<(&str, &str)>, format: Format) -> Valu
         body.insert("description".to_owned(), ty.description.into());
     }
     let properties: Map<String, Value> =
-        ty.fields.iter().map(|field| (field.name.to_owned(), property(ty, field, format))).collect();
+        ty.fields_in(versions::current()).map(|field| (field.name.to_owned(), property(ty, field, format))).collect();
     if !properties.is_empty() {
         body.insert("properties".to_owned(), Value::Object(properties));
     }
-    let required: Vec<&str> = ty.fields.iter().filter(|field| field.required).map(|field| field.name).collect();
+    let required: Vec<&str> = ty
+        .fields_in(versions::current())
+        .filter(|field| ty.requires(field, versions::current()))
+        .map(|field| field.name)
+        .collect();
     if !required.is_empty() {
         body.insert("required".to_owned(), json!(required));
     }

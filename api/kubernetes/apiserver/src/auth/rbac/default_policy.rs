@@ -1,5 +1,5 @@
 //! The roles and bindings that exist from the start, read from `policy.txt` (those of kube-apiserver) and
-//! `components.txt` (those of Kelson's own components). `gated.txt` has those of features that are off by default.
+//! `components.txt` (those of Kelson's own components). `gated.txt` has what a changed feature gate adds or removes.
 //!
 //! | line | meaning |
 //! |---|---|
@@ -15,7 +15,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use kelson_schema::features::{Feature, FeatureGates};
+use kelson_schema::features::{FeatureGates, Gate};
+use kelson_schema::versions;
 
 use super::binding::{RoleRef, Subject};
 use super::rule::PolicyRule;
@@ -34,7 +35,7 @@ pub struct DefaultObject {
     /// `None` for a role.
     pub role_ref: Option<RoleRef>,
     pub subjects: Vec<Subject>,
-    gate: Option<Feature>,
+    gate: Option<Gate>,
 }
 
 /// [`objects_with`] the default gates.
@@ -45,26 +46,32 @@ pub fn objects(components: bool) -> Vec<DefaultObject> {
 
 /// The default roles and bindings, with those of Kelson's components if they are wanted.
 pub fn objects_with(components: bool, gates: &FeatureGates) -> Vec<DefaultObject> {
-    let lines: Vec<_> = kelson_schema::versions::lines(include_str!("policy.txt"), gates.emulated_minor()).collect();
-    let mut objects = parse(&lines.join("\n"), &[]);
-    let gated = parse(include_str!("gated.txt"), &[]).into_iter();
-    for more in gated.filter(|object| object.gate.is_some_and(|gate| gates.enabled(gate))) {
-        match objects.iter_mut().find(|object| object.kind == more.kind && object.name == more.name) {
-            Some(role) => role.rules.extend(more.rules),
-            None => objects.push(more),
+    let read = |text, others: &[DefaultObject]| parse(versions::lines(text, gates.emulated_minor()), others);
+    let mut objects = read(include_str!("policy.txt"), &[]);
+    for gated in read(include_str!("gated.txt"), &[]) {
+        let Some(gate) = gates.changed_gates().find(|gate| gated.gate == Some(*gate)) else { continue };
+        match objects.iter().position(|object| object.kind == gated.kind && object.name == gated.name) {
+            Some(at) if gates.is_on(gate) => objects[at].rules.extend(gated.rules),
+            Some(at) => {
+                objects[at].rules.retain(|rule| !gated.rules.contains(rule));
+                if objects[at].rules.is_empty() {
+                    objects.remove(at);
+                }
+            }
+            None => objects.extend(gates.is_on(gate).then_some(gated)),
         }
     }
     if components {
-        let more = parse(include_str!("components.txt"), &objects);
+        let more = read(include_str!("components.txt"), &objects);
         objects.extend(more);
     }
     objects
 }
 
 /// Reads a file. An error in it leaves a line out, which a test refuses.
-fn parse(text: &str, others: &[DefaultObject]) -> Vec<DefaultObject> {
+fn parse<'a>(lines: impl Iterator<Item = &'a str>, others: &[DefaultObject]) -> Vec<DefaultObject> {
     let mut objects: Vec<DefaultObject> = Vec::new();
-    for line in text.lines().filter(|line| !line.is_empty()) {
+    for line in lines.filter(|line| !line.is_empty()) {
         match (line.strip_prefix("  "), objects.last_mut()) {
             (Some(property), Some(object)) => {
                 object.add(property, others);
@@ -101,7 +108,7 @@ impl DefaultObject {
             name: name.into(),
         };
         match (word, values.as_slice()) {
-            ("gate", [name]) => self.gate = Some(Feature::named(name)?),
+            ("gate", [name]) => self.gate = Some(Gate::named(name)?),
             ("label", [key]) => drop(self.labels.insert((*key).into(), "true".into())),
             ("aggregate", [key]) => self.aggregate.push((*key).into()),
             ("allow", [verbs, groups, resources, names @ ..]) => self.rules.push(PolicyRule {
@@ -141,13 +148,24 @@ mod tests {
     fn every_line_is_read() {
         let others = objects(false);
         for text in [include_str!("policy.txt"), include_str!("components.txt"), include_str!("gated.txt")] {
-            for line in text.lines().filter(|line| !line.is_empty()) {
+            let lines = versions::RELEASES.iter().flat_map(|(minor, _)| versions::lines(text, *minor));
+            for line in lines.filter(|line| !line.is_empty()) {
                 let read = match line.strip_prefix("  ") {
                     Some(property) => DefaultObject::default().add(property, &others).is_some(),
                     None => head(line).is_some(),
                 };
                 assert!(read, "{line}");
             }
+        }
+    }
+
+    #[test]
+    fn a_changed_gate_adds_or_removes_its_rules() {
+        for (minor, is_on) in [(36, false), (36, true), (37, false), (37, true)] {
+            let gates = FeatureGates::new(minor, &[].into()).unwrap().with_gate(Gate::PodCertificateRequest, is_on);
+            let text = format!("{:?}", objects_with(false, &gates));
+            assert_eq!(text.matches("\"podcertificaterequests\"").count(), if is_on { 2 } else { 0 });
+            assert_eq!(text.contains("podcertificaterequestcleaner"), is_on);
         }
     }
 
@@ -162,8 +180,8 @@ mod tests {
             let namespace = if role.kind == "Role" { &*binding.namespace } else { "" };
             assert!(exists(&role.kind, namespace, &role.name), "{}", binding.name);
         }
-        // Counted in kube-apiserver 1.36.
-        assert_eq!(objects.iter().filter(|object| object.name.starts_with("system:controller:")).count(), 84);
+        // Counted in kube-apiserver 1.37.
+        assert_eq!(objects.iter().filter(|object| object.name.starts_with("system:controller:")).count(), 90);
         let controllers = objects.iter().find(|object| object.name == "kelson:controllers").unwrap();
         assert!(controllers.rules.len() > 100);
     }

@@ -10,6 +10,7 @@ use kelson_raft::Node;
 use kelson_wire::kube::{Client, Kubeconfig, Transport};
 
 use super::{ListPrices, PortalSocket, Site};
+use crate::standalone::{scheduler_features, served_gates};
 
 /// The portal of a cluster, and the link that signs in as its administrator.
 ///

@@ -81,6 +81,11 @@ impl Features {
         self.minor >= 37
     }
 
+    /// Whether the API server deletes the Endpoints object of a deleted Service.
+    pub(crate) fn server_deletes_endpoints(self) -> bool {
+        self.minor < 37
+    }
+
     /// Whether a volume that is attached to another node is reported as an error, and not as a wait.
     pub(crate) fn reports_multi_attach(self) -> bool {
         self.minor < 37

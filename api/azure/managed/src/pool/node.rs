@@ -10,6 +10,7 @@ use super::{Pool, PoolRecord};
 use crate::catalogue::{NodeOptions, Os, VmSize};
 use crate::cluster::Cluster;
 use crate::cluster::version::{self, Version};
+use crate::test_cluster::TestProfile;
 use crate::test_cluster::{PLACEMENT_LABEL, node_kind};
 
 /// Where a VM is in its life.
@@ -124,20 +125,19 @@ impl From<NodeSpec> for SimulatedVm {
 }
 
 impl SimulatedVm {
-    pub(crate) fn new(node: NodeSpec, pool: &Pool, cluster: &Cluster) -> SimulatedVm {
+    pub(crate) fn new(node: NodeSpec, pool: &Pool, cluster: &Cluster, profile: Option<&TestProfile>) -> SimulatedVm {
         SimulatedVm {
             node: NodeSpec { taints: pool.registration_taints(), ..node },
             os_disk_gib: Some(pool.os_disk_size_gb).filter(|gib| *gib > 0),
             needs_network_plugin: !cluster.has_network_plugin(),
-            allowed_sysctls: allowed_sysctls(pool, cluster),
+            allowed_sysctls: allowed_sysctls(pool, profile),
         }
     }
 }
 
 /// `kubeletConfig.allowedUnsafeSysctls` of a pool, from Azure's API or from a cluster file.
-fn allowed_sysctls(pool: &Pool, cluster: &Cluster) -> Vec<String> {
-    let profile = cluster.test_profile();
-    let of_file = profile.as_ref().and_then(|all| all.pools.get(&pool.name)).map(|own| &own.kubelet_config);
+fn allowed_sysctls(pool: &Pool, profile: Option<&TestProfile>) -> Vec<String> {
+    let of_file = profile.and_then(|all| all.pools.get(&pool.name)).map(|own| &own.kubelet_config);
     let of_api = pool.rest.get("kubeletConfig").and_then(|config| config.as_object());
     let lists = of_file.into_iter().chain(of_api).filter_map(|config| config.get("allowedUnsafeSysctls")?.as_array());
     lists.flatten().filter_map(|name| name.as_str()).map(String::from).collect()

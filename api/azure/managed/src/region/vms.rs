@@ -62,9 +62,10 @@ impl Region {
             let cluster = self.cluster(key)?;
             let is_real = |spec: &NodeSpec| cluster.pool(&spec.pool).is_some_and(|record| record.is_real);
             let (real, specs): (Vec<_>, Vec<_>) = self.node_specs(&cluster).into_iter().partition(is_real);
+            let profile = cluster.test_profile();
             let simulated = specs.into_iter().filter_map(|spec| {
                 let record = cluster.pool(&spec.pool)?;
-                Some(SimulatedVm::new(spec, &record.pool, &cluster))
+                Some(SimulatedVm::new(spec, &record.pool, &cluster, profile.as_ref()))
             });
             let simulated: Vec<SimulatedVm> = simulated.collect();
             self.host.set_simulated_vms(&uid, simulated).await.map_err(host_failed)?;

@@ -388,8 +388,10 @@ impl Controller for EndpointWriter {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         self.own_writes.clear(key);
         let Some(service) = self.context.services.get(key) else {
-            // The API server deletes the Endpoints object with its Service, and the event of that can come later.
-            if let Some(delay) = self.removal_delay.remaining(key, self.context.endpoints.get(key).is_some()) {
+            // If the API server deletes the Endpoints object with its Service, the event of that can come later.
+            let may_follow =
+                self.context.features.server_deletes_endpoints() && self.context.endpoints.get(key).is_some();
+            if let Some(delay) = self.removal_delay.remaining(key, may_follow) {
                 return Ok(Some(delay));
             }
             return self.remove_endpoints(key).await.map(|()| None);

@@ -220,6 +220,9 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     config.egress_selector =
         settings.real_pod_cidr.as_ref().map(|_| ConfigFile::from_text(kelson_vm::egress_selector(&settings.folder)));
     set_identities(&mut config, settings)?;
+    if settings.is_first()? {
+        feature_gates::save_changes(&settings.folder, config.features)?;
+    }
     rotation::delete_earlier_tokens(&*store, settings.rotations).await.context("bootstrap tokens")?;
     let gateway = Gateway::start(store, config).await.context("API server")?;
     // Connections are accepted only when they can be served: until then clients are sent to other members.

@@ -10,6 +10,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow};
 use kelson_client::region::{MountedSecrets, mount_secrets};
 use kelson_common::tasks::Tasks;
+use kelson_host::feature_gates;
+use kelson_kube::FeatureGates;
 use kelson_managed::cluster::SECRETS_STORE_DRIVER;
 use kelson_managed::cluster::network::range;
 use kelson_managed::logs::ingest::ContainerLine;
@@ -22,7 +24,7 @@ use kelson_nodesim::{
 use super::members::NODES_KUBECONFIG;
 use super::service::open_log;
 use crate::certificates::Certificates;
-use crate::{client, components, logs, shutdown};
+use crate::{client, components, logs, shutdown, standalone};
 
 /// Time between two looks at what the containers print.
 const COLLECT: Duration = Duration::from_secs(2);
@@ -65,7 +67,10 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     config.region = region;
     config.pod_network = Some(range(pods).with_context(|| format!("range of pods {pods:?}"))?);
     let (simulator, handle) = Simulator::new(client, config).await?;
-    let simulator = simulator.with_inline_driver(SecretsStore(folder.into()));
+    let changed = feature_gates::load_changes(folder)?;
+    let default = standalone::kubelet_gates(FeatureGates::DEFAULT);
+    let gates = move |minor, name: &str| changed.get(name).copied().unwrap_or_else(|| default(minor, name));
+    let simulator = simulator.with_gates(gates).with_inline_driver(SecretsStore(folder.into()));
     let mut vms = Vms::default();
     // Before the simulator lists the pods, so that those of an earlier process are taken over.
     vms.apply(specs, &handle).await?;

@@ -107,7 +107,7 @@ pub fn component_gates(minor: u32, cluster: &BTreeMap<String, bool>, flags: &[St
 
 /// Reads `--emulated-version` and `--feature-gates`, and warns of the changed gates that are not `is_read`.
 pub(super) fn from_flags(values: &FlagValues, is_read: fn(&str) -> bool) -> Result<FeatureGates> {
-    let minor = emulated_minor(values).map_err(anyhow::Error::msg)?;
+    let minor = emulated_minor(values).map_err(anyhow::Error::msg)?.unwrap_or(FeatureGates::NEWEST_MINOR);
     let defaults = FeatureGates::new(minor, &BTreeMap::new())?;
     let read = |(name, value): (String, String)| {
         (name.trim_start_matches("kube:").to_owned(), parse_bool(&value) == Some(true))

@@ -5,9 +5,12 @@
 //! make ReplicaSets without end. So such a gate stays on until a start at which no template uses it.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use kelson_common::file::replace_private;
 use kelson_schema::features::{FeatureGates, Gate, drop_disabled_fields};
 use kelson_wire::store::{ListOptions, Store};
 use serde_json::{Value, json};
@@ -25,6 +28,31 @@ const TEMPLATES: [(&str, &str); 8] = [
 ];
 /// Objects that are read at a time.
 const PAGE: usize = 500;
+/// File in the cluster's folder with the gates that differ from the defaults. Most clusters have none.
+const CHANGES: &str = "feature-gates.json";
+
+/// Leaves the changed gates of the API server in the cluster's folder, for the process of the simulated nodes.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn save_changes(folder: &Path, gates: FeatureGates) -> Result<()> {
+    let changes: BTreeMap<_, _> = gates.changed_gates().map(|gate| (gate.name().into(), gates.is_on(gate))).collect();
+    if load_changes(folder).is_ok_and(|saved| saved == changes) {
+        return Ok(());
+    }
+    replace_private(&folder.join(CHANGES), &serde_json::to_vec(&changes)?).context(CHANGES)
+}
+
+/// Reads what [`save_changes`] has written.
+///
+/// # Errors
+/// If the file exists and cannot be read.
+pub fn load_changes(folder: &Path) -> Result<BTreeMap<String, bool>> {
+    match std::fs::read(folder.join(CHANGES)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
+        read => serde_json::from_slice(&read.context(CHANGES)?).context(CHANGES),
+    }
+}
 
 /// The gates of a cluster of Kubernetes 1.`minor` with the objects in `store`.
 ///

@@ -10,6 +10,7 @@ use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::status::ApiResult;
 use crate::text_edit::{Edit, apply, insert, without_version};
+use crate::validate::format::dns_subdomain;
 use crate::{Feature, json_scan};
 
 /// Binds a pod that is as the watch cache has it, by the guard of its revision. False: nothing was written.
@@ -25,7 +26,7 @@ pub(crate) async fn bind(request: &ApiRequest<'_>) -> ApiResult<bool> {
         && request.parts.uri.query().is_none()
         && matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json));
     let body = is_usual.then(|| Body::read(request.body, &target.namespace, &target.name)).flatten();
-    let Some(body) = body else { return Ok(false) };
+    let Some(body) = body.filter(|body| dns_subdomain(body.target.name).is_empty()) else { return Ok(false) };
     let Some(labels) = admitted_labels(request, body.target.name) else { return Ok(false) };
 
     let key = target.key();

@@ -1,5 +1,8 @@
 //! The fields that an endpoint resets instead of writing them. The manager of a request never gets these.
 
+use kelson_schema::features::{self, Gate};
+use kelson_schema::versions;
+
 use crate::registry::{ObjectType, Resource, Subresource};
 
 /// Paths of field names.
@@ -28,6 +31,11 @@ pub fn fields(resource: &Resource, subresource: Option<Subresource>) -> ResetFie
         ("pods", Some(Subresource::Status)) => {
             &[&["spec"], &["metadata", "deletionTimestamp"], &["metadata", "ownerReferences"]]
         }
+        ("servicecidrs", None) if !features::enabled(Gate::ServiceCIDRStatusFieldWiping) => &[],
+        ("resourceclaims", Some(Subresource::Status)) if !versions::since(35) => &[&["spec"]],
+        ("", Some(Subresource::Status)) if !versions::since(36) => &[&["spec"]],
+        ("customresourcedefinitions", Some(Subresource::Status)) if !versions::since(36) => &[&["spec"], &["metadata"]],
+        ("csinodes", None) => &[&["status"]],
         (plural, Some(Subresource::Status)) if is_custom || STATUS_WITHOUT_METADATA.contains(&plural) => {
             &[&["spec"], &["metadata"]]
         }

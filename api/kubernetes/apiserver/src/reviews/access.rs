@@ -1,5 +1,6 @@
 //! Whether a user may do something.
 
+use kelson_schema::versions;
 use serde_json::{Value, json};
 
 use crate::auth::{Attributes, ResourceAttributes, User};
@@ -65,6 +66,10 @@ fn check_spec(spec: &Value, names_user: bool) -> Vec<Cause> {
     let resource = &spec["resourceAttributes"];
     let path = &spec["nonResourceAttributes"];
     match (resource.is_null(), path.is_null()) {
+        (false, false) | (true, true) if versions::since(37) => {
+            let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+            errors.push(invalid("spec", &if path.is_null() { "null".into() } else { printed(path) }, why));
+        }
         (false, false) => {
             let why = "cannot be specified in combination with resourceAttributes";
             errors.push(invalid("spec.nonResourceAttributes", &printed(path), why));

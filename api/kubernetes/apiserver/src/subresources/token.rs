@@ -38,6 +38,12 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
     let target = &request.target;
     let account = cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     check_names(request, &body, &account)?;
+    // Only tokens for webhooks have them, which are in alpha.
+    if let Some(attestations) = body["spec"].get("attestations") {
+        let detail =
+            format!("{attestations}: attestations may only be specified with a webhook bound object reference");
+        return Err(StatusError::invalid_kind(GROUP, KIND, "", vec![Cause::invalid("spec.attestations", &detail)]));
+    }
     let uid = metadata_text(&account, "uid");
 
     let mut audiences: Vec<String> = serde_json::from_value(body["spec"]["audiences"].clone()).unwrap_or_default();

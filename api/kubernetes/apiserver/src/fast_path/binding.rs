@@ -11,7 +11,7 @@ use crate::request::negotiation::{self, Encoding};
 use crate::status::ApiResult;
 use crate::text_edit::{Edit, apply, insert, without_version};
 use crate::validate::format::dns_subdomain;
-use crate::{Feature, json_scan};
+use crate::{json_scan};
 
 /// Binds a pod that is as the watch cache has it, by the guard of its revision. False: nothing was written.
 ///
@@ -22,7 +22,6 @@ pub(crate) async fn bind(request: &ApiRequest<'_>) -> ApiResult<bool> {
     let cluster = request.cluster;
     let is_usual = request.fast_paths.is_on(FastPath::Binding)
         && !target.name.is_empty()
-        && cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding)
         && request.parts.uri.query().is_none()
         && matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json));
     let body = is_usual.then(|| Body::read(request.body, &target.namespace, &target.name)).flatten();

@@ -31,6 +31,7 @@ pub fn fields(resource: &Resource, subresource: Option<Subresource>) -> ResetFie
         ("pods", Some(Subresource::Status)) => {
             &[&["spec"], &["metadata", "deletionTimestamp"], &["metadata", "ownerReferences"]]
         }
+        ("servicecidrs", _) if !versions::since(36) => &[],
         ("servicecidrs", None) if !features::enabled(Gate::ServiceCIDRStatusFieldWiping) => &[],
         ("resourceclaims", Some(Subresource::Status)) if !versions::since(35) => &[&["spec"]],
         ("", Some(Subresource::Status)) if !versions::since(36) => &[&["spec"]],

@@ -513,7 +513,7 @@ impl Autoscalers {
         let meta = &autoscaler.metadata;
         // A write from a late cache would remove `ScaledToZero`, and the workload would never start again.
         let is_at_zero = status.current_replicas == 0 && status.desired_replicas == 0;
-        let guard = if is_at_zero { control::guard(meta) } else { json!({"uid": meta.uid}) };
+        let guard = if is_at_zero { json!(control::guard(meta)) } else { json!({"uid": meta.uid}) };
         let patch = json!({"metadata": guard, "status": status});
         control::patch_status(&self.context.client, &AUTOSCALERS, meta, &patch).await
     }

@@ -10,7 +10,8 @@ use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::status::ApiResult;
 use crate::text_edit::{Edit, apply, insert, without_version};
-use crate::{Feature, json_scan};
+use crate::validate::format::dns_subdomain;
+use crate::{json_scan};
 
 /// Binds a pod that is as the watch cache has it, by the guard of its revision. False: nothing was written.
 ///
@@ -21,11 +22,10 @@ pub(crate) async fn bind(request: &ApiRequest<'_>) -> ApiResult<bool> {
     let cluster = request.cluster;
     let is_usual = request.fast_paths.is_on(FastPath::Binding)
         && !target.name.is_empty()
-        && cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding)
         && request.parts.uri.query().is_none()
         && matches!(negotiation::encoding(&request.parts.headers), Ok(Encoding::Json));
     let body = is_usual.then(|| Body::read(request.body, &target.namespace, &target.name)).flatten();
-    let Some(body) = body else { return Ok(false) };
+    let Some(body) = body.filter(|body| dns_subdomain(body.target.name).is_empty()) else { return Ok(false) };
     let Some(labels) = admitted_labels(request, body.target.name) else { return Ok(false) };
 
     let key = target.key();

@@ -16,9 +16,9 @@ use std::sync::Arc;
 
 use gear::Gear;
 use kelson_sched::{
-    Allocation, AllocationMode, Cluster, Decision, DeviceClass, DeviceRule, EXTENDED_RESOURCE_CLAIM, Filter,
-    FilterResult, NodeScores, Pod, PodClass, PodId, PodResourceClaim, PodState, PodTemplate, Profile, Requirement,
-    ResourceClaim, ScoreWeights, Toleration, TolerationOperator, VolumePlan,
+    Allocation, Cluster, Decision, DeviceClass, EXTENDED_RESOURCE_CLAIM, Filter, FilterResult, NodeScores, Pod,
+    PodClass, PodId, PodResourceClaim, PodState, PodTemplate, Profile, ReleaseRules, Requirement, ScoreWeights,
+    Toleration, TolerationOperator, VolumePlan,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -91,13 +91,6 @@ fn devices(rng: &mut StdRng) -> Gear {
         device.unsupported = false;
     }
     for claim in gear.claims.values_mut() {
-        // kube-scheduler compares a device with one device of each other request.
-        let one_each = |claim: &ResourceClaim| {
-            claim.requests.iter().flat_map(|one| &one.choices).all(|choice| choice.amount == AllocationMode::Exactly(1))
-        };
-        if !one_each(claim) {
-            claim.constraints.retain(|one| !matches!(one.rule, DeviceRule::Distinct(_)));
-        }
         for choice in claim.requests.iter_mut().flat_map(|one| &mut one.choices) {
             match rng.random_range(0..30) {
                 0 => choice.selectors.push("must model=big".into()),
@@ -137,7 +130,9 @@ fn snapshot(seed: u64) -> Snapshot {
     // Every second one of the other snapshots has a random profile.
     let profile =
         if is_consumable || seed.is_multiple_of(2) { Profile::default() } else { random::profile::profile(&mut rng) };
-    let mut cluster = Cluster::with_profiles(1, seed, vec![profile.clone()]);
+    let mut rules = ReleaseRules::default();
+    rules.scores_storage = true;
+    let mut cluster = Cluster::with_profiles(1, seed, vec![profile.clone()]).with_rules(rules);
     let mut nodes = Vec::new();
     for at in 0..rng.random_range(3..14) {
         let mut spec = random::node(&mut rng, &format!("node-{at}"));
@@ -155,6 +150,9 @@ fn snapshot(seed: u64) -> Snapshot {
         consumable::add_to_devices(&mut rng, &mut gear);
     }
     disks.apply_to(&mut cluster);
+    for (namespace, name) in disks.capacities.keys() {
+        cluster.set_free_storage(namespace, name, Some(wire::FREE_STORAGE));
+    }
     gear.apply_to(&mut cluster);
     let mut objects = wire::disks(&disks);
     for name in ["shop", "bank", "farm"] {
@@ -204,6 +202,11 @@ fn snapshot(seed: u64) -> Snapshot {
     let (mut answer, refused) = answer(&cluster, &class, &profile.weights);
     let claims = if asked.claims.is_empty() { [0, 0] } else { [answer.feasible.len(), refused] };
     let id = PodId(u64::MAX);
+    for found in cluster.explain_pod(&Pod { id, class: class.clone(), priority: 0 }).nodes {
+        let Some(scores) = answer.feasible.get_mut(&**cluster.node_name(found.node)) else { continue };
+        let of_storage = found.scores.iter().flat_map(|(all, _)| all).filter(|one| one.plugin == "VolumeBinding");
+        scores.extend(of_storage.map(|one| (one.plugin.to_string(), one.normalized)));
+    }
     let choice = match cluster.schedule(&[Pod { id, class, priority: 0 }])[0] {
         Decision::Bound(node) => Some(cluster.node_name(node).to_string()),
         Decision::Unschedulable(_) => None,
@@ -290,6 +293,7 @@ fn upstream_plugins_find_the_same_nodes_and_scores() {
     let mut feasible = 0;
     let mut rejected = 0;
     let mut claims = [0, 0];
+    let mut by_storage = 0;
     for (seed, (line, snapshot)) in answers.iter().zip(snapshots).enumerate() {
         let Snapshot { value, answer: mut ours, choice, claims: of_claims } = snapshot;
         let mut theirs: Answer = serde_json::from_str(line).expect("an answer");
@@ -301,11 +305,13 @@ fn upstream_plugins_find_the_same_nodes_and_scores() {
             answer.feasible.values_mut().for_each(|scores| scores.retain(|_, score| *score != 0));
         }
         assert_eq!(ours, theirs, "snapshot {seed}: {value}");
+        by_storage += theirs.feasible.values().filter(|scores| scores.contains_key("VolumeBinding")).count();
         let total = |node: &String| theirs.feasible[node].values().sum::<i64>();
         let best = theirs.feasible.keys().map(total).max();
         assert_eq!(choice.as_ref().map(total), best, "snapshot {seed}: {choice:?} is not the best");
     }
     assert!(feasible > 100 && rejected > 100, "{feasible} nodes feasible and {rejected} not: too few to prove much");
+    assert!(by_storage > 0, "no node had a score for its storage");
     let [allowed, refused] = claims;
     assert!(allowed > 100 && refused > 100, "claims allow {allowed} nodes and refuse {refused}: too few to prove much");
 }

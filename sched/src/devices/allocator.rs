@@ -27,6 +27,8 @@ use crate::volumes::state::Key;
 const MAX_RESULTS: usize = 32;
 /// Maximum number of attempts to assign a device on one node, over all combinations.
 const MAX_STEPS: usize = 1 << 17;
+/// End of kube-scheduler's message for a selector that reads a missing attribute.
+const MISSING_KEY_HINT: &str = ". consider using CEL optional chaining (.? followed by orValue()) or guarding the check with has() for optional fields";
 /// Maximum number of subrequests per request (`FirstAvailableDeviceRequestMaxSize` of the API).
 const MAX_CHOICES: i64 = 8;
 
@@ -152,13 +154,15 @@ impl<'a> Allocator<'a> {
                     };
                     of_request = of_request.min(count);
                 }
+                if of_request > MAX_RESULTS - least {
+                    return refuse(format!(
+                        "claim {}, request {}: adding {of_request} devices exceeds the claim limit of {MAX_RESULTS}, \
+                         with {least} already accounted for",
+                        full_name(key),
+                        request.name
+                    ));
+                }
                 least += of_request;
-            }
-            if least > MAX_RESULTS {
-                return refuse(format!(
-                    "claim {}: number of requested devices {least} exceeds the claim limit of {MAX_RESULTS}",
-                    full_name(key)
-                ));
             }
             if let Some(at) = claim.constraints.iter().position(|constraint| constraint.rule == DeviceRule::Unknown) {
                 return refuse(format!(
@@ -190,7 +194,11 @@ impl<'a> Allocator<'a> {
             }
             while at < pool.end {
                 let requested = self.requested(claim, request, choice);
-                if self.matches(claim, choice, at)? && self.has_capacity(at, requested, &[]) {
+                // A device whose capacity is in use still counts, so that the request waits for it.
+                let capacities = &self.candidates[at].device.consumable;
+                let fits = capacity::consumption(capacities, requested)
+                    .is_some_and(|amounts| capacity::is_within(capacities, amounts.iter()));
+                if self.matches(claim, choice, at)? && fits {
                     all.push(at);
                 }
                 at += 1;
@@ -223,7 +231,13 @@ impl<'a> Allocator<'a> {
             };
             return refuse(match error {
                 SelectorError::Compile(why) => format!("{of}: selector #{number}: CEL compile error: {why}"),
-                SelectorError::Run(why) => format!("{of}: selector #{number}: CEL runtime error: {why}"),
+                SelectorError::Run(why) => {
+                    let hint = if why.contains("no such key:") { MISSING_KEY_HINT } else { "" };
+                    format!(
+                        "{of}: selector #{number} on device {}: CEL runtime error: {why}{hint}",
+                        self.device_name(at)
+                    )
+                }
             });
         }
         Ok(usable)

@@ -322,14 +322,16 @@ mod tests {
         let with =
             |selector: &str| asking(vec![DeviceSubRequest { selectors: vec![selector.into()], ..choice("", 1) }]);
         assert_eq!(why(&mut world, asking(vec![choice("", 25)])), Err("cannot allocate all claims.".into()));
-        let many = "claim d/a: number of requested devices 33 exceeds the claim limit of 32.";
+        let many =
+            "claim d/a, request r: adding 33 devices exceeds the claim limit of 32, with 0 already accounted for.";
         assert_eq!(why(&mut world, asking(vec![choice("", 33)])), Err(many.into()));
         assert_eq!(
             why(&mut world, with("odd")),
             Err("claim d/a: selector #0: CEL compile error: no such word.".into())
         );
-        let failed = "claim d/a: selector #0: CEL runtime error: no such key: model.";
-        assert_eq!(why(&mut world, with("fail")), Err(failed.into()));
+        let failed = why(&mut world, with("fail")).unwrap_err();
+        assert!(failed.starts_with("claim d/a: selector #0 on device "), "{failed}");
+        assert!(failed.contains(": CEL runtime error: no such key: model. consider using"), "{failed}");
         assert_eq!(why(&mut world, asking(vec![choice("", 24)])), Ok("n".into()));
         world.claim("b", Some(asking(vec![choice("", 1)])));
         assert_eq!(world.place_one("b"), refused("1 cannot allocate all claims"));

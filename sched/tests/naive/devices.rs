@@ -398,12 +398,15 @@ impl Naive {
                         }
                     });
                 }
-                least += counts.into_iter().min().unwrap_or(0);
-            }
-            if least > 32 {
-                return Err(format!(
-                    "claim {namespace}/{name}: number of requested devices {least} exceeds the claim limit of 32"
-                ));
+                let more = counts.into_iter().min().unwrap_or(0);
+                if least + more > 32 {
+                    return Err(format!(
+                        "claim {namespace}/{name}, request {}: adding {more} devices exceeds the claim limit of 32, \
+                         with {least} already accounted for",
+                        request.name
+                    ));
+                }
+                least += more;
             }
             if let Some(at) = claim.constraints.iter().position(|one| one.rule == DeviceRule::Unknown) {
                 return Err(format!(

@@ -324,6 +324,7 @@ pub fn disks(disks: &Disks) -> Vec<Value> {
                 "metadata": { "namespace": &**namespace, "name": &**name },
                 "storageClassName": &*one.class,
                 "nodeTopology": label_selector(&one.topology),
+                "capacity": FREE_STORAGE.to_string(),
                 "maximumVolumeSize": one.limit.map(|limit| limit.to_string()),
             }),
         ));
@@ -348,6 +349,7 @@ pub fn profile(profile: &Profile) -> Value {
     let scores = [
         ("NodeResourcesFit", weights.fit),
         ("NodeResourcesBalancedAllocation", weights.balanced_allocation),
+        ("VolumeBinding", i64::from(profile.filters.contains(Filter::VolumeBinding))),
         ("ImageLocality", weights.image_locality),
         ("TaintToleration", weights.taint_toleration),
         ("NodeAffinity", weights.node_affinity),
@@ -408,3 +410,6 @@ pub fn profile(profile: &Profile) -> Value {
         ],
     })
 }
+
+/// Free bytes of each CSIStorageCapacity. They are equal, because kube-scheduler scores any one that fits.
+pub const FREE_STORAGE: i64 = 10 << 30;

@@ -6,12 +6,12 @@ use serde::Deserialize;
 
 use super::FastPath;
 use crate::admission::{self, Attributes, Operation, Plugin, Steps};
+use crate::json_scan;
 use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::status::ApiResult;
 use crate::text_edit::{Edit, apply, insert, without_version};
 use crate::validate::format::dns_subdomain;
-use crate::{json_scan};
 
 /// Binds a pod that is as the watch cache has it, by the guard of its revision. False: nothing was written.
 ///

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::path::Path;
 use crate::schema::Type;
+use crate::versions::since;
 
 /// Most errors of one object. Each element of a long list can have several, which are far longer than the element.
 const MAX_ERRORS: usize = 1000;
@@ -84,6 +85,11 @@ impl FieldError {
                 Value::String(value) => text.push_str(&quote(value)),
                 Value::Number(number) if number.is_f64() => {
                     text.push_str(&format_float(number.as_f64().unwrap_or_default()))
+                }
+                Value::Null if !since(34) => text.push_str("\"null\""),
+                Value::Array(items) if !since(34) && items.iter().all(Value::is_string) => {
+                    let quoted: Vec<String> = items.iter().filter_map(Value::as_str).map(quote).collect();
+                    text.push_str(&format!("[]string{{{}}}", quoted.join(", ")));
                 }
                 value => text.push_str(&value.to_string()),
             }

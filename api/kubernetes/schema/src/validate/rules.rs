@@ -12,6 +12,7 @@ use crate::resources::{is_namespaced, strategy_of};
 use crate::schema::Type;
 use crate::strategy::{Revalidation, Strategy};
 use crate::subresource::Subresource;
+use crate::versions::wording;
 
 /// [`super::decode()`] for an object that a client writes. `old` is the stored object, or null.
 ///
@@ -37,7 +38,7 @@ pub fn create(object: &Value, ty: &'static Type) -> Vec<FieldError> {
     }
     (strategy.validate)(object, &mut errors);
     (strategy.validate_create)(object, &mut errors);
-    errors.0
+    wording::adapt(ty.name, errors.0)
 }
 
 /// Checks an object that is to replace `old`: its own rules, and what may not change.
@@ -57,7 +58,7 @@ pub fn update(object: &Value, old: &Value, ty: &'static Type) -> Vec<FieldError>
         }
         (strategy.validate_update)(object, old, &mut errors);
     }
-    errors.0
+    wording::adapt(ty.name, errors.0)
 }
 
 /// Whether anything has changed that the rules of the kind read.
@@ -76,9 +77,11 @@ fn has_changed(object: &Value, old: &Value, ty: &Type, strategy: &Strategy) -> b
 /// [`update`] for an object that was written through a subresource. A status also needs [`status`].
 pub fn subresource(object: &Value, old: &Value, ty: &'static Type, written: Subresource) -> Vec<FieldError> {
     let Some(rules) = strategy_of(ty).subresource(written) else { return update(object, old, ty) };
-    let mut errors = Errors(if rules.validates_as_update { update(object, old, ty) } else { Vec::new() });
+    let mut found = if rules.validates_as_update { update(object, old, ty) } else { Vec::new() };
+    let mut errors = Errors::default();
     (rules.validate)(object, old, &mut errors);
-    errors.0
+    found.extend(wording::adapt(ty.name, errors.0));
+    found
 }
 
 /// Checks an object whose status was written.
@@ -87,7 +90,7 @@ pub fn status(object: &Value, old: &Value, ty: &Type) -> Vec<FieldError> {
     let mut errors = Errors::default();
     ratchet::check(object, old, &mut errors, strategy.validate_status);
     (strategy.validate_status_update)(object, old, &mut errors);
-    errors.0
+    wording::adapt(ty.name, errors.0)
 }
 
 /// Warnings about an accepted object; `old` is the object that it replaces.

@@ -4,6 +4,7 @@
 //! ranges: ` @35-`, ` @-36` or ` @34-34,36-`. A rule that changed without a feature gate asks [`since`].
 
 mod releases;
+pub(crate) mod wording;
 
 pub use releases::RELEASES;
 

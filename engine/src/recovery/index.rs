@@ -38,7 +38,9 @@ pub(super) fn load(backend: &dyn Backend, state: State, threads: usize) -> Resul
     let revisions = revision_splits(state, threads);
     let next = AtomicUsize::new(0);
     let mut runs = Vec::new();
-    for sorted in in_parallel(threads, &|_| sort_ranges(backend, &revisions, &next)) {
+    // After an error no thread takes a further range.
+    let sort = |_| sort_ranges(backend, &revisions, &next).inspect_err(|_| next.store(revisions.len() + 1, Relaxed));
+    for sorted in in_parallel(threads, &sort) {
         runs.extend(sorted?);
     }
 

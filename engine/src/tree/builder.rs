@@ -5,7 +5,7 @@ use std::iter::zip;
 use super::keys::Keys;
 use super::node::{Branch, Child, FANOUT, Leaf, MAX_KEY_BYTES, Node, separator};
 use super::nodes::Nodes;
-use super::{State, Tree};
+use super::{State, Tree, common_prefix};
 use crate::history::{Change, NewestVersion};
 
 /// A subtree that is in no tree yet. It leaks unless [`Tree::from_leaves`] gets it.
@@ -43,7 +43,8 @@ impl LeafBuilder {
     pub fn push(&mut self, key: &[u8], change: Change) {
         let last = self.keys[..self.newest.len()].last();
         if last.is_none_or(|last| last != key) {
-            let is_full = self.newest.len() == FANOUT || self.key_bytes + key.len() > MAX_KEY_BYTES;
+            let is_full = self.newest.len() == FANOUT
+                || !fit_in_node(&self.keys[0], key, self.newest.len() + 1, self.key_bytes + key.len());
             if let Some(last) = last.filter(|_| is_full) {
                 let next = separator(last, key.to_vec());
                 self.close_leaf();
@@ -89,6 +90,11 @@ impl Tree {
     }
 }
 
+/// Whether a node has room for `count` ascending keys with `bytes` bytes in all. It stores their common prefix once.
+fn fit_in_node(first: &[u8], last: &[u8], count: usize, bytes: usize) -> bool {
+    bytes <= MAX_KEY_BYTES || bytes - (count - 1) * common_prefix(first, last) <= MAX_KEY_BYTES
+}
+
 /// Builds the next higher level. Each branch but the last has at least two children, however long their keys are.
 fn parents(level: Vec<Subtree>, nodes: &Nodes) -> Vec<Subtree> {
     let mut parents = Vec::new();
@@ -97,7 +103,7 @@ fn parents(level: Vec<Subtree>, nodes: &Nodes) -> Vec<Subtree> {
         let mut key_bytes = 0;
         let fitting = zip(1..FANOUT, level.as_slice()).take_while(|(index, sibling)| {
             key_bytes += sibling.lower_bound.len();
-            *index == 1 || key_bytes <= MAX_KEY_BYTES
+            *index == 1 || fit_in_node(&level.as_slice()[0].lower_bound, &sibling.lower_bound, *index, key_bytes)
         });
         let count = fitting.count();
 
@@ -112,4 +118,25 @@ fn parents(level: Vec<Subtree>, nodes: &Nodes) -> Vec<Subtree> {
         parents.push(Subtree { lower_bound: first.lower_bound, child: Child::of(nodes.add(branch)) });
     }
     parents
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+    use crate::Revision;
+
+    #[test]
+    fn keys_with_a_long_common_prefix_fill_their_nodes() {
+        let mut builder = LeafBuilder::new(b"");
+        for number in 0..FANOUT * FANOUT {
+            let key = [&[b'/'; MAX_KEY_BYTES * 2 / 3][..], &number.to_be_bytes()].concat();
+            builder.push(&key, Change::Put { at: Revision { main: 2, sub: number as u32 }, lease: 0, length: 1 });
+        }
+        let leaves = builder.finish();
+        assert_eq!(leaves.len(), FANOUT);
+
+        let tree = Tree::from_leaves(leaves);
+        tree.check_shape();
+        assert_eq!(tree.state.root.len(), FANOUT);
+    }
 }

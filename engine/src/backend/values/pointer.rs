@@ -61,3 +61,27 @@ pub(super) fn decode(stored: &[u8]) -> Option<(&[u8], Option<ValuePointer>)> {
     };
     Some((head, (pointer.length > 0).then_some(pointer)))
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_bytes_are_a_record_or_a_pointer_or_cut_short(
+            stored in vec(prop_oneof![Just(TAG), Just(0), any::<u8>()], 0..40),
+        ) {
+            let pointer_bytes = 1 + size_of::<ValuePointer>();
+            match decode(&stored) {
+                None => assert!(is_tagged(&stored) && stored.len() < pointer_bytes),
+                Some((head, Some(pointer))) => assert_eq!(pointer.encode(head, &mut BytesMut::new()), stored),
+                Some((head, None)) => assert_eq!(head, &stored[if is_tagged(&stored) { pointer_bytes } else { 0 }..]),
+            }
+        }
+    }
+}

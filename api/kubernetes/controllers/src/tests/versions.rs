@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use kelson_kube::{FeatureGates, Gate};
+use kelson_wire::kube::{Body, BoxError, Transport};
 
 use super::*;
-use crate::kinds::{DEVICE_TAINT_RULES, RESOURCE_CLAIMS, STATEFUL_SETS, VOLUME_CLAIMS, VOLUMES};
+use crate::kinds::{
+    CUSTOM_RESOURCE_DEFINITIONS, DEVICE_TAINT_RULES, RESOURCE_CLAIMS, STATEFUL_SETS, STORAGE_MIGRATIONS, VOLUME_CLAIMS,
+    VOLUMES,
+};
 
 /// Starts the API server and the controllers of Kubernetes 1.`minor`, and adds so many nodes.
 async fn cluster_of(minor: u32, store: &ModelStore, nodes: usize) -> Cluster {
@@ -120,4 +125,59 @@ async fn a_taint_rule_evicts_the_pods_of_its_devices_and_shows_its_progress() {
     cluster.delete(&Gvr::PODS, "patient", json!({})).await;
     assert_eq!(condition(&says("drain", "1 pod evicted since").await, "EvictionInProgress"), "False");
     assert!(cluster.get(&Gvr::PODS, "other").await.is_object());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_rewrites_the_objects_of_an_earlier_storage_version() {
+    let cluster = roles::cluster("svm").await;
+    let name = "toys.example.com";
+    let toys = Gvr { group: "example.com", resource: "toys", kind: "Toy", ..Gvr::PODS };
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    let version =
+        |name: &str, storage: bool| json!({"name": name, "served": true, "storage": storage, "schema": schema});
+    let names = json!({"plural": "toys", "kind": "Toy"});
+    let spec = json!({"group": toys.group, "scope": "Namespaced", "names": names, "versions": [version("v1", true)]});
+    cluster.create(&CUSTOM_RESOURCE_DEFINITIONS, json!({"metadata": {"name": name}, "spec": spec})).await;
+    let toy = json!({"apiVersion": "example.com/v1", "kind": "Toy", "metadata": {"name": "t"}});
+    let before: Value = poll::until("the toy", async || cluster.client.create(&toys, "default", &toy).await).await;
+    let versions = json!({"spec": {"versions": [version("v1", false), version("v2", true)]}});
+    cluster.patch(&CUSTOM_RESOURCE_DEFINITIONS, name, versions).await;
+    cluster.until(&Gvr { version: "v2", ..toys }, "t", Value::is_object).await;
+
+    let resource = json!({"group": toys.group, "resource": toys.resource});
+    cluster.create(&STORAGE_MIGRATIONS, json!({"metadata": {"name": "m"}, "spec": {"resource": resource}})).await;
+    cluster.until(&CUSTOM_RESOURCE_DEFINITIONS, name, |one| one["status"]["storedVersions"] == json!(["v2"])).await;
+    assert_ne!(cluster.get(&toys, "t").await["metadata"]["resourceVersion"], before["metadata"]["resourceVersion"]);
+}
+
+/// An API server whose watches never show the lease of `node-0`, which is newer at each read. It counts the reads.
+struct LateLeases(Arc<dyn Transport>, AtomicUsize);
+
+#[async_trait::async_trait]
+impl Transport for LateLeases {
+    async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+        if !request.uri().path().ends_with("/leases/node-0") {
+            return self.0.call(request).await;
+        }
+        let year = 2030 + self.1.fetch_add(1, Ordering::Relaxed);
+        let lease =
+            json!({"metadata": {"name": "node-0"}, "spec": {"renewTime": format!("{year}-01-01T00:00:00.000000Z")}});
+        Ok(http::Response::new(kelson_wire::kube::full(lease.to_string())))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_cache_of_leases_loses_no_node() {
+    let gateway =
+        Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::without_controllers()).await.unwrap();
+    let api = Arc::new(LateLeases(gateway.transport(User::new("admin", &["system:masters"])), AtomicUsize::new(0)));
+    let config = Config {
+        node_monitor_period: Duration::from_millis(50),
+        node_monitor_grace_period: Duration::ZERO,
+        ..Config::default()
+    };
+    let cluster = Cluster::on(Client::new(api.clone(), "test"), 2, config).await;
+    cluster.until(&Gvr::NODES, "node-1", |node| condition(node, "Ready") == "Unknown").await;
+    poll::until("a second read", async || (api.1.load(Ordering::Relaxed) > 1).then_some(()).ok_or("none")).await;
+    assert_eq!(condition(&cluster.get(&Gvr::NODES, "node-0").await, "Ready"), "True");
 }

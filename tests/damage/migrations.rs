@@ -69,6 +69,8 @@ fn a_crash_during_the_import_following_or_cut_over_from_etcd_loses_nothing() {
     writes.put(&member, IN_ETCD / 2);
     poll::until("the cut-over", START, || cut_over(&member));
     writes.put(&member, 2);
+    let journal = member.data().join("migration/journal.json");
+    poll::until("the end of the migration", START, || if journal.exists() { Err("it has a journal") } else { Ok(()) });
     let mut points = traced.stop();
 
     let completes = |acknowledged: usize| {

@@ -127,11 +127,12 @@ impl ServerFlags {
         VersionOptions::new(self.kubernetes_version, move |minor| {
             let in_version = |minor| -> Result<_> {
                 let gates = apiserver::api_gates(&api_server, minor).context("--kube-apiserver-arg")?;
-                let own = |flags| standalone::component_gates(gates.emulated_minor(), &[].into(), flags);
+                let of_controllers = standalone::server_controller_gates(gates.emulated_minor(), &controllers);
+                let of_scheduler = standalone::component_gates(gates.emulated_minor(), &[].into(), &scheduler);
                 let mut features = ComponentFeatures::new(gates);
                 features.controllers =
-                    standalone::controller_features(own(&controllers).context("--kube-controller-manager-arg")?);
-                features.scheduler = standalone::scheduler_features(own(&scheduler).context("--kube-scheduler-arg")?);
+                    standalone::controller_features(of_controllers.context("--kube-controller-manager-arg")?);
+                features.scheduler = standalone::scheduler_features(of_scheduler.context("--kube-scheduler-arg")?);
                 Ok(features)
             };
 

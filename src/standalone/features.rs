@@ -105,21 +105,30 @@ pub fn component_gates(minor: u32, cluster: &BTreeMap<String, bool>, flags: &[St
     Ok(FeatureGates::new(minor, &wanted)?)
 }
 
+/// The gates of the controllers in `kelson server`.
+pub fn server_controller_gates(minor: u32, flags: &[String]) -> Result<FeatureGates> {
+    tolerant_gates(minor, &named_gates(flags)?)
+}
+
+/// Earlier releases started with unknown and locked gates, so these only cause a warning.
+fn tolerant_gates(minor: u32, wanted: &BTreeMap<String, bool>) -> Result<FeatureGates> {
+    let defaults = FeatureGates::new(minor, &BTreeMap::new())?;
+    Ok(FeatureGates::new(minor, wanted).unwrap_or_else(|error| {
+        tracing::warn!("Kubernetes refuses these --feature-gates; the known ones apply as given: {error}");
+        let known = wanted.iter().filter_map(|(name, is_on)| Some((Gate::named(name)?, *is_on)));
+        known.fold(defaults, |gates, (gate, is_on)| gates.with_gate(gate, is_on))
+    }))
+}
+
 /// Reads `--emulated-version` and `--feature-gates`, and warns of the changed gates that are not `is_read`.
 pub(super) fn from_flags(values: &FlagValues, is_read: fn(&str) -> bool) -> Result<FeatureGates> {
     let minor = emulated_minor(values).map_err(anyhow::Error::msg)?.unwrap_or(FeatureGates::NEWEST_MINOR);
-    let defaults = FeatureGates::new(minor, &BTreeMap::new())?;
     let read = |(name, value): (String, String)| {
         (name.trim_start_matches("kube:").to_owned(), parse_bool(&value) == Some(true))
     };
     let wanted: BTreeMap<_, _> = values.pairs("feature-gates").into_iter().map(read).collect();
 
-    // Earlier releases started with unknown and locked gates, so these are no errors.
-    let gates = FeatureGates::new(minor, &wanted).unwrap_or_else(|error| {
-        tracing::warn!("Kubernetes refuses these --feature-gates; the known ones apply as given: {error}");
-        let known = wanted.iter().filter_map(|(name, is_on)| Some((Gate::named(name)?, *is_on)));
-        known.fold(defaults, |gates, (gate, is_on)| gates.with_gate(gate, is_on))
-    });
+    let gates = tolerant_gates(minor, &wanted)?;
     let changed = gates.changed_gates().filter(|gate| ![Gate::ComponentFlagz, Gate::ComponentStatusz].contains(gate));
     let idle: Vec<_> = changed.map(Gate::name).filter(|name| !is_read(name)).collect();
     if !idle.is_empty() {

@@ -190,7 +190,7 @@ class ConformanceRun:
     def run_real(self, tests: Sequence[ConformanceTest]) -> None:
         serial = [test for test in tests if "[Serial]" in test.name or "[Disruptive]" in test.name]
         with real_cluster(self.programs, Path(tempfile.mkdtemp("", "real-", self.options.results / "logs"))) as config:
-            for part, jobs in (([test for test in tests if test not in serial], self.options.jobs), (serial, 1)):
+            for part, jobs in ([test for test in tests if test not in serial], self.options.jobs), (serial, 1):
                 self.run(part, lambda _: contextlib.nullcontext(config), jobs)
 
 

@@ -150,6 +150,15 @@ async fn a_webhook_is_skipped_exactly_if_its_service_has_only_simulated_pods() {
 }
 
 #[tokio::test]
+async fn beside_a_real_node_a_pod_that_could_run_there_is_not_skipped() {
+    let cluster = Cluster::start(|_| {}).await;
+    assert!(cluster.skips_a_simulated_pod().await);
+    let node = json!({"metadata": {"name": "joined", "labels": {"kelson.dev/containers": "real"}}});
+    cluster.create(&Gvr::NODES, "", node).await;
+    assert!(!cluster.is_skipped("hook").await);
+}
+
+#[tokio::test]
 async fn a_server_that_reaches_pods_directly_skips_nothing() {
     let cluster = Cluster::start(|config| config.pods_through_kubelets = false).await;
     assert!(!cluster.skips_a_simulated_pod().await);

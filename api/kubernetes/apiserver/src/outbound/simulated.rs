@@ -7,6 +7,8 @@
 //! 2. The Service selects a scheduled pod of its own namespace, and each of its endpoints is a pod.
 //! 3. The kubelet of each such pod confirms for this call that it simulates the pod's node.
 //! 4. No local process plays one of the pods, and the settings of the simulation allow it.
+//! 5. The cluster has no real node, or each pod of the Service requires a simulated one. Otherwise any user could move
+//!    a webhook to a simulated node, by filling the real ones or by preempting its pod.
 //!
 //! No EndpointSlice, label of a node or object of another namespace causes a skip. Without an answer of a kubelet the
 //! call is made as usual. A route has no address: it leads through the pod's kubelet into a connection of `kelson run`.
@@ -29,6 +31,10 @@ use crate::object::{list_at, text_at};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Node names in one query, which keeps it below 13 KiB.
 const NODES_PER_QUERY: usize = 50;
+/// The label of Kelson's real nodes, as a key in JSON.
+const REAL_LABEL: &str = "\"kelson.dev/containers\"";
+/// The node selector that the placement of a mixed test cluster gives to pods.
+const PLACEMENT_LABEL: &str = "kelson.dev/placement";
 
 /// Where a call goes.
 #[derive(Debug)]
@@ -69,7 +75,10 @@ impl Outbound {
         let service_port = service.spec().ports().iter().find(|entry| entry.port() == i64::from(*port))?;
 
         let mut nodes = self.endpoint_nodes(namespace, name)?;
-        let pods = self.selected_pods(namespace, &service);
+        let mut pods = self.selected_pods(namespace, &service);
+        let stays_simulated =
+            pods.iter().all(|pod| pod.spec().node_selector().get(PLACEMENT_LABEL) == Some("simulated"));
+        pods.retain(|pod| !pod.spec().node_name().is_empty());
         let example = pods.first()?;
         nodes.extend(pods.iter().map(|pod| pod.spec().node_name().to_owned()));
         let confirmations = self.confirm(kubelets, namespace, &nodes).await?;
@@ -85,8 +94,16 @@ impl Outbound {
 
         let workload = workload(example);
         let why = format!("its pod is simulated; to answer, use `kelson run -n {namespace} {workload} -- PROGRAM`");
+        if !stays_simulated && self.has_real_node() {
+            return Some(Destination::Refused(format!("{why}, or the node selector kelson.dev/containers=real")));
+        }
         let is_skipped = confirmations.iter().all(|confirmation| confirmation.calls == "skip");
         Some(if is_skipped { Destination::Skipped(why) } else { Destination::Refused(why) })
+    }
+
+    fn has_real_node(&self) -> bool {
+        let label = memchr::memmem::Finder::new(REAL_LABEL);
+        self.services.nodes.entries("").iter().any(|node| label.find(&node.labels()).is_some())
     }
 
     /// The nodes of a Service's endpoints, ready or not. `None` if one may be a real server.
@@ -100,8 +117,8 @@ impl Outbound {
         nodes.collect()
     }
 
-    /// The pods of a Service that have a node and have not ended. Those that are not ready count, because a simulated
-    /// pod often waits for a Secret that another simulated pod was to write.
+    /// The pods of a Service that have not ended. Those that are not ready count, because a simulated pod often
+    /// waits for a Secret that another simulated pod was to write.
     fn selected_pods(&self, namespace: &str, service: &Service) -> Vec<Pod> {
         let selector = service.spec().selector();
         if selector.is_empty() || service.spec().r#type() == "ExternalName" {
@@ -115,7 +132,6 @@ impl Outbound {
         });
         let is_selected = |pod: &Pod| {
             selector.iter().all(|(key, value)| pod.metadata().labels().get(key) == Some(value))
-                && !pod.spec().node_name().is_empty()
                 && !matches!(pod.status().phase(), "Succeeded" | "Failed")
         };
         entries.iter().filter_map(|entry| entry.parse()).map(Pod::from).filter(is_selected).collect()

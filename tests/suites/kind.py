@@ -21,7 +21,9 @@ import kind_images
 import kind_projects
 from control_plane import ADDRESS, REPOSITORY, is_isolated, restart_isolated, running
 from go_modules import Workspace
+from real_vms_region import output, until
 from scenarios import cert_manager
+from scenarios.cluster import manifest
 
 REGISTRY_PORT = "5000"
 STEP_SECONDS = 3600
@@ -30,13 +32,13 @@ STEP_SECONDS = 3600
 def run(log: Path, *command: str | Path, folder: Path | None = None, **variables: str) -> None:
     """Runs a command after the one line that a project adds to its CI."""
     script = 'settings=$(kelson tools "$HOME/tools") && eval "$settings" && exec "$@"'
-    with log.open("ab") as output:
+    with log.open("ab") as file:
         subprocess.run(
             ["sh", "-c", script, "sh", *command],
             cwd=folder,
             env=os.environ | variables,
-            stdout=output,
-            stderr=output,
+            stdout=file,
+            stderr=file,
             check=True,
             timeout=STEP_SECONDS,
         )
@@ -77,12 +79,30 @@ def install_cert_manager(folder: Path, log: Path, cluster: str) -> None:
     run(log, folder / "helm/bin/helm", "install", "cert-manager", chart, *flags)
 
 
+def call_webhooks(folder: Path, log: Path, cluster: str) -> None:
+    """The generated specs call no webhook. This deploys the manager as the project's README says, and removes it."""
+    make = kind_projects.make_command(folder)
+    image = "example.com/guestbook:v0.0.1"
+    run(log, *make, "docker-build", f"IMG={image}", GOFLAGS=kind_projects.go_flags(folder))
+    run(log, "kind", "load", "docker-image", image, "--name", cluster)
+    run(log, *make, "deploy", f"IMG={image}", GOFLAGS=kind_projects.go_flags(folder))
+
+    sample = json.dumps(manifest("webapp.example.com/v1", "Guestbook", "sample", spec={}))
+    until("a Guestbook", lambda: output("kubectl", "create", "-f", "-", input=sample))
+    logs = ["kubectl", "logs", "-n", "guestbook-system", "deployment/guestbook-controller-manager"]
+    calls = ("Defaulting for Guestbook", "Validation for Guestbook upon creation")
+    until("the calls in the manager's log", lambda: all(call in output(*logs) for call in calls))
+    print(f"{'':13}the manager has logged a call of each webhook", flush=True)
+    run(log, *make, "undeploy")
+
+
 def kubebuilder(folder: Path, log: Path) -> None:
     """`make test-e2e` of the kubebuilder project."""
     make = kind_projects.make_command(folder)
     with docker_hub(log, kind_images.pack_curl("docker.io/curlimages/curl:latest")):
         run(log, *make, "setup-test-e2e")
         install_cert_manager(folder, log, "guestbook-test-e2e")
+        call_webhooks(folder, log, "guestbook-test-e2e")
         run(log, *make, "test-e2e", GOFLAGS=f"{kind_projects.go_flags(folder)} -count=1")
 
 
@@ -150,7 +170,7 @@ def passes(name: str, folder: Path) -> bool:
     began = time.monotonic()
     try:
         SCENARIOS[name][1](folder, log)
-    except subprocess.SubprocessError as error:
+    except (subprocess.SubprocessError, TimeoutError) as error:
         print(f"{name:13}failed: {error}", flush=True)
         return False
     specs = sum(map(int, re.findall(r"(\d+) Passed", log.read_text())))

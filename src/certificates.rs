@@ -31,6 +31,8 @@ pub struct Certificates {
     address: SocketAddr,
     /// The first Service address.
     service_ip: IpAddr,
+    /// Further names and addresses of the API server.
+    names: Vec<String>,
 }
 
 impl Certificates {
@@ -41,7 +43,7 @@ impl Certificates {
     pub fn open(folder: &Path, address: SocketAddr) -> Result<Certificates> {
         let authority = Authority::open(folder).context("certificates")?;
         let service_ip = kelson_kube::Config::default().kubernetes_service_ip();
-        Ok(Certificates { authority, folder: folder.to_path_buf(), address, service_ip })
+        Ok(Certificates { authority, folder: folder.to_path_buf(), address, service_ip, names: Vec::new() })
     }
 
     /// For an API server whose Services have addresses in this range.
@@ -57,6 +59,12 @@ impl Certificates {
     pub fn with_service_ranges(mut self, ranges: &[IpNet]) -> Certificates {
         self.service_ip = kelson_kube::Config::default().with_service_ranges(ranges).kubernetes_service_ip();
         self
+    }
+
+    /// For an API server that clients also reach under these names or addresses.
+    #[must_use]
+    pub fn with_names(self, names: Vec<String>) -> Certificates {
+        Certificates { names, ..self }
     }
 
     /// Opens the authority that an API server has made in `folder`.
@@ -88,7 +96,9 @@ impl Certificates {
     pub fn server_identity(&self, advertised: IpAddr, host_name: &str) -> Result<Identity> {
         let listening = self.address.ip().to_string();
         let advertised = advertised.to_string();
-        Ok(self.authority.server(&[&listening, &advertised, host_name], self.service_ip)?)
+        let mut hosts = vec![listening.as_str(), advertised.as_str(), host_name];
+        hosts.extend(self.names.iter().map(String::as_str));
+        Ok(self.authority.server(&hosts, self.service_ip)?)
     }
 
     /// What the API server serves with, also where it is reached at another address than it listens on.

@@ -124,9 +124,9 @@ pub fn advertised(has_real_vms: bool) -> IpAddr {
 ///
 /// # Errors
 /// If the folder cannot be written to.
-pub fn prepare(folder: &Path, port: u16, services: Range, advertised: IpAddr) -> Result<()> {
+pub fn prepare(folder: &Path, port: u16, services: Range, advertised: IpAddr, names: Vec<String>) -> Result<()> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let certificates = Certificates::open(&folder.join("pki"), address)?.with_services(services);
+    let certificates = Certificates::open(&folder.join("pki"), address)?.with_services(services).with_names(names);
     // Both make what they name.
     components::gateway_config(&certificates, address)?;
     components::controllers_config(&certificates)?;
@@ -199,10 +199,11 @@ pub async fn run() -> Result<()> {
 async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()> {
     store_member::join(node, settings).await?;
     let version = Version::parse(&settings.version).with_context(|| format!("version {:?}", settings.version))?;
-    let limits = ServerOptions::default();
+    let limits = ServerOptions { quota_bytes: settings.profile.store.quota_backend_bytes, ..ServerOptions::default() };
     let store = Arc::new(LocalStore::new(node.clone(), limits.max_request_bytes).with_quota(limits.quota_bytes));
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, settings.own()?.api));
     let certificates = Certificates::open(&settings.folder.join("pki"), address)?.with_services(settings.services);
+    let certificates = certificates.with_names(settings.profile.certificate_names());
     let (service_network, service_prefix) = settings.services;
     let flagged = FlaggedSettings::read(&settings.profile, version.1)?;
     let mut config = flagged.api_server(kelson_kube::Config {
@@ -218,6 +219,9 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     config.advertise.set_ip(advertised);
     config.egress_selector =
         settings.real_pod_cidr.as_ref().map(|_| ConfigFile::from_text(kelson_vm::egress_selector(&settings.folder)));
+    if let Some(ipv6) = settings.profile.ipv6 {
+        config.service_cidrs = [config.service_ranges(), vec![ipv6.services.into()]].concat();
+    }
     set_identities(&mut config, settings)?;
     rotation::delete_earlier_tokens(&*store, settings.rotations).await.context("bootstrap tokens")?;
     let gateway = Gateway::start(store, config).await.context("API server")?;
@@ -239,6 +243,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     let mut configured = flagged.controllers(components::controllers_config(&certificates)?);
     if let Some(pods) = &settings.real_pod_cidr {
         configured.cluster_cidrs = vec![pods.clone()];
+        configured.cluster_cidrs.extend(settings.profile.ipv6.map(|ipv6| ipv6.pods.to_string()));
     }
     configured.simulated_provisioners = PROVISIONERS.map(String::from).into();
     let run = move |token| kelson_controllers::run(controllers.clone(), configured.clone(), token);

@@ -218,7 +218,9 @@ impl Creation {
 
     /// The region would retry a port that is taken for half a minute.
     async fn check_sockets(&self, clusters: &Clusters<'_>) -> Result<()> {
-        let api = self.profile.api_server_port.map(|port| (Ipv4Addr::LOCALHOST, port.get()).into());
+        let ip = self.profile.api_server_address.unwrap_or(Ipv4Addr::LOCALHOST);
+        listen::on((ip, 0).into(), "apiServerAddress")?;
+        let api = self.profile.api_server_port.map(|port| (ip, port.get()).into());
         let _held = api.map(|address| listen::on(address, "apiServerPort")).transpose()?;
         if self.profile.has_real_nodes() {
             kelson_vm::check_sockets(&self.profile, &clusters.session.folder.join("clusters")).await?;

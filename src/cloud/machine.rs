@@ -151,7 +151,7 @@ async fn start(
     let processes = &mut *processes;
     let members = match &mut processes.members {
         Some(members) => members,
-        none => none.insert(Members::open(folder, wanted.port, ranges).await?),
+        none => none.insert(Members::open(folder, profile, wanted.port, ranges).await?),
     };
     // Kubelets keep their addresses while running members are replaced.
     if !members.are_running() && processes.nodes.is_none() && processes.node_start.is_none() {

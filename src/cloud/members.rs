@@ -3,6 +3,7 @@
 //! Members are replaced one after the other, so that a cluster with several goes on meanwhile. A cluster gets more or
 //! fewer members while it runs: the first one keeps the data and changes the store's membership.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -61,10 +62,16 @@ impl Members {
     ///
     /// # Errors
     /// If the port is taken or the folder cannot be used.
-    pub async fn open(folder: &Path, port: u16, ranges: watch::Receiver<AuthorizedRanges>) -> Result<Members> {
+    pub async fn open(
+        folder: &Path,
+        profile: &TestProfile,
+        port: u16,
+        ranges: watch::Receiver<AuthorizedRanges>,
+    ) -> Result<Members> {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot use {}", folder.display()))?;
         let list = MemberList { port, ..MemberList::load(folder)? };
-        let balancer = Balancer::start(port, ranges).await?;
+        let address = profile.api_server_address.unwrap_or(Ipv4Addr::LOCALHOST);
+        let balancer = Balancer::start_at(address, port, ranges).await?;
         orphans::wait_for_end(folder).await?;
         Ok(Members { folder: folder.to_path_buf(), list, running: Vec::new(), balancer })
     }
@@ -88,8 +95,13 @@ impl Members {
         let services =
             range(&wanted.service_cidr).with_context(|| format!("range of Services {:?}", wanted.service_cidr))?;
         let advertised = control_plane::advertised(wanted.real_pod_cidr.is_some());
-        tokio::task::spawn_blocking(move || control_plane::prepare(&folder, port, services, advertised)).await??;
-        let credentials = Kubeconfig::load(&self.folder.join("kubeconfig"))?;
+        let names = profile.certificate_names();
+        tokio::task::spawn_blocking(move || control_plane::prepare(&folder, port, services, advertised, names))
+            .await??;
+        let mut credentials = Kubeconfig::load(&self.folder.join("kubeconfig"))?;
+        if let Some(address) = profile.api_server_address {
+            credentials.server = format!("https://{address}:{port}");
+        }
         self.write_internal("kubeconfig", INTERNAL_KUBECONFIG)?;
         self.write_internal("pki/nodesim.kubeconfig", NODES_KUBECONFIG)?;
         let all = self.list.members.clone();

@@ -41,6 +41,7 @@ pub fn config(settings: &Settings) -> Result<Config> {
 pub async fn open(settings: &Settings, serving: &mut Tasks) -> Result<Node> {
     let own = settings.own()?;
     let mut config = config(settings)?;
+    config.fsync = !settings.profile.store.unsafe_no_fsync;
     if !settings.has_peers {
         return Ok(Node::open(config).await?);
     }

@@ -1,8 +1,13 @@
 //! The settings that only test clusters have. `tests/suites/real_nodes.py` tests those of real nodes.
 
+use std::sync::Arc;
+
 use http::Method;
 use kelson_client::region::RegionClient;
-use kelson_wire::kube::{Gvr, ListParams};
+use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams};
+use rand::SeedableRng;
+use rand::distr::{Alphanumeric, SampleString};
+use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use super::{User, succeeds};
@@ -99,6 +104,7 @@ fn a_mistake_in_the_file_is_named_before_anything_starts() {
         ("apiServerFlags: {tls-min-version: VersionTLS13}", "decides tls-min-version itself"),
         ("controllerManagerFlags: {nonsense: 1}", "controllerManagerFlags: unknown flag"),
         ("schedulerFlags: {config: absent.yaml}", "schedulerFlags: --config absent.yaml"),
+        ("apiServerNames: ['a b']", "must be an IP address or a host name"),
         ("simulation: {strikt: true}", "strikt"),
         ("pools: [{nodeName: a}, {nodeName: a}]", "another pool has the name a"),
         ("pools: [{real: true, mounts: [{hostPath: absent, nodePath: /a}]}]", "mounts[0]: hostPath"),
@@ -111,6 +117,34 @@ fn a_mistake_in_the_file_is_named_before_anything_starts() {
         let error = user.refusal("cluster create a --config cluster.yaml");
         assert!(error.contains(expected) && !error.contains("starting"), "{text}: {error}");
     }
+}
+
+#[test]
+fn the_api_server_has_its_address_and_names_and_the_store_its_quota() {
+    let user = User::new();
+    let file = "{apiServerAddress: 127.0.0.2, apiServerNames: [docker], pools: [{nodes: 1}], \
+                store: {unsafeNoFsync: true, quotaBackendBytes: 8000000}}";
+    std::fs::write(user.path("cluster.yaml"), file).expect("a file");
+    succeeds(&mut user.kelson("cluster create a --config cluster.yaml --kubeconfig config"));
+    let mut config = Kubeconfig::load(&user.path("config")).expect("a kubeconfig");
+    assert!(config.server.starts_with("https://127.0.0.2:"), "{}", config.server);
+
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    config.server = config.server.replace("127.0.0.2", "127.0.0.1");
+    for (name, is_served) in [("docker", true), ("other", false)] {
+        config.options.tls_server_name = name.into();
+        let client = Client::new(Arc::new(Https::new(&config).expect("a transport")), "test");
+        assert_eq!(runtime.block_on(client.get_path::<Value>("/version", &[])).is_ok(), is_served, "{name}");
+    }
+
+    let client = client(&user.path("config"));
+    // The store would compress a regular text.
+    let text = Alphanumeric.sample_string(&mut StdRng::seed_from_u64(1), 500_000);
+    let large = json!({"metadata": {"generateName": "large-"}, "data": {"text": text}});
+    let create = |_| runtime.block_on(client.create::<Value>(&Gvr::CONFIG_MAPS, "default", &large)).err();
+    let error = (0..100).find_map(create).expect("the quota ends the writes");
+    assert!(error.to_string().contains("space exceeded"), "{error}");
+    succeeds(&mut user.kelson("cluster delete a"));
 }
 
 #[test]

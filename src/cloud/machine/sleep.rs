@@ -33,7 +33,9 @@ impl SleepHost for Machine {
         let members = match &mut processes.members {
             Some(members) => members,
             none => {
-                let opened = Members::open(&self.folder(uid), control_plane.port, self.ranges(uid).subscribe()).await;
+                let profile = self.profile(uid);
+                let ranges = self.ranges(uid).subscribe();
+                let opened = Members::open(&self.folder(uid), &profile, control_plane.port, ranges).await;
                 none.insert(opened.map_err(failed)?)
             }
         };

@@ -154,7 +154,7 @@ pub struct Balancer {
     changed: Arc<Notify>,
     clients: Arc<Clients>,
     internal_port: u16,
-    _tasks: [AbortOnDropHandle<()>; 3],
+    _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Balancer {
@@ -163,19 +163,32 @@ impl Balancer {
     /// # Errors
     /// If the port is taken.
     pub async fn start(port: u16, ranges: watch::Receiver<AuthorizedRanges>) -> Result<Balancer> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
-        let listener = listener.with_context(|| format!("cannot listen on port {port} of the cluster"))?;
+        Balancer::start_at(Ipv4Addr::LOCALHOST, port, ranges).await
+    }
+
+    /// [`Balancer::start`] with the cluster's port also at `address`, which may be 0.0.0.0.
+    ///
+    /// # Errors
+    /// If the port is taken, or the machine lacks the address.
+    pub async fn start_at(address: Ipv4Addr, port: u16, ranges: watch::Receiver<AuthorizedRanges>) -> Result<Balancer> {
+        let has_loopback = address.is_unspecified() || address == Ipv4Addr::LOCALHOST;
+        let mut listeners = Vec::new();
+        for ip in std::iter::once(address).chain((!has_loopback).then_some(Ipv4Addr::LOCALHOST)) {
+            let listener = TcpListener::bind((ip, port)).await;
+            listeners.push(listener.with_context(|| format!("cannot listen on port {port} of the cluster at {ip}"))?);
+        }
+
         let backends = Arc::new(Backends::default());
         let internal = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("no free port for the cluster")?;
         let internal_port = internal.local_addr()?.port();
         let clients = Arc::new(Clients::default());
-        let accepting = tokio::spawn(accept(listener, backends.clone(), clients.clone(), Some(ranges)));
+        let serve = |listener| tokio::spawn(accept(listener, backends.clone(), clients.clone(), Some(ranges.clone())));
         let internal = tokio::spawn(accept(internal, backends.clone(), Arc::default(), None));
         let changed = Arc::new(Notify::new());
         let watched = backends.clone();
         let change = changed.clone();
         let watching = tokio::spawn(async move { watched.watch(&change).await });
-        let _tasks = [accepting, internal, watching].map(AbortOnDropHandle::new);
+        let _tasks = listeners.into_iter().map(serve).chain([internal, watching]).map(AbortOnDropHandle::new).collect();
         Ok(Balancer { backends, changed, clients, internal_port, _tasks })
     }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use kelson_common::cidr::{self, Ipv4Net};
+use kelson_common::cidr::{self, Ipv4Net, Ipv6Net};
 use kelson_common::file::replace_private;
 use serde_json::{Map, Value, json};
 
@@ -283,7 +283,9 @@ SystemdCgroup = {has_systemd}
 
 /// Template of the pod network. containerd fills in the address range when the kubelet has learned it from the Node.
 /// `mtu` is in bytes; `None` for that of Ethernet.
-pub fn network(layout: &NodeLayout, mtu: Option<u64>) -> String {
+pub fn network(layout: &NodeLayout, mtu: Option<u64>, has_ipv6: bool) -> String {
+    let mut routes = vec![json!({"dst": "0.0.0.0/0"})];
+    routes.extend(has_ipv6.then(|| json!({"dst": "::/0"})));
     let ranges = "RANGES";
     let config = json!({
         "cniVersion": "1.0.0",
@@ -302,7 +304,7 @@ pub fn network(layout: &NodeLayout, mtu: Option<u64>) -> String {
                     "type": "host-local",
                     "dataDir": layout.text("addresses"),
                     "ranges": ranges,
-                    "routes": [{"dst": "0.0.0.0/0"}],
+                    "routes": routes,
                 },
             },
             {"type": "portmap", "capabilities": {"portMappings": true}},
@@ -316,7 +318,7 @@ pub fn network(layout: &NodeLayout, mtu: Option<u64>) -> String {
 ///
 /// # Errors
 /// A file cannot be read or written.
-pub fn refresh_network(layout: &NodeLayout, range: Option<Ipv4Net>) -> Result<()> {
+pub fn refresh_network(layout: &NodeLayout, range: Option<Ipv4Net>, ipv6: Option<Ipv6Net>) -> Result<()> {
     let file = layout.config(NETWORK_FILE);
     let config: Value =
         std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
@@ -329,10 +331,13 @@ pub fn refresh_network(layout: &NodeLayout, range: Option<Ipv4Net>) -> Result<()
         }
         return Ok(());
     };
-    if range == Some(present) {
+    let second = ipv6.map(|range| json!([{"subnet": range.to_string()}]));
+    let has_second = second.is_none() || second.as_ref() == config.pointer("/plugins/0/ipam/ranges/1");
+    if range == Some(present) && has_second {
         return Ok(());
     }
-    let ranges = json!([[{"subnet": range.unwrap_or(present).to_string()}]]).to_string();
+    let first = json!([{"subnet": range.unwrap_or(present).to_string()}]);
+    let ranges = Value::from_iter(std::iter::once(first).chain(second)).to_string();
     layout.write(NETWORK_FILE, &std::fs::read_to_string(layout.config("network.template"))?.replace(RANGES, &ranges))
 }
 
@@ -347,7 +352,7 @@ mod tests {
 
     #[test]
     fn the_network_is_a_template_with_one_gap() {
-        let text = network(&NodeLayout { folder: "/node".into() }, None);
+        let text = network(&NodeLayout { folder: "/node".into() }, None, false);
         let filled = text.split_once("[{{").zip(text.rsplit_once("{{end}}]")).map(|((before, _), (_, after))| {
             serde_json::from_str::<Value>(&format!("{before}[[{{\"subnet\": \"10.112.0.0/24\"}}]]{after}")).unwrap()
         });
@@ -359,16 +364,19 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let layout = NodeLayout { folder: folder.path().into() };
         std::fs::create_dir_all(layout.config("network")).unwrap();
-        layout.write("network.template", &network(&layout, Some(1450))).unwrap();
+        layout.write("network.template", &network(&layout, Some(1450), false)).unwrap();
         layout
-            .write(NETWORK_FILE, &network(&layout, None).replace(RANGES, r#"[[{"subnet": "10.1.0.0/24"}]]"#))
+            .write(NETWORK_FILE, &network(&layout, None, false).replace(RANGES, r#"[[{"subnet": "10.1.0.0/24"}]]"#))
             .unwrap();
         for (range, expected) in [(None, "10.1.0.0/24"), (cidr::parse_ipv4("10.2.0.0/24"), "10.2.0.0/24")] {
-            refresh_network(&layout, range).unwrap();
+            refresh_network(&layout, range, None).unwrap();
             let config: Value = serde_json::from_slice(&std::fs::read(layout.config(NETWORK_FILE)).unwrap()).unwrap();
             assert_eq!(config["plugins"][0]["ipam"]["ranges"][0][0]["subnet"], expected);
             assert_eq!(config["plugins"][0]["mtu"], 1450);
         }
+
+        refresh_network(&layout, cidr::parse_ipv4("10.2.0.0/24"), "fd00:1::/64".parse().ok()).unwrap();
+        assert!(std::fs::read_to_string(layout.config(NETWORK_FILE)).unwrap().contains("fd00:1::/64"));
     }
 
     #[test]

@@ -215,7 +215,7 @@ impl RealNode {
             session.write_files(info.as_ref())?;
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
-                self.start_runtime(wanted, &mut tasks.runtime).await?;
+                self.start_runtime(wanted, overrides.ipv6_address.is_some(), &mut tasks.runtime).await?;
             }
             let agents = session.start(&mut tasks.session).await?;
             let certificates = session.certificates();
@@ -259,7 +259,7 @@ impl RealNode {
     }
 
     /// Starts containerd, in place of an earlier one, and imports the images.
-    async fn start_runtime(&self, network: PodNetwork, tasks: &mut Tasks) -> Result<()> {
+    async fn start_runtime(&self, network: PodNetwork, has_ipv6: bool, tasks: &mut Tasks) -> Result<()> {
         take(tasks).stop().await?;
         let programs = &self.programs;
         let layout = &self.layout;
@@ -268,8 +268,8 @@ impl RealNode {
             _ => None,
         };
         layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
-        layout.write("network.template", &files::network(layout, mtu))?;
-        files::refresh_network(layout, None)?;
+        layout.write("network.template", &files::network(layout, mtu, has_ipv6))?;
+        files::refresh_network(layout, None, None)?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,

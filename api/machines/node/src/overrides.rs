@@ -1,6 +1,8 @@
 //! A user's settings for the programs of a node.
 
-use anyhow::{Result, bail};
+use std::net::Ipv6Addr;
+
+use anyhow::{Result, ensure};
 use serde_json::{Map, Value};
 
 /// The kubelet's flags and fields without which the node does not join, or that other settings stand for.
@@ -31,6 +33,10 @@ const OWNED: [&str; 24] = [
     "serverTLSBootstrap",
 ];
 
+/// The same for kube-proxy.
+const OWNED_BY_PROXY: [&str; 6] =
+    ["apiVersion", "clientConnection", "featureGates", "hostnameOverride", "kind", "mode"];
+
 /// What [`NodeSettings`](crate::NodeSettings) has no field for.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -39,6 +45,8 @@ pub struct ProgramOverrides {
     pub kubelet_flags: Vec<String>,
     /// Fields that replace those of kube-proxy's configuration.
     pub kube_proxy: Map<String, Value>,
+    /// The second address of a dual-stack node. Its pods then have both families.
+    pub ipv6_address: Option<Ipv6Addr>,
 }
 
 impl ProgramOverrides {
@@ -47,9 +55,19 @@ impl ProgramOverrides {
     /// # Errors
     /// If the node sets it.
     pub fn check_kubelet_setting(name: &str) -> Result<()> {
-        if OWNED.contains(&name) {
-            bail!("Kelson decides {name} itself: remove it");
-        }
-        Ok(())
+        refuse_owned(name, &OWNED)
     }
+
+    /// Checks the name of a field of kube-proxy's configuration.
+    ///
+    /// # Errors
+    /// If the node sets it.
+    pub fn check_proxy_setting(name: &str) -> Result<()> {
+        refuse_owned(name, &OWNED_BY_PROXY)
+    }
+}
+
+fn refuse_owned(name: &str, owned: &[&str]) -> Result<()> {
+    ensure!(!owned.contains(&name), "Kelson decides {name} itself: remove it");
+    Ok(())
 }

@@ -115,7 +115,11 @@ impl Session<'_> {
         layout.write("kubelet.json", &files::kubelet(layout, self.machine, &self.settings).to_string())?;
         let mut proxy = files::kube_proxy(layout, self.machine, self.settings.features.network);
         for (field, value) in &self.overrides.kube_proxy {
-            proxy[field] = value.clone();
+            // A user's field of `conntrack` must leave the others, whose defaults change the machine's kernel.
+            match (&mut proxy[field], value) {
+                (Value::Object(own), Value::Object(further)) => own.extend(further.clone()),
+                (own, _) => *own = value.clone(),
+            }
         }
         layout.write("kube-proxy.json", &proxy.to_string())
     }
@@ -195,6 +199,7 @@ impl Session<'_> {
         let path = |path: &Path| path.display().to_string();
         let labels: Vec<&str> =
             [REAL_LABEL].into_iter().chain(self.settings.labels.iter().map(String::as_str)).collect();
+        let second_address = self.overrides.ipv6_address.map(|address| format!(",{address}")).unwrap_or_default();
         let own = [
             ("config", path(&self.layout.config("kubelet.json"))),
             ("bootstrap-kubeconfig", path(&self.layout.config("bootstrap.kubeconfig"))),
@@ -202,7 +207,7 @@ impl Session<'_> {
             ("cert-dir", path(&self.layout.config("certificates"))),
             ("root-dir", path(&self.layout.folder.join("kubelet"))),
             ("hostname-override", self.machine.name.clone()),
-            ("node-ip", self.machine.address.to_string()),
+            ("node-ip", format!("{}{second_address}", self.machine.address)),
             ("node-labels", labels.join(",")),
         ];
         let further = self.overrides.kubelet_flags.iter().map(|flag| format!("--{flag}"));

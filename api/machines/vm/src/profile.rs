@@ -1,5 +1,6 @@
 //! Checks the settings of a test cluster's real nodes against this machine, before anything starts.
 
+use std::net::IpAddr;
 use std::path::{Component, Path};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -15,11 +16,19 @@ use crate::network::ports::Listener;
 const NODE_PATHS: [&str; 8] =
     ["/dev", "/etc/hosts", "/proc", "/run", "/sys", "/usr", "/var/lib/kelson", "/var/log/containers"];
 
-/// Checks mounts, mirrors and the settings of kubelets.
+/// Checks names, mounts, mirrors and the settings of kubelet and kube-proxy.
 ///
 /// # Errors
 /// With the field of the cluster file.
 pub fn check_profile(profile: &TestProfile) -> Result<()> {
+    for name in &profile.api_server_names {
+        let is_valid =
+            kelson_node::is_node_name(name.strip_prefix("*.").unwrap_or(name)) || name.parse::<IpAddr>().is_ok();
+        ensure!(is_valid, "apiServerNames: {name:?} must be an IP address or a host name in lowercase");
+    }
+    for name in profile.kube_proxy_config.keys() {
+        ProgramOverrides::check_proxy_setting(name).context("kubeProxyConfig")?;
+    }
     for (registry, urls) in &profile.registry_mirrors {
         mirrors::check(registry, urls).with_context(|| format!("registryMirrors.{registry}"))?;
     }

@@ -26,7 +26,7 @@ use crate::machines::{Machines, unless_absent};
 use crate::network::namespace::NetworkNamespace;
 use crate::network::ports::{self, MappedPorts};
 use crate::network::proxy;
-use crate::network::router::{Applied, FIRST_MACHINE_SLOT, Router, node_address};
+use crate::network::router::{Applied, FIRST_MACHINE_SLOT, Router, add_ipv6, node_address};
 use crate::sandbox::Sandbox;
 use crate::settings::{BootSettings, Bootstrap, READY, SupervisorSettings, pool_of};
 use crate::{cloud_controller, mirrors, remains};
@@ -263,6 +263,9 @@ impl Supervisor {
         std::fs::create_dir_all(&boot.root).with_context(|| format!("cannot create {}", boot.root.display()))?;
         let network = NetworkNamespace::create()?;
         self.router.connect(&network, slot).await?;
+        if let Some(ranges) = settings.profile.ipv6 {
+            add_ipv6(&network, slot, ranges).await?;
+        }
         for address in mirrors::on_machine(&settings.profile.registry_mirrors) {
             record.mirrors.push(ports::share_loopback(&network, address)?);
         }

@@ -71,7 +71,7 @@ pub trait TestClusterHost: Send + Sync {
     /// Checks that it can run `count` real VMs in all, and has the programs for those of a profile.
     fn check_real_nodes(&self, profile: &TestProfile, version: Version, count: usize) -> Result<(), HostError>;
 
-    /// Gives a cluster its profile. The region calls it before each start.
+    /// Gives a cluster its profile. The region calls it before each start and sleep.
     fn set_profile(&self, uid: &str, profile: TestProfile);
 
     /// Why a real node cannot become Ready, if one of its programs keeps ending.

@@ -213,6 +213,9 @@ impl Region {
 
     async fn end_processes(&self, cluster: &Cluster, min_idle: Option<Duration>) -> ArmResult<bool> {
         self.host.set_authorized_ranges(&cluster.uid, self.served_clients(cluster)).map_err(host_failed)?;
+        if let Some(profile) = cluster.test_profile() {
+            self.test_host()?.set_profile(&cluster.uid, profile);
+        }
         self.sleep_host()?.sleep(&self.wanted_control_plane(cluster)?, min_idle).await.map_err(host_failed)
     }
 

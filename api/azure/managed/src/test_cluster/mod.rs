@@ -3,12 +3,14 @@
 //! These settings name programs, files and ports of the region's machine. So no request carries them: the client writes
 //! them to a file in the region's data directory, and the request names that file.
 
+mod ipv6;
 mod placement;
 mod profile;
 
+pub use ipv6::Ipv6Ranges;
 pub(crate) use placement::{PLACEMENT_LABEL, node_kind};
 pub use placement::{Placement, PodRule};
-pub use profile::{ComponentFlags, Mount, PoolProfile, PortMapping, Protocol, ProxyMode, TestProfile};
+pub use profile::{ComponentFlags, Mount, PoolProfile, PortMapping, Protocol, ProxyMode, StoreProfile, TestProfile};
 
 /// The field of a request for a new cluster that names the file with its [`TestProfile`].
 pub const PROFILE_FIELD: &str = "kelsonTestProfile";

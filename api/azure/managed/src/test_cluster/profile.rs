@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::ipv6::Ipv6Ranges;
 use super::placement::Placement;
 
 /// What a test cluster has beyond Azure's document. It does not change after the creation. Paths are absolute.
@@ -22,14 +23,35 @@ pub struct TestProfile {
     pub controller_manager_flags: ComponentFlags,
     pub scheduler_flags: ComponentFlags,
     pub api_server_port: Option<NonZeroU16>,
+    /// Where the API server listens beside 127.0.0.1.
+    pub api_server_address: Option<Ipv4Addr>,
+    /// Further host names and addresses in its certificate.
+    pub api_server_names: Vec<String>,
+    pub store: StoreProfile,
+    /// The second family of a dual-stack cluster.
+    pub ipv6: Option<Ipv6Ranges>,
     pub placement: Option<Placement>,
     /// Folders with the programs of real nodes, searched before those of the region.
     pub program_dirs: Vec<PathBuf>,
     pub kube_proxy_mode: Option<ProxyMode>,
+    /// Fields of a KubeProxyConfiguration.
+    pub kube_proxy_config: Map<String, Value>,
+    /// Whether each user may write to a new persistent volume, also without `fsGroup`.
+    pub world_writable_volumes: bool,
     /// URLs by the name of the registry, in the order in which they are tried.
     pub registry_mirrors: BTreeMap<String, Vec<String>>,
     /// By the name of the pool.
     pub pools: BTreeMap<String, PoolProfile>,
+}
+
+/// The settings of the cluster's store, with the meanings of etcd's flags.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct StoreProfile {
+    pub unsafe_no_fsync: bool,
+    /// 0 stands for the default.
+    pub quota_backend_bytes: i64,
 }
 
 /// The part of a [`TestProfile`] for one pool.
@@ -139,9 +161,14 @@ impl TestProfile {
         self.pools.values().any(|pool| pool.real)
     }
 
+    /// The names that the API server's certificate has beside the usual ones.
+    pub fn certificate_names(&self) -> Vec<String> {
+        self.api_server_names.iter().cloned().chain(self.api_server_address.map(|ip| ip.to_string())).collect()
+    }
+
     /// The profile of a fork. It names nothing of the machine, because a tenant can own the fork.
     pub(crate) fn for_fork(self) -> TestProfile {
-        let TestProfile { feature_gates, runtime_config, placement, .. } = self;
-        TestProfile { feature_gates, runtime_config, placement, ..TestProfile::default() }
+        let TestProfile { feature_gates, runtime_config, placement, ipv6, .. } = self;
+        TestProfile { feature_gates, runtime_config, placement, ipv6, ..TestProfile::default() }
     }
 }

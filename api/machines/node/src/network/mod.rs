@@ -1,5 +1,6 @@
 //! The pod network of a machine: settings of the kernel, and the ways to the pods of other nodes.
 
+mod ipv6;
 mod links;
 mod nat;
 mod plan;
@@ -69,14 +70,20 @@ pub async fn keep(
     let changes = Changes::default();
     changes.follow(&nodes);
     nodes.wait_synced().await;
-    let mut applied = None;
+    let mut applied: Option<NetworkPlan> = None;
     let mut next_at = Instant::now();
     let mut failures = 0;
     loop {
         let plan = NetworkPlan::new(&nodes.all(), &name, port);
         if let Some(plan) = plan.as_ref().filter(|_| plan != applied || Instant::now() >= next_at) {
-            let result = nat::exempt(&programs, &plan.exemptions()).await.and(links::apply(&programs, plan).await);
-            let result = result.and(files::refresh_network(&layout, Some(plan.range)));
+            let exempted = nat::exempt(&programs, "iptables", &plan.exemptions()).await;
+            let mut result = exempted.and(links::apply(&programs, plan).await);
+            if let Some(ipv6) = &plan.ipv6 {
+                let before = applied.as_ref().and_then(|applied| applied.ipv6.as_ref());
+                result = result.and(ipv6.apply(&programs, before).await);
+            }
+            let second_range = plan.ipv6.as_ref().map(|ipv6| ipv6.range);
+            let result = result.and(files::refresh_network(&layout, Some(plan.range), second_range));
             next_at = Instant::now() + if result.is_ok() { RESYNC } else { KEEP_ALIVE };
             // A node that joins lacks its annotations for a moment, so only a failure that repeats is reported, once.
             failures = if result.is_ok() { 0 } else { failures + u64::from(applied.as_ref() == Some(plan)) };

@@ -31,14 +31,14 @@ impl Exemption {
     }
 }
 
-/// Replaces all exemptions, including those of an earlier process.
+/// Replaces all exemptions, including those of an earlier process. `program` is `iptables` or `ip6tables`.
 ///
 /// # Errors
 /// `iptables` fails.
-pub async fn exempt(programs: &NodePrograms, wanted: &BTreeSet<Exemption>) -> Result<()> {
-    let listing = iptables(programs, &["--list-rules", "POSTROUTING"]).await?;
+pub async fn exempt(programs: &NodePrograms, program: &str, wanted: &BTreeSet<Exemption>) -> Result<()> {
+    let listing = in_table(programs, program, &["--list-rules", "POSTROUTING"]).await?;
     for change in exemption_changes(&listing, wanted) {
-        iptables(programs, &change.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        in_table(programs, program, &change.iter().map(String::as_str).collect::<Vec<_>>()).await?;
     }
     Ok(())
 }
@@ -58,7 +58,7 @@ fn exemption_changes(listing: &str, wanted: &BTreeSet<Exemption>) -> Vec<Vec<Str
 /// # Errors
 /// `iptables` fails.
 pub async fn remove(programs: &NodePrograms) -> Result<()> {
-    exempt(programs, &BTreeSet::new()).await?;
+    exempt(programs, "iptables", &BTreeSet::new()).await?;
     let rules = iptables(programs, &["--list-rules"]).await?;
     let (own, chains) = own_rules(&rules);
     for rule in own {
@@ -78,7 +78,11 @@ pub async fn remove(programs: &NodePrograms) -> Result<()> {
 }
 
 async fn iptables(programs: &NodePrograms, arguments: &[&str]) -> Result<String> {
-    programs.run("iptables", &[&["--wait", "--table", "nat"], arguments].concat(), "").await
+    in_table(programs, "iptables", arguments).await
+}
+
+async fn in_table(programs: &NodePrograms, program: &str, arguments: &[&str]) -> Result<String> {
+    programs.run(program, &[&["--wait", "--table", "nat"], arguments].concat(), "").await
 }
 
 /// Removes the chains that the kubelet leaves, and those of the plugin for host ports unless another network uses them.

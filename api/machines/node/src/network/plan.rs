@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kelson_common::cidr::Ipv4Net;
 
+use super::ipv6::Ipv6Plan;
 use super::nat::Exemption;
 use crate::objects::{EXTERNAL_ADDRESS, NAT_ADDRESS, NodeView, VXLAN_PORT};
 
@@ -20,6 +21,7 @@ pub struct NetworkPlan {
     pub routes: BTreeMap<Ipv4Net, Ipv4Addr>,
     /// Ranges with the VXLAN endpoint of their node.
     pub tunnels: BTreeMap<Ipv4Net, SocketAddrV4>,
+    pub ipv6: Option<Ipv6Plan>,
 }
 
 /// Simulated nodes have loopback addresses, and no routes.
@@ -42,6 +44,7 @@ impl NetworkPlan {
             is_behind_nat: own_nat.is_some(),
             routes: BTreeMap::new(),
             tunnels: BTreeMap::new(),
+            ipv6: Ipv6Plan::new(nodes, own),
         };
         for node in nodes {
             let (Some(range), Some(address)) = (node.pod_range(), address(node)) else { continue };

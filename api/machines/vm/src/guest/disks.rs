@@ -84,10 +84,12 @@ struct UnpublishRequest {
 struct NodeService {
     plugin: PluginInfo,
     node: NodeInfo,
+    /// Whether all new volumes have the mode of a file share.
+    is_world_writable: bool,
 }
 
 /// Listens in the kubelet's root folder. The future serves the kubelet until it is dropped.
-pub fn serve(vm: &RealVm, kubelet: &Path) -> Result<impl Future<Output = ()> + use<>> {
+pub fn serve(vm: &RealVm, is_world_writable: bool, kubelet: &Path) -> Result<impl Future<Output = ()> + use<>> {
     let open = |name: &str| {
         let socket = kubelet.join(name);
         std::fs::create_dir_all(socket.parent().unwrap_or(kubelet))?;
@@ -103,6 +105,7 @@ pub fn serve(vm: &RealVm, kubelet: &Path) -> Result<impl Future<Output = ()> + u
             versions: vec!["1.0.0".into()],
         },
         node: NodeInfo { node_id: vm.node.name.clone(), max_volumes: vm.data_disks.into() },
+        is_world_writable,
     };
     let handler: Arc<Handler> =
         Arc::new(move |method, request| service.call(method, request).map_err(|error| format!("{error:#}")));
@@ -123,7 +126,7 @@ impl NodeService {
             "/pluginregistration.Registration/GetInfo" => return Ok(Some(frame(&self.plugin))),
             "/csi.v1.Node/NodeGetInfo" => return Ok(Some(frame(&self.node))),
             "/pluginregistration.Registration/NotifyRegistrationStatus" | "/csi.v1.Node/NodeGetCapabilities" => {}
-            "/csi.v1.Node/NodePublishVolume" => publish(&PublishRequest::decode(request)?)?,
+            "/csi.v1.Node/NodePublishVolume" => publish(&PublishRequest::decode(request)?, self.is_world_writable)?,
             "/csi.v1.Node/NodeUnpublishVolume" => {
                 unpublish(Path::new(&UnpublishRequest::decode(request)?.target_path))?
             }
@@ -133,8 +136,8 @@ impl NodeService {
     }
 }
 
-fn publish(request: &PublishRequest) -> Result<()> {
-    let disk = create_disk(Path::new(DISK_FOLDER), request)?;
+fn publish(request: &PublishRequest, is_world_writable: bool) -> Result<()> {
+    let disk = create_disk(Path::new(DISK_FOLDER), request, is_world_writable)?;
     let target = Path::new(&request.target_path);
     // A repeated request must not add a second mount.
     unpublish(target)?;
@@ -142,14 +145,15 @@ fn publish(request: &PublishRequest) -> Result<()> {
 }
 
 /// The folder of a volume. A new one has the mode of a new file system, or that of a file share.
-fn create_disk(disks: &Path, request: &PublishRequest) -> Result<PathBuf> {
+fn create_disk(disks: &Path, request: &PublishRequest, is_world_writable: bool) -> Result<PathBuf> {
     ensure!(is_plain_name(&request.volume_id), "the volume handle is not the name of a disk");
     let capability = request.capability.as_ref().context("the request has no volume capability")?;
     ensure!(capability.block.is_none(), "real VMs do not support volumeMode Block");
     let is_shared = capability.access.as_ref().is_some_and(|access| MULTI_NODE.contains(&access.mode));
+    let mode = if is_shared || is_world_writable { 0o777 } else { 0o755 };
     let disk = disks.join(&request.volume_id);
     match std::fs::create_dir(&disk) {
-        Ok(()) => std::fs::set_permissions(&disk, Permissions::from_mode(if is_shared { 0o777 } else { 0o755 }))?,
+        Ok(()) => std::fs::set_permissions(&disk, Permissions::from_mode(mode))?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error).context("cannot create the disk"),
     }
@@ -173,7 +177,7 @@ mod tests {
         let create = |name: &str, mode: i32, block: Option<Vec<u8>>| {
             let capability = Some(VolumeCapability { block, access: Some(AccessMode { mode }) });
             let request = PublishRequest { volume_id: name.into(), capability, ..PublishRequest::default() };
-            let disk = create_disk(disks.path(), &PublishRequest::decode(&request.encode_to_vec()[..]).unwrap());
+            let disk = create_disk(disks.path(), &PublishRequest::decode(&request.encode_to_vec()[..]).unwrap(), false);
             disk.ok().map(|disk| disk.metadata().unwrap().permissions().mode() & 0o777)
         };
         assert_eq!((create("disk", 1, None), create("share", 5, None)), (Some(0o755), Some(0o777)));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kelson_managed::pool::RealVm;
+use kelson_managed::test_cluster::Ipv6Ranges;
 use kelson_node::{ProgramOverrides, RealNode};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
@@ -61,7 +62,7 @@ fn prepare(settings: &BootSettings) -> Result<(RealNode, impl Future<Output = ()
     node.settings.kubelet.insert("kubeReserved".into(), reserved(vm));
     node.settings.kubelet.insert("providerID".into(), vm.provider_id.clone().into());
     node.settings.kubelet.extend(kubelet_config(settings));
-    Ok((node, disks::serve(vm, &Path::new(NODE_FOLDER).join("kubelet"))?))
+    Ok((node, disks::serve(vm, settings.profile.world_writable_volumes, &Path::new(NODE_FOLDER).join("kubelet"))?))
 }
 
 /// The user's fields of the kubelet's configuration. A gate of the pool has priority over that of the cluster.
@@ -79,6 +80,8 @@ fn overrides(settings: &BootSettings) -> ProgramOverrides {
     let profile = &settings.profile;
     let mut overrides = ProgramOverrides::default();
     overrides.kubelet_flags = settings.pool().kubelet_flags.pairs();
+    overrides.ipv6_address = profile.ipv6.map(|_| Ipv6Ranges::node_address(settings.bootstrap.address));
+    overrides.kube_proxy = profile.kube_proxy_config.clone();
     overrides.kube_proxy.insert(GATES.into(), json!(profile.feature_gates));
     overrides.kube_proxy.extend(profile.kube_proxy_mode.map(|mode| ("mode".into(), json!(mode))));
     overrides

@@ -8,6 +8,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use anyhow::{Context, Result};
 use kelson_common::cidr::Ipv4Net;
 use kelson_managed::pool::{GATEWAY, NODE_SUBNET};
+use kelson_managed::test_cluster::Ipv6Ranges;
 
 use super::load_balancer::RouterPlan;
 use super::machine_rules;
@@ -38,6 +39,19 @@ pub fn hardware_address(slot: u16) -> String {
 /// The arguments of `ip link add` for one end of a tunnel. Large frames are fragmented, so all links have one MTU.
 pub fn tunnel(peer: SocketAddrV4, id: u32) -> String {
     format!("mtu 1500 type vxlan id {id} remote {} dstport {} nolearning", peer.ip(), peer.port())
+}
+
+/// Gives a connected VM its IPv6 address. The router only bridges this family, so it does not leave the cluster.
+pub async fn add_ipv6(vm: &NetworkNamespace, slot: u16, ranges: Ipv6Ranges) -> Result<()> {
+    // Addresses are unique by construction, and the search for duplicates would delay each by a second.
+    for (setting, value) in [("all/disable_ipv6", "0"), ("all/forwarding", "1"), ("default/accept_dad", "0")] {
+        vm.set(&format!("ipv6/conf/{setting}"), value)?;
+    }
+    let address = Ipv6Ranges::node_address(node_address(slot));
+    let prefix = Ipv6Ranges::NODES.prefix_len();
+    // A packet of the node itself needs a route before kube-proxy's rules see it.
+    let commands = format!("address add {address}/{prefix} dev eth0 nodad\nroute add {} dev eth0", ranges.services);
+    vm.ip(&commands).await.context("a dual-stack cluster needs a kernel with IPv6")
 }
 
 /// The router of one cluster.

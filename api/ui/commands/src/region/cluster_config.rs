@@ -41,6 +41,8 @@ pub struct ClusterConfig {
 pub struct ClusterSetup {
     pub pod_cidr: Option<String>,
     pub service_cidr: Option<String>,
+    /// Whether real nodes enforce NetworkPolicies.
+    pub network_policy: bool,
     /// Archives that real nodes import before the manifests are applied.
     pub images: Vec<PathBuf>,
     /// The settings of the simulated nodes, which check them.
@@ -163,7 +165,9 @@ impl ClusterConfig {
         let mut cluster = ManagedCluster::from(self.file.document()?);
         let setup = &self.setup;
         let properties = TestProperties::of_mut(cluster.properties_mut().json_mut());
-        *properties.network_profile_mut() = json!({"podCidr": setup.pod_cidr, "serviceCidr": setup.service_cidr});
+        let policy = setup.network_policy.then_some("calico");
+        *properties.network_profile_mut() =
+            json!({"podCidr": setup.pod_cidr, "serviceCidr": setup.service_cidr, "networkPolicy": policy});
         if !self.names_kinds && !self.profile.has_real_nodes() {
             return Ok(cluster.into());
         }
@@ -207,6 +211,10 @@ impl ClusterConfig {
             ("programDirs", !profile.program_dirs.is_empty()),
             ("registryMirrors", !profile.registry_mirrors.is_empty()),
             ("kubeProxyMode", profile.kube_proxy_mode.is_some()),
+            ("kubeProxyConfig", !profile.kube_proxy_config.is_empty()),
+            ("worldWritableVolumes", profile.world_writable_volumes),
+            ("ipv6", profile.ipv6.is_some()),
+            ("networkPolicy", self.setup.network_policy),
         ];
         require_real(profile.has_real_nodes(), &fields)
     }
@@ -278,6 +286,9 @@ mod tests {
             ("pools: [{real: true}, {}]", "must say which pods are real"),
             ("placement: {real: []}", "placement needs a real and a simulated pool"),
             ("placement: {real: [{namespaces: a}]}", "placement: unknown field `namespaces`"),
+            ("ipv6: {}", "ipv6 is for real nodes"),
+            ("ipv6: {podCidr: 10.0.0.0/8}", "must be an IPv6 range"),
+            ("ipv6: {serviceCidr: 'fd00:10:244:1::/112'}", "overlaps"),
             ("images: [a.tar]", "images is for real nodes"),
             ("apiServerFlags: {--v: 1}", "without leading dashes"),
             ("apiServerFlags: {v: {}}", "apiServerFlags: v must be a text"),

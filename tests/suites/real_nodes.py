@@ -22,7 +22,9 @@ from pathlib import Path
 from typing import Any
 
 from control_plane import ADDRESS, REPOSITORY, poll, running
+from real_nodes_kind import check_kind
 from real_nodes_user import User, argument_parser, isolated_user, processes, say
+from real_nodes_webhooks import webhooks
 from real_vms_region import IMAGE, fetch, output, until
 from scenarios.cluster import manifest
 
@@ -251,6 +253,11 @@ def features(user: User) -> None:
     assert Path("out/result").exists(), "a mounted folder outlasts the cluster"
 
 
+def kind(user: User) -> None:
+    with leaving_nothing(user):
+        check_kind(user)
+
+
 def failures(user: User) -> None:
     say("a creation that fails says why, and leaves nothing")
     command = ["unshare", "--map-user=1000", user.options.kelson, "cluster", "create", "a", "--real"]
@@ -336,7 +343,7 @@ def measure(user: User, runs: int) -> None:
 
 
 def main() -> None:
-    steps = {step.__name__: step for step in (features, failures, kills)}
+    steps = {step.__name__: step for step in (features, webhooks, kind, failures, kills)}
     parser = argument_parser(__doc__)
     parser.add_argument("--only", nargs="+", choices=steps, default=steps, help="the steps to run")
     parser.add_argument("--seeds", type=int, default=8, help="kills at random times of a creation")

@@ -3,6 +3,8 @@
 mod decode;
 pub mod kubeadm;
 pub mod toml;
+#[cfg(test)]
+pub mod toml_round_trip;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -96,6 +98,10 @@ impl KindConfig {
 }
 
 impl Networking {
+    pub fn is_dual(&self) -> bool {
+        self.ip_family.as_deref() == Some("dual")
+    }
+
     fn validate(&self) -> Result<()> {
         check_port(self.api_server_port).context("invalid apiServerPort")?;
         check_choice("ipFamily", self.ip_family.as_deref(), &["ipv4", "ipv6", "dual"])?;

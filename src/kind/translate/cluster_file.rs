@@ -1,10 +1,11 @@
 //! The fields of Kelson's cluster file that a translation sets.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
-use kelson_managed::test_cluster::PoolProfile;
+use kelson_managed::test_cluster::{PoolProfile, StoreProfile};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// The values of each flag.
 pub type Flags = BTreeMap<String, Vec<String>>;
@@ -20,9 +21,18 @@ pub struct TranslatedFile {
     pub controller_manager_flags: Flags,
     pub scheduler_flags: Flags,
     pub api_server_port: Option<i64>,
+    pub api_server_address: Option<Ipv4Addr>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub api_server_names: Vec<String>,
+    pub store: Option<StoreProfile>,
     pub pod_cidr: Option<String>,
     pub service_cidr: Option<String>,
+    /// `podCidr` and `serviceCidr` of a dual-stack cluster.
+    pub ipv6: BTreeMap<&'static str, String>,
+    pub network_policy: bool,
+    pub world_writable_volumes: bool,
     pub kube_proxy_mode: Option<String>,
+    pub kube_proxy_config: Map<String, Value>,
     pub registry_mirrors: BTreeMap<String, Vec<String>>,
     pub pools: Vec<TranslatedPool>,
 }

@@ -1,12 +1,13 @@
 //! Translates kind's configuration into Kelson's cluster file.
 //!
-//! Invariant: each setting changes the cluster file, asks for what a cluster has anyway, or is refused by name. For
-//! patches this holds by construction: known fields are taken out of the patched document, and the rest is refused.
+//! Invariant: each setting changes the cluster file, asks for what a cluster has anyway, or is named in a refusal or a
+//! warning. For patches this holds by construction: known fields are taken out, and the rest is refused.
 
 mod cluster_file;
 mod containerd;
 mod control_plane;
 mod document;
+mod networking;
 mod node;
 mod patching;
 mod refusals;
@@ -19,12 +20,11 @@ use anyhow::{Context, Result};
 
 pub use self::cluster_file::TranslatedFile;
 use self::control_plane::ControlPlane;
-use self::document::Document;
 use self::node::{NEEDS_REAL_NODES, NodeTranslation};
 use self::patching::KubeadmDocuments;
 pub use self::refusals::{Refusals, SKIP_VARIABLE};
 use super::config::kubeadm::{CLUSTER, INIT, JOIN, KUBE_PROXY, KUBELET, KubeadmVersion};
-use super::config::{CONTROL_PLANE, KindConfig, Networking, check_name};
+use super::config::{CONTROL_PLANE, KindConfig, check_name};
 use crate::envtest::version::Version;
 
 /// Returns the cluster file without the refused settings. An error is a mistake in the configuration.
@@ -35,15 +35,16 @@ pub fn translate(name: &str, config: &KindConfig, is_real: bool, refusals: &mut 
     // Real nodes have the version of their kubelet by default.
     let version = version(config, refusals).or_else(|| (!is_real).then(Version::newest));
     let documents = KubeadmDocuments::new(config, KubeadmVersion::of(version.unwrap_or_else(Version::newest).minor))?;
-    documents.refuse_ineffective(first, refusals)?;
-    check_networking(&config.networking, refusals);
+    documents.warn_of_ineffective(first, refusals)?;
 
     let mut file = TranslatedFile {
         kubernetes_version: version.map(|version| version.to_string()),
         tier: control_planes.next().map(|_| "standard"),
         feature_gates: config.feature_gates.clone(),
         api_server_port: Some(config.networking.api_server_port).filter(|port| *port > 0),
-        kube_proxy_mode: proxy_mode(documents.get(KUBE_PROXY, first)?, is_real, refusals)?,
+        // As with kind's pod network and its provisioner of volumes.
+        network_policy: is_real,
+        world_writable_volumes: is_real,
         registry_mirrors: containerd::translate(config, refusals)?,
         ..TranslatedFile::default()
     };
@@ -52,6 +53,8 @@ pub fn translate(name: &str, config: &KindConfig, is_real: bool, refusals: &mut 
     }
     let mounts = &config.nodes[first].extra_mounts;
     ControlPlane { document: documents.get(CLUSTER, first)?, mounts, file: &mut file, refusals }.translate()?;
+    networking::translate(&config.networking, is_real, &mut file, refusals)?;
+    networking::translate_proxy(documents.get(KUBE_PROXY, first)?, is_real, &mut file, refusals)?;
 
     for (index, node) in config.nodes.iter().enumerate() {
         let number = config.nodes[..=index].iter().filter(|other| other.role() == node.role()).count();
@@ -84,31 +87,4 @@ fn version(config: &KindConfig, refusals: &mut Refusals) -> Option<Version> {
         refusals.add("image", "all nodes have one version: choose it with --image");
     }
     versions.pop_last()
-}
-
-fn check_networking(networking: &Networking, refusals: &mut Refusals) {
-    if networking.ip_family.as_deref().is_some_and(|family| family != "ipv4") {
-        refusals.add("networking.ipFamily", "clusters have only IPv4");
-    }
-    if networking.api_server_address.as_deref().is_some_and(|address| address != "127.0.0.1") {
-        refusals.add("networking.apiServerAddress", "the API server listens on 127.0.0.1: forward its apiServerPort");
-    }
-    if networking.disable_default_cni {
-        refusals.add("networking.disableDefaultCNI", "nodes always have Kelson's pod network: install no other");
-    }
-    if networking.dns_search.is_some() {
-        refusals.add("networking.dnsSearch", "nodes have the machine's resolv.conf: use dnsConfig in the pods");
-    }
-}
-
-fn proxy_mode(mut document: Document, is_real: bool, refusals: &mut Refusals) -> Result<Option<String>> {
-    let mode: Option<String> = document.take("/mode")?;
-    refusals.add_remaining(KUBE_PROXY, &document.0, "only the mode of kube-proxy can be configured");
-    match mode.as_deref() {
-        None | Some("") => {}
-        Some(_) if !is_real => refusals.add("networking.kubeProxyMode", NEEDS_REAL_NODES),
-        Some("iptables" | "nftables") => return Ok(mode),
-        Some(_) => refusals.add("networking.kubeProxyMode", "the modes are iptables and nftables"),
-    }
-    Ok(None)
 }

@@ -36,6 +36,11 @@ impl KubeadmDocuments<'_> {
 
     fn unpatched(&self, kind: &str, node: usize) -> Value {
         let networking = &self.config.networking;
+        let [pods, services] = if networking.is_dual() {
+            ["10.244.0.0/16,fd00:10:244::/56", "10.96.0.0/16,fd00:10:96::/112"]
+        } else {
+            ["10.244.0.0/16", "10.96.0.0/16"]
+        };
         let list = |map: &BTreeMap<String, String>| {
             map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
         };
@@ -48,8 +53,8 @@ impl KubeadmDocuments<'_> {
                 "controllerManager": {"extraArgs": {}},
                 "scheduler": {"extraArgs": {}},
                 "networking": {
-                    "podSubnet": networking.pod_subnet.as_deref().unwrap_or("10.244.0.0/16"),
-                    "serviceSubnet": networking.service_subnet.as_deref().unwrap_or("10.96.0.0/16"),
+                    "podSubnet": networking.pod_subnet.as_deref().unwrap_or(pods),
+                    "serviceSubnet": networking.service_subnet.as_deref().unwrap_or(services),
                 },
             }),
             INIT | JOIN => {
@@ -61,8 +66,8 @@ impl KubeadmDocuments<'_> {
         }
     }
 
-    /// Refuses the patches that kind drops without a word. `first` is the node that would run `kubeadm init`.
-    pub fn refuse_ineffective(&self, first: usize, refusals: &mut Refusals) -> Result<()> {
+    /// Warns of the patches that kind drops without a word. `first` is the node that would run `kubeadm init`.
+    pub fn warn_of_ineffective(&self, first: usize, refusals: &mut Refusals) -> Result<()> {
         let has =
             |patches: &[KubeadmPatch], kind: &str| patches.iter().any(|patch| patch.applies_to(kind, self.version));
         // Files for several versions of Kubernetes have each patch once for each API version.
@@ -72,19 +77,19 @@ impl KubeadmDocuments<'_> {
                     Some(used) => format!("it is for {}, not {used}: remove its apiVersion", patch.api_version),
                     None => format!("the kinds are {CLUSTER}, {INIT}, {JOIN}, {KUBELET} and {KUBE_PROXY}"),
                 };
-                refusals.add(&format!("kubeadmConfigPatches.{}", patch.kind), reason);
+                refusals.warn(&format!("kubeadmConfigPatches.{}", patch.kind), &reason);
             }
         }
 
         for (node, patches) in self.own.iter().enumerate() {
             let [used, unused] = if node == first { [INIT, JOIN] } else { [JOIN, INIT] };
             if has(patches, unused) && !has(patches, used) {
-                refusals.add(&format!("nodes.{node}.{unused}"), format!("this node reads {used}, also in kind"));
+                refusals.warn(&format!("nodes.{node}.{unused}"), &format!("this node reads {used}, also in kind"));
             }
             for kind in [CLUSTER, KUBELET, KUBE_PROXY] {
                 if has(patches, kind) && self.get(kind, node)? != self.get(kind, first)? {
                     let reason = "all nodes get that of the first control-plane node, also in kind: move the patch";
-                    refusals.add(&format!("nodes.{node}.{kind}"), reason);
+                    refusals.warn(&format!("nodes.{node}.{kind}"), reason);
                 }
             }
         }

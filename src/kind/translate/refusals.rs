@@ -8,13 +8,21 @@ use serde_json::Value;
 /// Variable with the names of refused settings that the user does without.
 pub const SKIP_VARIABLE: &str = "KELSON_KIND_SKIP";
 
-/// Reasons and remedies by the name of the setting.
 #[derive(Default)]
-pub struct Refusals(BTreeMap<String, String>);
+pub struct Refusals {
+    /// Reasons and remedies by the name of the setting.
+    reasons: BTreeMap<String, String>,
+    warnings: BTreeSet<String>,
+}
 
 impl Refusals {
     pub fn add(&mut self, setting: &str, reason: impl ToString) {
-        self.0.entry(setting.into()).or_insert_with(|| reason.to_string());
+        self.reasons.entry(setting.into()).or_insert_with(|| reason.to_string());
+    }
+
+    /// Reports a setting that has no effect in kind either, or that changes only the pace of a component there.
+    pub fn warn(&mut self, setting: &str, reason: &str) {
+        self.warnings.insert(format!("{setting} has no effect: {reason}"));
     }
 
     /// Refuses each field that is left in a document after its translation.
@@ -30,18 +38,15 @@ impl Refusals {
         }
     }
 
-    /// Returns a warning for each refused setting, if `skipped` has all of them or their parents, between commas.
+    /// Returns the warnings, if `skipped` has all refused settings or their parents, between commas.
     pub fn check(&self, skipped: &str) -> Result<Vec<String>> {
         let mut skipped: BTreeSet<&str> = skipped.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
         let is_skipped =
             |setting: &str| skipped.iter().any(|name| format!("{setting}.").starts_with(&format!("{name}.")));
-        let refused: Vec<_> = self.0.iter().filter(|(setting, _)| !is_skipped(setting)).collect();
+        let refused: Vec<_> = self.reasons.iter().filter(|(setting, _)| !is_skipped(setting)).collect();
         if refused.is_empty() {
-            return Ok(self
-                .0
-                .keys()
-                .map(|setting| format!("{setting} is left out, as {SKIP_VARIABLE} says"))
-                .collect());
+            let left_out = self.reasons.keys().map(|setting| format!("{setting} is left out, as {SKIP_VARIABLE} says"));
+            return Ok(left_out.chain(self.warnings.iter().cloned()).collect());
         }
 
         let lines: Vec<String> = refused.iter().map(|(setting, reason)| format!("  {setting}: {reason}")).collect();

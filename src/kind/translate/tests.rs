@@ -4,12 +4,17 @@ use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::kind::config::toml;
+use crate::kind::config::{toml, toml_round_trip};
 
 const HEADER: &str = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n";
 const SAMPLE: &str = r#"
 featureGates: {MemoryQoS: yes}
-networking: {apiServerPort: 6443, podSubnet: 10.100.0.0/16, kubeProxyMode: nftables}
+networking:
+  apiServerAddress: 0.0.0.0
+  apiServerPort: 6443
+  ipFamily: dual
+  podSubnet: 10.100.0.0/16,fd00:1::/56
+  kubeProxyMode: nftables
 containerdConfigPatches:
 - |
   [plugins."io.containerd.grpc.v1.cri".registry.mirrors.'localhost:5001'] # published
@@ -20,8 +25,18 @@ kubeadmConfigPatches:
 - |
   kind: ClusterConfiguration
   apiServer:
-    extraArgs: {audit-policy-file: /pod/audit.yaml, enable-aggregator-routing: "true", runtime-config: api/beta}
+    extraArgs:
+      audit-log-path: /node/audit.log
+      audit-policy-file: /pod/audit.yaml
+      enable-aggregator-routing: "true"
+      runtime-config: api/beta
     extraVolumes: [{name: audit, hostPath: /node/policies, mountPath: /pod}]
+    certSANs: [docker]
+  scheduler: {extraArgs: {v: "3"}}
+  etcd: {local: {extraArgs: {unsafe-no-fsync: "true", quota-backend-bytes: "4096"}}}
+  ---
+  kind: KubeProxyConfiguration
+  metricsBindAddress: 0.0.0.0
   ---
   kind: KubeletConfiguration
   maxPods: 200
@@ -39,12 +54,15 @@ nodes:
     patch: '[{op: add, path: /nodeRegistration/kubeletExtraArgs/register-with-taints, value: "gpu:NoExecute"}]'
 "#;
 
+/// The cluster file, with the further field `warnings` for settings without effect.
 fn translated(body: &str, skipped: &str) -> Result<Value, String> {
     let attempt = || {
         let config = KindConfig::read(Some(format!("{HEADER}{body}").as_bytes()))?;
         let mut refusals = Refusals::default();
         let file = translate("e2e", &config, true, &mut refusals)?;
-        refusals.check(skipped).map(|_| file.to_value())
+        let mut file = file.to_value();
+        file["warnings"] = refusals.check(skipped)?.into_iter().filter(|line| !line.contains(SKIP_VARIABLE)).collect();
+        anyhow::Ok(file)
     };
     attempt().map_err(|error| format!("{error:#}"))
 }
@@ -61,11 +79,20 @@ fn a_file_becomes_a_cluster_file() {
         ("/featureGates", json!({"MemoryQoS": true})),
         ("/runtimeConfig", json!({"api/beta": "true"})),
         ("/apiServerPort", json!(6443)),
+        ("/apiServerAddress", json!("0.0.0.0")),
+        ("/apiServerNames", json!(["docker"])),
+        ("/store", json!({"unsafeNoFsync": true, "quotaBackendBytes": 4096})),
+        ("/ipv6", json!({"podCidr": "fd00:1::/56", "serviceCidr": "fd00:10:96::/112"})),
+        ("/networkPolicy", json!(true)),
+        ("/kubeProxyConfig", json!({"metricsBindAddress": "0.0.0.0"})),
         ("/podCidr", json!("10.100.0.0/16")),
         ("/serviceCidr", json!("10.96.0.0/16")),
         ("/kubeProxyMode", json!("nftables")),
         ("/registryMirrors", json!({"localhost:5001": ["http://localhost:5001"]})),
-        ("/apiServerFlags", json!({"audit-policy-file": ["/machine/audit.yaml"]})),
+        (
+            "/apiServerFlags",
+            json!({"audit-log-path": ["/other/audit.log"], "audit-policy-file": ["/machine/audit.yaml"]}),
+        ),
         ("/pools/0/nodeName", json!("e2e-control-plane")),
         ("/pools/0/taints", json!(["node-role.kubernetes.io/control-plane=:NoSchedule"])),
         ("/pools/0/ports/0", json!({"hostPort": 5353, "nodePort": 53, "address": "0.0.0.0", "protocol": "UDP"})),
@@ -102,21 +129,24 @@ fn a_refusal_names_the_setting_and_the_variable_leaves_it_out() {
     let cluster = |fields: &str| format!("kubeadmConfigPatches: ['{{kind: ClusterConfiguration, {fields}}}']");
     let containerd = |line: &str| format!("containerdConfigPatches: ['plugins.\"io.containerd.grpc.v1.cri\".{line}']");
     for (body, setting) in [
-        ("networking: {ipFamily: dual, podSubnet: '10.244.0.0/16,fd00::/56'}", "networking.ipFamily"),
+        ("networking: {ipFamily: ipv6}", "networking.ipFamily"),
         ("networking: {disableDefaultCNI: true}", "networking.disableDefaultCNI"),
         ("networking: {kubeProxyMode: ipvs}", "networking.kubeProxyMode"),
         ("networking: {dnsSearch: []}", "networking.dnsSearch"),
-        ("networking: {apiServerAddress: 0.0.0.0}", "networking.apiServerAddress"),
+        ("networking: {apiServerAddress: '::1'}", "networking.apiServerAddress"),
         ("nodes: [image: 'kindest/node:v1.29.0']", "image"),
         ("nodes: [image: own]", "image"),
         ("nodes: [extraPortMappings: [{containerPort: 1, protocol: SCTP}]]", "extraPortMappings.protocol"),
-        ("nodes: [kubeadmConfigPatches: ['kind: JoinConfiguration']]", "nodes.0.JoinConfiguration"),
         ("runtimeConfig: {batch/v2alpha1: true}", "runtimeConfig.batch/v2alpha1"),
-        (&cluster("apiVersion: kubeadm.k8s.io/v1beta2"), "kubeadmConfigPatches.ClusterConfiguration"),
-        (&cluster("apiServer: {certSANs: [docker]}"), "apiServer.certSANs"),
+        (&cluster("apiServer: {extraArgs: {audit-policy-file: a}}"), "apiServer.extraArgs.audit-policy-file"),
+        (&cluster("apiServer: {extraArgs: {v: 4}}"), "apiServer.extraArgs.v"),
+        (
+            "kubeadmConfigPatches: ['{kind: KubeProxyConfiguration, hostnameOverride: a}']",
+            "KubeProxyConfiguration.hostnameOverride",
+        ),
         (&cluster("apiServer: {extraArgs: {audit-log-path: /var/log/a}}"), "apiServer.extraArgs.audit-log-path"),
         (&cluster("scheduler: {extraArgs: {bind-address: 0.0.0.0}}"), "scheduler.extraArgs.bind-address"),
-        (&cluster("etcd: {local: {extraArgs: {unsafe-no-fsync: true}}}"), "etcd.local.extraArgs.unsafe-no-fsync"),
+        (&cluster("etcd: {local: {extraArgs: {wal-dir: a}}}"), "etcd.local.extraArgs.wal-dir"),
         (&containerd("registry.mirrors.hub.endpoint = [\"http://cache\"]"), "containerd.registry.mirrors.hub"),
         (
             &containerd("registry.configs.hub.auth.password = \"hunter2\""),
@@ -127,6 +157,22 @@ fn a_refusal_names_the_setting_and_the_variable_leaves_it_out() {
         assert!(error.ends_with(&format!("{SKIP_VARIABLE}={setting}")) && !error.contains("hunter2"), "{error}");
         assert!(translated(body, &setting[..setting.len() - 1]).is_err());
         assert_eq!(translated(body, setting), translated("", ""), "{body}");
+    }
+}
+
+#[test]
+fn a_patch_that_kind_drops_and_a_flag_for_the_pace_give_a_warning() {
+    let older = json!({"kind": CLUSTER, "apiVersion": "kubeadm.k8s.io/v1beta2", "apiServer": {"certSANs": ["a"]}});
+    let faster = json!({"kind": CLUSTER, "scheduler": {"extraArgs": {"kube-api-qps": "500"}}});
+    for (body, setting) in [
+        ("nodes: [kubeadmConfigPatches: ['kind: JoinConfiguration']]", "nodes.0.JoinConfiguration"),
+        (&patches(&[older]), "kubeadmConfigPatches.ClusterConfiguration"),
+        (&patches(&[faster]), "scheduler.extraArgs.kube-api-qps"),
+    ] {
+        let mut file = translated(body, "").unwrap();
+        let warnings = std::mem::replace(&mut file["warnings"], json!([]));
+        assert!(warnings.to_string().contains(&format!("{setting} has no effect")), "{warnings}");
+        assert_eq!(Ok(file), translated("", ""));
     }
 }
 
@@ -168,7 +214,7 @@ fn no_generated_patch_is_accepted_and_ignored() {
 
 #[test]
 fn damaged_files_are_read_or_refused_without_a_panic() {
-    let table = "[a.'b.c'] # note\nd = { e = [1_0, -2.5, true, [\"\\u00e9\"]], f.g = 'C:\\' }\n";
+    let table = include_str!("../../../fuzz/corpus/toml/values");
     let expected = json!({"a": {"b.c": {"d": {"e": [10, -2.5, true, ["é"]], "f": {"g": "C:\\"}}}}});
     assert_eq!(toml::parse(table).unwrap(), expected);
     assert!(toml::parse(&format!("a = {}", "[".repeat(100_000))).is_err());
@@ -183,7 +229,7 @@ fn damaged_files_are_read_or_refused_without_a_panic() {
         }
         String::from_iter(letters)
     };
-    let tables = (0..20_000).filter(|seed| toml::parse(&damaged(table, *seed)).is_ok()).count();
+    let tables = (0..20_000).filter(|seed| toml_round_trip::check(&damaged(table, *seed))).count();
     let files = (0..500).filter(|seed| translated(&damaged(SAMPLE, *seed), "").is_ok()).count();
     assert!((1..20_000).contains(&tables) && (1..500).contains(&files), "{tables} tables, {files} files");
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 use kelson_client::masters::Masters;
 use kelson_common::tasks::Tasks;
+use kelson_kube::KubernetesVersion;
 use kelson_managed::apimodel::Description;
 use kelson_managed::catalogue::Os;
 use kelson_managed::cluster::network::range;
@@ -13,7 +14,7 @@ use kelson_nodesim::{DEFAULT_SIZE, NodeClass, Simulator};
 use kelson_wire::kube::Client;
 use serde_json::Value;
 
-use crate::{components, output, shutdown};
+use crate::{components, output, shutdown, standalone};
 
 /// Runs the cluster until a signal.
 pub async fn run(model: &Description, config: &Value, folder: &Path) -> Result<()> {
@@ -42,6 +43,8 @@ pub async fn run(model: &Description, config: &Value, folder: &Path) -> Result<(
 async fn start_agents(model: &Description, client: Client) -> Result<Tasks> {
     let mut config = kelson_nodesim::Config { nodes: 0, pod_network: range(&model.network.pod_cidr), ..<_>::default() };
     config.region = model.location.clone().unwrap_or(config.region);
+    let gates = standalone::wait_for_gates(&client).await;
+    let version = KubernetesVersion::of_minor(gates.emulated_minor()).unwrap_or(KubernetesVersion::NEWEST);
     let (simulator, nodes) = Simulator::new(client.with_field_manager("kubelet"), config).await?;
     for pool in &model.pools {
         let size = kelson_nodesim::find_size(&pool.vm_size).or_else(|| {
@@ -53,6 +56,7 @@ async fn start_agents(model: &Description, client: Client) -> Result<Tasks> {
             pool: pool.name.clone(),
             labels: pool.labels.clone(),
             max_pods: pool.max_pods,
+            kubelet_version: version.to_string(),
             os: if pool.os == Os::Windows { "windows" } else { "linux" }.into(),
             ..NodeClass::default()
         });
@@ -64,6 +68,6 @@ async fn start_agents(model: &Description, client: Client) -> Result<Tasks> {
         }
     }
     let mut tasks = Tasks::default();
-    components::start_simulator(&mut tasks, "nodes", simulator);
+    components::start_simulator(&mut tasks, "nodes", simulator.with_gates(standalone::kubelet_gates(gates)));
     Ok(tasks)
 }

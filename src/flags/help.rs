@@ -5,7 +5,7 @@ use clap::Arg;
 use super::table::{Flag, FlagEffect, Program, Section};
 use super::value::FlagKind;
 
-const RELEASE: (u32, u32, u32) = (1, 36, 3);
+const RELEASE: (u32, u32, u32) = kelson_kube::KubernetesVersion::NEWEST.numbers();
 
 /// What `--version=<value>` prints; `None` if the server is to run.
 pub fn version(value: &str) -> Option<String> {

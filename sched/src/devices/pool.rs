@@ -217,8 +217,8 @@ impl Pool {
         })
     }
 
-    /// Whether the pool has an error that can also affect nodes without devices of the pool. Shared counters are not bound
-    /// to nodes.
+    /// Whether the pool has an error that can also affect nodes without devices of the pool. Shared counters are not
+    /// bound to nodes.
     pub fn affects_all_nodes(&self) -> bool {
         !self.valid && self.slices.values().any(Slice::has_counters)
     }

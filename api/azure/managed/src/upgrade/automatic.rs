@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use super::window;
 use crate::cluster::Cluster;
 use crate::cluster::documents::ManagedClusterProperties;
-use crate::cluster::version::{VERSIONS, Version};
+use crate::cluster::version::{DEFAULT_MINOR, VERSIONS, Version};
 use crate::error::ArmResult;
 use crate::pool;
 use crate::region::{OperationKind, Region, now};
@@ -40,7 +40,7 @@ fn next_version(channel: &str, current: Version) -> Option<Version> {
     let newest = VERSIONS.last().map_or(current.1, |version| version.1);
     let minor = match channel {
         "patch" => current.1,
-        "stable" => newest - 1,
+        "stable" => DEFAULT_MINOR,
         "rapid" => newest,
         _ => return None,
     };
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(next("patch", "1.34.4"), None);
         assert_eq!(next("stable", "1.34.1").as_deref(), Some("1.35.3"));
         assert_eq!(next("stable", "1.35.3"), None);
-        assert_eq!(next("stable", "1.37.0"), None);
+        assert_eq!(next("stable", "1.36.0"), None);
         assert_eq!(next("rapid", "1.34.1").as_deref(), Some("1.35.3"));
         assert_eq!(next("rapid", "1.37.0").as_deref(), Some("1.37.3"));
         assert_eq!(next("none", "1.34.1"), None);

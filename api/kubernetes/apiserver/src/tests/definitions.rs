@@ -20,7 +20,7 @@ fn outcome(reply: &Reply) -> Value {
 
 #[tokio::test]
 async fn definitions_are_refused_as_kube_apiserver_does() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::of_version(36, false).await;
     let mut wrong = Vec::new();
     for line in include_str!("definitions.txt").lines() {
         let case: Value = serde_json::from_str(line).unwrap();

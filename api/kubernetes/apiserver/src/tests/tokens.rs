@@ -215,7 +215,7 @@ async fn a_node_gets_the_audiences_of_the_drivers_of_its_volumes() {
     cluster.post(drivers, driver).await.ok();
     cluster.get(drivers).await.ok();
     ask("files").await.ok();
-    ask("other").await.fails_with(403, "not found in pod spec volume");
+    ask("other").await.fails_with(403, "is not authorized to request tokens for audience");
 }
 
 #[tokio::test]

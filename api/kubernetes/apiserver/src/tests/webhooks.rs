@@ -212,7 +212,7 @@ async fn a_dry_run_calls_only_webhooks_without_side_effects() {
 
 #[tokio::test]
 async fn reviews_are_admitted_like_other_objects() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::of_version(36, false).await;
     let hook = Hook::start(|request| json!({"allowed": request["object"]["spec"]["user"] != "eve"})).await;
     hook.register(&cluster, "validating", &["subjectaccessreviews", "localsubjectaccessreviews"], json!({})).await;
     let review =
@@ -229,7 +229,7 @@ async fn reviews_are_admitted_like_other_objects() {
 
 #[tokio::test]
 async fn the_name_in_a_review_is_that_of_the_request() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::of_version(36, false).await;
     cluster.post(MAPS, config_map("one")).await.ok();
     let hook = Hook::start(|_| json!({"allowed": true})).await;
     hook.register(&cluster, "validating", &["configmaps", "selfsubjectreviews"], json!({})).await;

@@ -35,7 +35,7 @@ use behavior::{History, Limits};
 use metrics::{MetricsClient, RequestCache, requests};
 use replicas::{PodState, Proposal, Startup, Target, Tolerance, Workload};
 
-/// Condition that tells a workload which the autoscaler has stopped from one which a user has paused.
+/// Condition that distinguishes a workload which the autoscaler has stopped from one which a user has paused.
 const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// The `scale` subresource of a workload.

@@ -159,7 +159,7 @@ pub(super) fn template_pointer(resource: &Resource) -> &'static str {
     }
 }
 
-/// Why the namespace of a pod or workload would refuse its pods, for a user who is not exempt.
+/// Why the namespace of a pod or workload would refuse its pods, unless their user is exempt.
 pub fn enforced_violations(
     state: &AdmissionState,
     cluster: &ClusterState,

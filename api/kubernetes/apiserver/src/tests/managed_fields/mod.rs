@@ -1,5 +1,5 @@
 //! `managedFields`, and the patches and options that go with them. `steps.txt` has requests with the results of
-//! kube-apiserver.
+//! kube-apiserver 1.36.
 
 mod decoding;
 
@@ -43,7 +43,7 @@ fn outcome(reply: &Reply, versions: &mut HashMap<String, Value>) -> Value {
 
 #[tokio::test]
 async fn writes_have_the_results_of_kube_apiserver() {
-    let cluster = Cluster::new().await;
+    let cluster = Cluster::of_version(36, false).await;
     let mut collection = "";
     let mut versions = HashMap::new();
     let mut differences = Vec::new();

@@ -52,10 +52,13 @@ async fn the_deletion_of_a_namespace_is_admitted_once_and_with_its_uid() {
 
 #[tokio::test]
 async fn a_mutating_webhook_sees_the_namespace_that_only_the_path_has() {
-    let (cluster, mutating, _) = hooked(&["serviceaccounts", "localsubjectaccessreviews"]).await;
+    let (cluster, mutating, _) = hooked(&["serviceaccounts"]).await;
     cluster.put(&format!("{NAMESPACE}/serviceaccounts/a"), named("a")).await.ok();
     assert_eq!(mutating.take_last()["object"]["metadata"]["namespace"], "default");
 
+    // Later versions call no webhook for a review.
+    let cluster = Cluster::of_version(36, false).await;
+    mutating.register(&cluster, "mutating", &["localsubjectaccessreviews"], json!({})).await;
     let review = json!({"spec": {"user": "ada", "resourceAttributes": {"namespace": "default"}}});
     cluster.post("/apis/authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews", review).await.ok();
     assert_eq!(mutating.take_last()["object"]["metadata"]["namespace"], "default");

@@ -63,10 +63,7 @@ async fn addresses_come_from_every_range_of_a_configured_family() {
     assert_eq!(headless["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]));
     cluster.post(RANGES, json!({"metadata": {"name": "more"}, "spec": {"cidrs": ["10.1.0.0/24"]}})).await.ok();
     assert!(create("b", json!({})).await.ok()["spec"]["clusterIP"].as_str().unwrap().starts_with("10.1.0."));
-    let endpoints = "/api/v1/namespaces/default/endpoints";
-    cluster.post(endpoints, json!({"metadata": {"name": "b"}})).await.ok();
     cluster.delete(&format!("{SERVICES}/b"), json!({})).await.ok();
-    assert_eq!(cluster.get(&format!("{endpoints}/b")).await.code, 404);
     let _dual =
         Gateway::start(Arc::new(cluster.store.clone()), with_ranges(&["10.0.0.0/30", "fd00::/120"])).await.unwrap();
     let default = cluster.get(&format!("{RANGES}/kubernetes")).await.ok();

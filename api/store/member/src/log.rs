@@ -161,14 +161,19 @@ pub fn install(logger: Logger) {
     if LOGGER.set(logger).is_err() {
         return;
     }
-    // Of the libraries only what a reader of these logs can use: what they find wrong.
-    let libraries = level.min(LevelFilter::WARN);
-    let mut targets = Targets::new().with_default(libraries).with_target("openraft", LevelFilter::ERROR);
-    for part in ["kelson", "kelson_store", "kelson_engine", "kelson_raft", "kelson_etcd", "kelson_wire"] {
-        targets = targets.with_target(part, level);
-    }
     // Another subscriber can only be there in tests.
-    let _ = tracing_subscriber::registry().with(Forward.with_filter(targets)).try_init();
+    let _ = tracing_subscriber::registry().with(Forward.with_filter(targets(level))).try_init();
+}
+
+/// The events that are logged at `level`. Libraries log only what they find wrong.
+fn targets(level: LevelFilter) -> Targets {
+    let parts = ["kelson", "kelson_store", "kelson_engine", "kelson_raft", "kelson_etcd", "kelson_wire"];
+    Targets::new()
+        .with_default(level.min(LevelFilter::WARN))
+        .with_target("openraft", LevelFilter::ERROR)
+        // It logs the errors of membership changes that it also returns, such as an ordinary change of the leader.
+        .with_target("openraft::raft::api::management", LevelFilter::OFF)
+        .with_targets(parts.map(|part| (part, level)))
 }
 
 /// Writes an entry to the process's logger, or to standard error as JSON before there is one.
@@ -280,5 +285,12 @@ mod tests {
         assert_eq!(now().len(), "2026-11-22T22:53:53.376130Z".len());
         assert_eq!(Level::parse("x"), None);
         assert!(Level::parse("fatal") > Level::parse("WARN"));
+    }
+
+    #[test]
+    fn errors_of_openraft_are_logged_unless_it_returns_them() {
+        let is_logged = |target| targets(LevelFilter::DEBUG).would_enable(target, &tracing::Level::ERROR);
+        assert!(is_logged("openraft::core::raft_core"));
+        assert!(!is_logged("openraft::raft::api::management"));
     }
 }

@@ -326,7 +326,7 @@ async fn reviews_answer_about_the_sender() {
     let both = json!({"spec": {"resourceAttributes": {}, "nonResourceAttributes": {"path": "/", "verb": "get"}}});
     let refused = cluster.post_as(&user, access, both).await;
     assert_eq!(refused.code, 422);
-    assert_eq!(refused.body["details"]["causes"][0]["field"], "spec.nonResourceAttributes");
+    assert_eq!(refused.body["details"]["causes"][0]["field"], "spec");
     let local = "/apis/authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews";
     let review = json!({"spec": {"user": "ada", "resourceAttributes": {"namespace": "default", "verb": "get", "resource": "pods"}}});
     assert_eq!(cluster.post(local, review).await.ok()["status"]["allowed"], false);

@@ -90,7 +90,7 @@ new pods:
   error: must not be specified when serviceAccountName is not set
 - base: pod
   create: {spec: {volumes: [{name: v, projected: {sources: [{clusterTrustBundle: {name: b, path: ../x}}]}}]}}
-  result: {/spec/volumes/0/projected/sources: [{}]}
+  error: must not contain '..'
 - base: pod
   create: {spec: {volumes: [{name: v, gitRepo: {repository: r, directory: ../x}}]}}
   error: must not contain '..'

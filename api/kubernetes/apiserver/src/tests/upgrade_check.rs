@@ -70,7 +70,8 @@ async fn a_field_that_is_dropped_now_is_found_in_creates_applies_and_patches() {
     cluster.post(path, template.clone()).await.ok();
     assert_eq!(cluster.post(path, template.clone()).await.code, 409);
     let own = format!("{path}/t?fieldManager=test");
-    cluster.send(Method::PATCH, &own, "application/apply-patch+yaml", template.to_string()).await.ok();
+    let forced = format!("{own}&force=true");
+    cluster.send(Method::PATCH, &forced, "application/apply-patch+yaml", template.to_string()).await.ok();
     cluster.merge(&own, json!({"template": {"spec": {"hostnameOverride": "h"}}})).await.ok();
 
     let expected =

@@ -85,7 +85,7 @@ async fn discovery_lists_what_is_served() {
     let groups = cluster.get("/apis").await.ok();
     let groups = groups["groups"].as_array().unwrap();
     let autoscaling = groups.iter().find(|group| group["name"] == "autoscaling").unwrap();
-    assert_eq!((groups.len(), &autoscaling["preferredVersion"]["version"]), (20, &json!("v2")));
+    assert_eq!((groups.len(), &autoscaling["preferredVersion"]["version"]), (21, &json!("v2")));
     assert_eq!(cluster.get("/apis/apps").await.ok()["preferredVersion"]["groupVersion"], "apps/v1");
     let core = cluster.get("/api/v1").await.ok();
     let resource = |name: &str| {

@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -28,8 +29,7 @@ func main() {
 	flag.Parse()
 	debug.SetGCPercent(800)
 	// Validation logs what it finds twice.
-	klog.LogToStderr(false)
-	klog.SetOutput(io.Discard)
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler))
 	capabilities.Setup(true, 0)
 	for _, samples := range flag.Args() {
 		name := strings.TrimSuffix(filepath.Base(samples), ".yaml")

@@ -78,6 +78,12 @@ func (r *recorder) sample(sample object) {
 	var plan plan
 	parse(marshal(sample["vectors"]), &plan)
 	delete(sample, "vectors")
+	// The recording of an earlier version has the samples whose gates are locked in this one.
+	for name, isOn := range plan.Gates {
+		if gate := feature.DefaultMutableFeatureGate.GetAll()[featuregate.Feature(name)]; gate.LockToDefault && gate.Default != isOn {
+			return
+		}
+	}
 	defer setGates(plan.Gates)()
 	kind := kindOf(sample)
 	name := fmt.Sprint(sample["kind"], " ", lookup(sample, "/metadata/name"))

@@ -18,6 +18,8 @@ const VISIT: u64 = 4;
 #[derive(Debug)]
 pub struct Meter {
     limit: u64,
+    /// The minor version of Kubernetes whose costs and results apply.
+    pub(crate) minor: u32,
     cost: Cell<u64>,
     effort: Cell<u64>,
 }
@@ -25,7 +27,7 @@ pub struct Meter {
 impl Meter {
     /// A meter that stops the evaluation once it has spent more than `limit` units.
     pub fn new(limit: u64) -> Meter {
-        Meter { limit, cost: Cell::new(0), effort: Cell::new(0) }
+        Meter { limit, minor: u32::MAX, cost: Cell::new(0), effort: Cell::new(0) }
     }
 
     /// The cost as Kubernetes counts it.

@@ -87,7 +87,7 @@ pub(crate) fn property<'s>(schema: &'s dyn ValueSchema, is_resource: bool, name:
     Some(if name == "metadata" { &ResourcePart::Metadata } else { &ResourcePart::Text })
 }
 
-fn declares_resource(schema: &dyn ValueSchema) -> bool {
+pub(crate) fn declares_resource(schema: &dyn ValueSchema) -> bool {
     let has_text = |schema: &dyn ValueSchema, name| {
         schema.property(name).is_some_and(|property| property.facts().kind == SchemaKind::String)
     };

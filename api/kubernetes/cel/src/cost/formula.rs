@@ -18,7 +18,7 @@ pub enum Formula {
     Fixed(u64),
     /// The first argument is read this many times.
     Read(f64),
-    /// As `Read`, but estimated from the second argument: `startsWith`.
+    /// Reads the second argument: `startsWith`. Before 1.37, an evaluation counts the first one.
     Affix,
     Equality,
     Comparison,
@@ -140,7 +140,7 @@ impl Formula {
         Ok(match (self, argument(0)) {
             (Formula::Fixed(cost), _) => cost,
             (Formula::Read(times), _) => scaled(first(), times * 0.1),
-            (Formula::Affix, _) => read(first()),
+            (Formula::Affix, _) => read(if meter.minor >= 37 { second() } else { first() }),
             (Formula::Equality, Value::Ip(_) | Value::Cidr(_)) => 1,
             (Formula::Equality | Formula::Comparison, _) => read(first().min(second())),
             (Formula::Concatenation, _) => read(first() + second()),

@@ -18,6 +18,8 @@ const MAX_TIME: u64 = 32;
 const DATE: u64 = 12;
 /// Bytes of a code point at most.
 const MAX_CHARACTER: u64 = 4;
+/// Characters in the name of an object at most.
+const MAX_NAME: u64 = 253;
 
 /// The sizes of the values of a schema.
 #[derive(Debug, Default)]
@@ -46,9 +48,14 @@ impl Sizes {
 
     /// The sizes of a schema; `None` if expressions cannot see its values.
     pub fn of(schema: &dyn ValueSchema, is_resource: bool) -> Option<Sizes> {
+        Sizes::in_version(schema, is_resource, u32::MAX)
+    }
+
+    /// [`Sizes::of`] as Kubernetes 1.`minor` estimates them.
+    pub fn in_version(schema: &dyn ValueSchema, is_resource: bool, minor: u32) -> Option<Sizes> {
         let facts = schema.facts();
         let characters = facts.max_size.map(|length| length.saturating_mul(MAX_CHARACTER));
-        let inner = |schema: &dyn ValueSchema| Sizes::of(schema, schema.facts().is_embedded);
+        let inner = |schema: &dyn ValueSchema| Sizes::in_version(schema, schema.facts().is_embedded, minor);
         Some(match (facts.kind, facts.elements) {
             (SchemaKind::Any, _) => return None,
             (SchemaKind::IntOrString, _) => Sizes::new(characters.unwrap_or(MAX_TEXT), 1),
@@ -74,7 +81,10 @@ impl Sizes {
             (SchemaKind::Object, None) => {
                 let mut object = Sizes::new(0, 2);
                 for (name, property) in schema::properties(schema, is_resource) {
-                    let Some(sizes) = inner(property) else { continue };
+                    let Some(mut sizes) = inner(property) else { continue };
+                    if name == "metadata" && is_resource && minor >= 37 && !schema::declares_resource(schema) {
+                        sizes.bound_names(schema.property(name));
+                    }
                     if schema.must_have(name) {
                         // A field has a name, quotes, a colon and a comma.
                         object.shortest += name.len() as u64 + sizes.shortest + 4;
@@ -84,6 +94,14 @@ impl Sizes {
                 object
             }
         })
+    }
+
+    /// Limits the names in these metadata to those of objects, or to what the `declared` metadata allow.
+    fn bound_names(&mut self, declared: Option<&dyn ValueSchema>) {
+        for (name, most) in [("name", MAX_NAME), ("generateName", MAX_NAME - 1)] {
+            let own = declared.and_then(|metadata| metadata.property(name)?.facts().max_size).unwrap_or(most);
+            self.fields.insert(name.to_owned(), Sizes::new(own.min(most) * MAX_CHARACTER, 2));
+        }
     }
 
     /// How often a value of this size fits into a request.

@@ -27,6 +27,9 @@ fn run<'v>(call: &Invocation<'_, 'v>) -> Outcome<Value<'v>> {
     let (list, others) = match call.arguments {
         [Value::List(list), others @ ..] => (list, others),
         [Value::Int(count)] if call.name == "lists.range" => {
+            if *count < 0 && meter.minor >= 37 {
+                return fail(format!("lists.range: size must be non-negative, got {count}"));
+            }
             return List::build((0..*count).map(|at| Ok(Value::Int(at))), meter);
         }
         [first, ..] if call.name == "flatten" => {

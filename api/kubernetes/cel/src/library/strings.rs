@@ -44,6 +44,11 @@ fn run<'v>(call: &Invocation<'_, 'v>) -> Outcome<Value<'v>> {
         }
         ("indexOf" | "lastIndexOf", [Value::String(wanted), ..]) => {
             call.meter.work(text.len())?;
+            let number = match number.filter(|_| call.meter.minor >= 37) {
+                Some(from @ ..0) => return fail(format!("index out of range: {from}")),
+                Some(from) => Some(from.min(text.chars().count() as i64)),
+                None => number,
+            };
             index_of(text, wanted, number, call.name == "lastIndexOf").map(Value::Int)
         }
         ("lowerAscii", []) => call.text(text.to_ascii_lowercase()),

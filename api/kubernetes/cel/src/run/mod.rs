@@ -38,8 +38,14 @@ impl Program {
 
     /// Evaluates the expression, and stops it once it has spent more than `limit`.
     pub fn evaluate<'v>(&self, scope: &Scope<'_, 'v>, limit: u64) -> (Outcome<Value<'v>>, Meter) {
+        self.evaluate_in(scope, limit, u32::MAX)
+    }
+
+    /// [`Program::evaluate`] with the costs and results of Kubernetes 1.`minor`.
+    pub fn evaluate_in<'v>(&self, scope: &Scope<'_, 'v>, limit: u64, minor: u32) -> (Outcome<Value<'v>>, Meter) {
         let run = || {
-            let meter = Meter::new(limit);
+            let mut meter = Meter::new(limit);
+            meter.minor = minor;
             let outcome = interpreter::run(&self.root, self.slots, scope, &meter);
             (meter.check().and(outcome), meter)
         };

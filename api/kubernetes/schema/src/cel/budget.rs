@@ -43,10 +43,11 @@ impl Budget {
     pub(super) fn run<'v>(&mut self, program: &Program, scope: &Scope<'_, 'v>) -> Result<Value<'v>, EvaluationError> {
         let allowed = u64::try_from(self.each.min(self.total)).map_err(|_| EvaluationError::Cost)?;
         let short = u64::try_from(self.short).ok().filter(|_| !program.is_deep());
-        let attempt = short.map(|short| program.evaluate(scope, short.min(allowed)));
+        let minor = crate::versions::current();
+        let attempt = short.map(|short| program.evaluate_in(scope, short.min(allowed), minor));
         let (outcome, meter) = match attempt {
             Some((outcome, meter)) if short >= Some(meter.spent().min(allowed)) => (outcome, meter),
-            _ => long_work::run(|| program.evaluate(scope, allowed)),
+            _ => long_work::run(|| program.evaluate_in(scope, allowed, minor)),
         };
         let spent = i64::try_from(meter.spent().max(1)).unwrap_or(i64::MAX);
         self.total = self.total.saturating_sub(spent);

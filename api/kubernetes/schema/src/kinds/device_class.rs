@@ -5,10 +5,12 @@ use serde_json::Value;
 use crate::features::Gate;
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
+use crate::validate::check::problems;
 use crate::validate::devices::{configurations, selectors};
 use crate::validate::read::child;
 use crate::validate::resources::is_extended;
 use crate::validate::{Errors, Path, format};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
@@ -27,6 +29,20 @@ fn validate(object: &Value, errors: &mut Errors) {
     selectors(spec, &path, errors);
     configurations(spec, &path, None, errors);
     if let Some(name) = spec["extendedResourceName"].as_str().filter(|name| !is_extended(name)) {
-        errors.invalid(&path.field("extendedResourceName"), name, "must be a valid extended resource name");
+        problems(name_problems(name), name, &path.field("extendedResourceName"), errors);
     }
+}
+
+/// Why a name is not that of an extended resource.
+fn name_problems(name: &str) -> Vec<String> {
+    if !since(37) {
+        return vec!["must be a valid extended resource name".into()];
+    }
+    let rules = [
+        (!name.contains('/'), "a name must be a domain-prefixed path, such as 'example.com/my-prop'"),
+        (name.contains("kubernetes.io/"), r#"must not have "kubernetes.io/" domain"#),
+        (name.starts_with("requests."), r#"must not have "requests." prefix"#),
+    ];
+    let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken).map(|(_, detail)| detail.to_owned());
+    broken.chain(format::qualified_name(&format!("requests.{name}"))).collect()
 }

@@ -8,6 +8,7 @@ use crate::table::{Column, Row, Table};
 use crate::validate::check::{at_least, between};
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, conditions};
+use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
@@ -74,6 +75,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         "" => errors.required(&path.field("type"), ""),
         other => errors.not_supported(&path.field("type"), other, &["Exempt", "Limited"]),
     }
+    without_type(spec, &["Exempt", "Limited"], &["exempt", "limited"], &path, errors);
     mandatory(name, spec, &path, errors);
     if object["metadata"]["annotations"].get(ZERO_SHARES).is_some() {
         errors.forbidden(&Path::ROOT.field("metadata.annotations"), format!("annotation '{ZERO_SHARES}' is forbidden"));
@@ -105,6 +107,7 @@ fn limited(limited: &Value, path: &Path<'_>, errors: &mut Errors) {
     at_least(limited, "borrowingLimitPercent", 0, "if specified, must be a non-negative integer", path, errors);
     let response = child(limited, "limitResponse");
     let path = path.field("limitResponse");
+    without_type(response, &["Queue", "Reject"], &["queuing"], &path, errors);
     match (text(response, "type"), response.get("queuing")) {
         ("Reject", None) => {}
         ("Reject", Some(_)) => {
@@ -159,6 +162,16 @@ const COLUMNS: &[Column] = &[
     Column::string("QueueLengthLimit").with(|row| limit_cell(row, "limitResponse/queuing/queueLengthLimit")),
     Column::AGE,
 ];
+
+/// From 1.37, a structure of an unknown type may not have the members of the known ones.
+fn without_type(parent: &Value, types: &[&str], members: &[&str], path: &Path<'_>, errors: &mut Errors) {
+    if !types.contains(&text(parent, "type")) && since(37) {
+        members
+            .iter()
+            .filter(|name| parent.get(**name).is_some())
+            .for_each(|name| errors.forbidden(&path.field(name), ""));
+    }
+}
 
 fn limit_cell(row: &Row<'_>, field: &str) -> Value {
     row.object.pointer(&format!("/spec/limited/{field}")).cloned().unwrap_or("<none>".into())

@@ -186,7 +186,12 @@ fn expression(source: &str, path: &Path<'_>, errors: &mut Errors) {
 fn constraint(constraint: &Value, known: &Requests<'_>, path: &Path<'_>, errors: &mut Errors) {
     references(constraint, known, path, errors);
     match (constraint.get("matchAttribute"), constraint.get("distinctAttribute")) {
-        (Some(name), _) => full_name(name.as_str().unwrap_or_default(), &path.field("matchAttribute"), errors),
+        (Some(name), other) => {
+            full_name(name.as_str().unwrap_or_default(), &path.field("matchAttribute"), errors);
+            if let Some(other) = other.and_then(Value::as_str).filter(|_| since(37)) {
+                full_name(other, &path.field("distinctAttribute"), errors);
+            }
+        }
         (None, Some(name)) => full_name(name.as_str().unwrap_or_default(), &path.field("distinctAttribute"), errors),
         (None, None) => {
             let detail =

@@ -22,12 +22,14 @@ use super::meta::IMMUTABLE;
 use super::path::Path;
 use super::read::child;
 use crate::schema::{self, Field, Shape, Type};
+use crate::versions::{self, RELEASES};
 
 const ORDER: &str = include_str!("internal.txt");
 
-/// The fields of each line, by its structure.
-static LINES: LazyLock<HashMap<&str, &str>> =
-    LazyLock::new(|| ORDER.lines().filter_map(|line| line.split_once(' ')).collect());
+/// The fields of each line, by release and structure.
+static LINES: LazyLock<[HashMap<&str, &str>; RELEASES.len()]> = LazyLock::new(|| {
+    std::array::from_fn(|at| versions::lines(ORDER, RELEASES[at].0).filter_map(|line| line.split_once(' ')).collect())
+});
 
 /// A value with its structure.
 #[derive(Clone, Copy)]
@@ -63,7 +65,8 @@ fn written(value: &Value, ty: Option<&Type>, parent: Option<TypedValue<'_>>) -> 
 
 fn members(own: TypedValue<'_>, parent: Option<TypedValue<'_>>) -> Option<Vec<String>> {
     let mut members = Vec::new();
-    for entry in LINES.get(format!("{}/{}", own.ty.package().alias, own.ty.name).as_str())?.split(' ') {
+    let lines = &LINES[versions::position(versions::current())];
+    for entry in lines.get(format!("{}/{}", own.ty.package().alias, own.ty.name).as_str())?.split(' ') {
         let (entry, owner) = match entry.strip_prefix('^') {
             Some(entry) => (entry, parent?),
             None => (entry, own),
@@ -82,7 +85,7 @@ fn members(own: TypedValue<'_>, parent: Option<TypedValue<'_>>) -> Option<Vec<St
 
 fn field_of<'a>(ty: &'a Type, entry: &str) -> Option<&'a Field> {
     let name = entry.rsplit(['=', '.']).next()?;
-    ty.fields_in(crate::versions::current()).find(|field| field.name.eq_ignore_ascii_case(name))
+    ty.fields_in(versions::current()).find(|field| field.name.eq_ignore_ascii_case(name))
 }
 
 fn member_text(value: &Value, field: &Field, parent: TypedValue<'_>) -> String {
@@ -132,7 +135,7 @@ mod tests {
 
     #[test]
     fn every_line_names_a_structure_and_its_fields() {
-        for line in ORDER.lines().filter(|line| !line.starts_with('#')) {
+        for line in versions::lines(ORDER, versions::current()).filter(|line| !line.starts_with('#')) {
             let mut words = line.split(' ');
             let (alias, name) = words.next().and_then(|name| name.split_once('/')).unwrap();
             let ty = schema::structure(alias, name).unwrap_or_else(|| panic!("{line}"));

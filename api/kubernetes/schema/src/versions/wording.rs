@@ -1,8 +1,8 @@
 //! Errors that the versions word differently. The rules have one wording, and `wording.txt` has the others.
 //!
-//! A line is `KIND | END OF THE FIELD | TEXT | REPLACEMENT`, with the mark of its versions. `*` is any kind. `TEXT` is
-//! the end of the message. If `REPLACEMENT` begins with a reason, such as `Forbidden`, it is the whole new message, in
-//! which `$` is the value.
+//! A line is `KIND | END OF THE FIELD | TEXT | REPLACEMENT`, with the mark of its versions. `TEXT` is
+//! a part of the message. If `REPLACEMENT` begins with a reason, such as `Forbidden`, it is the whole new message, in
+//! which `$` is the value. The first two cells can have several words, and `*` is any kind.
 
 use super::{current, lines};
 use crate::validate::{FieldError, Reason};
@@ -16,9 +16,10 @@ pub(crate) fn adapt(kind: &str, mut errors: Vec<FieldError>) -> Vec<FieldError> 
         return errors;
     }
     for [_, field, text, replacement] in
-        lines(TABLE, current()).filter_map(cells).filter(|[of, ..]| [kind, "*"].contains(of))
+        lines(TABLE, current()).filter_map(cells).filter(|[of, ..]| of.split(' ').any(|of| of == kind || of == "*"))
     {
-        for error in errors.iter_mut().filter(|error| error.field.ends_with(field) && error.body().ends_with(text)) {
+        let is_at_field = |error: &FieldError| field.split(' ').any(|end| error.field.ends_with(end));
+        for error in errors.iter_mut().filter(|error| is_at_field(error) && error.body().contains(text)) {
             replace(error, text, replacement);
         }
     }
@@ -32,7 +33,7 @@ fn cells(line: &str) -> Option<[&str; 4]> {
 fn replace(error: &mut FieldError, text: &str, replacement: &str) {
     let whole = REASONS.into_iter().find_map(|reason| Some((reason, replacement.strip_prefix(&reason.to_string())?)));
     let Some((reason, rest)) = whole else {
-        error.detail = [error.detail.strip_suffix(text).unwrap_or_default(), replacement].concat();
+        error.detail = error.detail.replacen(text, replacement, 1);
         return;
     };
     error.reason = reason;

@@ -153,7 +153,8 @@ impl<'s> RuleScope<'s> {
         errors: &mut Errors,
     ) {
         let value = cel::type_of_schema(self.schema, "selfType", self.is_object, None);
-        let (Some(value), Some(sizes)) = (value, Sizes::of(self.schema, self.is_object)) else { return };
+        let sizes = Sizes::in_version(self.schema, self.is_object, crate::versions::current());
+        let Some((value, sizes)) = value.zip(sizes) else { return };
         let count = self.count.unwrap_or_else(|| sizes.most_in_request());
         for (rule, path) in path.items(rules) {
             if errors.is_full() {

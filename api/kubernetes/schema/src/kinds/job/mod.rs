@@ -35,6 +35,12 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     pod_template: workload::POD_SPEC,
     prepare_create,
     validate,
+    // From 1.37, an update may change the generated labels.
+    validate_create: |job, errors| {
+        if since(37) {
+            generated_selector(job, errors)
+        }
+    },
     validate_update,
     validate_status: status::validate,
     validate_status_update: status::validate_update,
@@ -130,7 +136,9 @@ fn generate_selector(map: &mut Map<String, Value>) {
 fn validate(object: &Value, errors: &mut Errors) {
     let spec = child(object, "spec");
     let path = Path::ROOT.field("spec");
-    generated_selector(object, errors);
+    if !since(37) {
+        generated_selector(object, errors);
+    }
     job_spec(spec, &path, errors);
     let wanted = child(spec, "selector");
     let template = child(spec, "template");

@@ -58,6 +58,7 @@ fn properties(device: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn attribute(value: &Value, path: &Path<'_>, errors: &mut Errors) {
+    const CHOICE: &str = "one of: `int`, `bool`, `string`, `version`, `ints`, `bools`, `strings`, `versions`";
     const ONE: &str = "exactly one value must be specified";
     if let Some(version) = value["version"].as_str().filter(|version| !is_semantic_version(version)) {
         errors.invalid(&path.field("version"), version, "must be a string compatible with semver.org spec 2.0.0");
@@ -66,8 +67,14 @@ fn attribute(value: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.too_long(&path.field(name), MAX_TEXT);
     }
     match value.as_object().map_or(0, Map::len) {
-        0 => errors.invalid(path, "", ONE),
         1 => {}
+        0 if since(37) => errors.invalid(path, "", format!("must specify {CHOICE}")),
+        0 => errors.invalid(path, "", ONE),
+        _ if since(37) => {
+            let set: Vec<_> =
+                ["int", "bool", "string", "version"].into_iter().filter(|name| value.get(name).is_some()).collect();
+            errors.invalid(path, format!("{{{}}}", set.join(", ")), format!("must specify exactly {CHOICE}"));
+        }
         _ => errors.invalid_internal(path, value, "resource/DeviceAttribute", ONE),
     }
 }

@@ -104,10 +104,29 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     let spec = child(object, "spec");
     let old = child(old, "spec");
     let path = Path::ROOT.field("spec");
+    if since(37) && !errors.0.is_empty() {
+        allow_unchanged_capacities(spec, old, errors);
+    }
     immutable(child(spec, "pool"), child(old, "pool"), "name", &path.field("pool"), errors);
     immutable(spec, old, "driver", &path, errors);
     if spec["nodeName"] != old["nodeName"] {
         errors.invalid(&path.field("nodeName"), spec["nodeName"].clone(), IMMUTABLE);
+    }
+}
+
+/// Takes back the errors about capacities that a device had before, also if it is no longer shared.
+fn allow_unchanged_capacities(spec: &Value, old: &Value, errors: &mut Errors) {
+    if errors.is_full() {
+        return;
+    }
+    for (at, device) in list(spec, "devices").iter().enumerate().take(MAX_DEVICES) {
+        if list(old, "devices")
+            .iter()
+            .any(|before| ["name", "capacity"].iter().all(|name| before[name] == device[name]))
+        {
+            let path = format!("spec.devices[{at}].capacity");
+            errors.0.retain(|error| !error.field.starts_with(&path));
+        }
     }
 }
 

@@ -28,6 +28,9 @@ def stages(release: Release) -> dict[str, list[Stage]]:
     """The gates of the servers, and those of client-go, which every server has as well."""
     found: dict[str, list[Stage]] = {}
     listed = release.path(LIST).read_text()
+    # A server stays compatible with the version before its own. So a stage that demands a version starts after it.
+    demand = r'version: "1\.(\d+)"\s+minCompatibilityVersion: "1\.(\d+)"'
+    listed = re.sub(demand, lambda both: f'version: "1.{max(int(both[1]), int(both[2]) + 1)}"', listed)
     spec = r'default: (\w+)\s+lockToDefault: (\w+)\s+preRelease: (\w+)\s+version: "1\.(\d+)"'
     for block in listed.split("- name: ")[1:]:
         specs = re.findall(spec, block)

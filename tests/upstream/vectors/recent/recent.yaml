@@ -65,6 +65,7 @@ spec:
     allowMultipleAllocations: true
     capacity: {cores: {value: "2", requestPolicy: {default: 500m, validRange: {min: 250m, max: "1", step: 250m}}}}
 vectors:
+  gates: {DRAFractionalCapacityRange: true}
   steps: [create]
   vary: [/spec/devices/0/capacity]
   values: {/spec/devices/0/capacity/cores/requestPolicy/validRange/step: [300m, 250u]}

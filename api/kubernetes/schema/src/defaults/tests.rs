@@ -19,6 +19,9 @@ fn defaulted(kind: (&str, &str), object: Value) -> Value {
 /// Each golden file holds pairs of documents: an object as a user writes it, and as it is stored.
 #[test]
 fn goldens() {
+    // The files have the results of 1.36. The vectors have those of later versions.
+    let gates = crate::features::FeatureGates::new(36, &[].into()).unwrap();
+
     for (name, text) in [
         ("pod", include_str!("testdata/pod.yaml")),
         ("service", include_str!("testdata/service.yaml")),
@@ -36,7 +39,7 @@ fn goldens() {
             let [written, stored] = pair else { unreachable!() };
             let version = written["apiVersion"].as_str().unwrap();
             let group = GroupVersion::parse(version).group;
-            let found = defaulted((group, written["kind"].as_str().unwrap()), written.clone());
+            let found = gates.sync_scope(|| defaulted((group, written["kind"].as_str().unwrap()), written.clone()));
             assert_eq!(found, *stored, "{name}:\n{}", serde_yaml_ng::to_string(&found).unwrap());
         }
     }

@@ -90,7 +90,7 @@ features! {
         needs(DynamicResourceAllocation, 35..=37);
     DRAExtendedResource [(34, Alpha, Off), (36, Beta, On), (37, Stable, LockedOn)]
         needs(DynamicResourceAllocation, 35..=37);
-    DRAFractionalCapacityRange [(37, Beta, On)]
+    DRAFractionalCapacityRange [(37, Beta, Off)]
         needs(DRAConsumableCapacity, 37..=37);
     DRAListTypeAttributes [(36, Alpha, Off)]
         needs(DynamicResourceAllocation, 36..=37);

@@ -86,7 +86,10 @@ pub(crate) fn user_annotations(parent: &Value, name: &str, path: &Path<'_>, erro
 pub(super) fn bundle_projection(source: &Value, path: &Path<'_>, errors: &mut Errors) {
     let labels = source.get("labelSelector");
     match (source["name"].as_str(), source["signerName"].as_str()) {
-        (Some(_), Some(_)) => errors.invalid(path, source.clone(), "only one of name and signerName may be used"),
+        (Some(_), Some(_)) => {
+            let detail = "only one of name and signerName may be used";
+            errors.invalid_internal(path, source, "core/ClusterTrustBundleProjection", detail);
+        }
         (None, None) => errors.required(path, "either name or signerName must be specified"),
         (Some(name), None) => {
             if name.is_empty() {

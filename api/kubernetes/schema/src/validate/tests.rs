@@ -30,11 +30,13 @@ fn prepared(mut object: Value) -> (Value, &'static Type) {
 }
 
 fn run(name: &str, text: &str, check: impl Fn(&Value, Value) -> Vec<FieldError>) {
+    // The files have the results of 1.36. The vectors have those of later versions.
+    let gates = crate::features::FeatureGates::new(36, &[].into()).unwrap();
     let bases = bases();
     for document in text.split("\n---\n") {
         let case = parse_strict_yaml(document.as_bytes()).unwrap_or_else(|e| panic!("{name}: {e}\n{document}")).0;
         let base = bases.get(case["base"].as_str().unwrap()).unwrap_or_else(|| panic!("{document}")).clone();
-        let found: Vec<String> = check(&case, base).iter().map(FieldError::to_string).collect();
+        let found: Vec<String> = gates.sync_scope(|| check(&case, base)).iter().map(FieldError::to_string).collect();
         let wanted: Vec<String> = serde_json::from_value(case["errors"].clone()).unwrap();
         let missing: Vec<&String> = wanted.iter().filter(|text| !found.contains(text)).collect();
         let extra: Vec<&String> = found.iter().filter(|text| !wanted.contains(text)).collect();

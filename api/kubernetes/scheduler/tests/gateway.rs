@@ -163,7 +163,12 @@ impl Running {
 
 impl World {
     async fn new() -> World {
+        World::of_version(kelson_kube::FeatureGates::NEWEST_MINOR).await
+    }
+
+    async fn of_version(minor: u32) -> World {
         let mut config = kelson_kube::Config::without_controllers();
+        config.features = kelson_kube::FeatureGates::new(minor, &[].into()).unwrap();
         // These tests give pods priorities without classes.
         config.disabled_admission_plugins.push("Priority".into());
         let gateway = Gateway::start(Arc::new(ModelStore::new()), config).await.unwrap();

@@ -233,8 +233,9 @@ proptest! {
 }
 
 #[test]
-fn pods_are_replaced_one_at_a_time_whatever_max_unavailable_says() {
+fn without_its_gate_pods_are_replaced_one_at_a_time_whatever_max_unavailable_says() {
     let mut model = Model::new(&json!({"replicas": 5, "updateStrategy": {"rollingUpdate": {"maxUnavailable": "40%"}}}));
+    model.features.max_unavailable = false;
     model.settle();
     model.revisions.update = "v2".into();
     assert_eq!((model.run(), model.run()), (1, 0));

@@ -23,12 +23,15 @@ impl World {
 
     /// Creates the node `n` with these devices.
     async fn with_devices(devices: Value) -> World {
-        let world = World::new().await;
-        world.node("n", 8_000, json!({})).await;
+        World::new().await.add_devices(devices).await
+    }
+
+    async fn add_devices(self, devices: Value) -> World {
+        self.node("n", 8_000, json!({})).await;
         let pool = json!({"name": "n", "generation": 1, "resourceSliceCount": 1});
         let slice = json!({"driver": DRIVER, "nodeName": "n", "pool": pool, "devices": devices});
-        world.device_object("resourceslices", "ResourceSlice", "n", slice).await;
-        world
+        self.device_object("resourceslices", "ResourceSlice", "n", slice).await;
+        self
     }
 
     async fn class(&self, spec: Value) {
@@ -178,7 +181,8 @@ async fn the_claim_of_an_earlier_attempt_is_deleted_and_frees_its_device() {
 
 #[tokio::test]
 async fn a_pod_that_ends_up_with_a_device_plugin_names_no_claim() {
-    let world = World::with_devices(json!([{"name": "gpu-0"}])).await;
+    // From 1.37 the API server lets no client remove this status.
+    let world = World::of_version(36).await.add_devices(json!([{"name": "gpu-0"}])).await;
     world.class(json!({"extendedResourceName": "example.com/gpu"})).await;
     world.pod("a", 0, json!({"containers": [container("main", 1)]})).await;
     let gate = super::Gate::new(&world, "/binding", false);

@@ -107,7 +107,7 @@ if err != nil {
 context.AfterFunc(ctx, process.Stop)
 config := process.Config
 config.CAFile, config.CAData, config.ServerName = path.Join(certDir, "apiserver.crt"), nil, ""
-return client.NewForConfigOrDie(config), config, func() { process.Stop(); tearDownFn() }
+return client.NewForConfigOrDie(config), config, func() { process.Stop(); cancel(); os.RemoveAll(certDir) }
 """
 
 # Replaces the part of StartRealAPIServerOrDie in test/integration/etcd that builds the server.

@@ -84,8 +84,10 @@ class Images:
         def pages(name: str) -> list[str]:
             return [f"{page}=/{page.name}" for page in sorted((source / name / "html").iterdir())]
 
+        # The mTLS test of pod certificates always pulls this image.
+        agnhost_archive = self.pack(self.agnhost, agnhost, "pause")
         self.imported = [
-            self.pack(self.agnhost, agnhost, "pause"),
+            agnhost_archive,
             self.pack(names["AgnhostPrev"], agnhost, "pause"),
             self.pack(names["BusyBox"], shells),
             self.pack(names["GlibcDnsTesting"], tools),
@@ -98,7 +100,7 @@ class Images:
         ]
         # The image of a volume that is always pulled.
         volume = [*pages("kitten"), f"{folder}/os-release=/etc/os-release"]
-        self.pulled = [self.pack(names["Kitten"], volume)]
+        self.pulled = [agnhost_archive, self.pack(names["Kitten"], volume)]
 
     def pack(self, name: str, files: Sequence[str], *arguments: str) -> Path:
         """Packs files (`FILE=PATH`) with their libraries and a busybox. The image starts the first one."""

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use comfy_table::Table;
 use kelson_client::region::Clusters;
 use kelson_host::member_list::MemberList;
-use kelson_kube::KubernetesVersion;
 use kelson_kube::upgrade_check::{Finding, OBJECTS_PATH, ObjectFinding, REQUESTS_PATH, RequestFinding, UpgradeReport};
+use kelson_managed::cluster::version::Version;
 use kelson_objects::json_object;
 use kelson_wire::kube::{Client, Https, Kubeconfig};
 use serde::Serialize;
@@ -39,12 +39,13 @@ pub async fn run(clusters: &Clusters<'_>, name: &str, wanted: Option<&str>, form
     let client = clusters.access(name).await?.client();
     let version = client.get_path::<ServerVersion>("/version", &[]).await;
     let version = version.with_context(|| format!("{name} must run for the check: `kelson cluster start {name}`"))?;
-    let current: KubernetesVersion = version.git_version().split('+').next().unwrap_or_default().parse()?;
+    let current = version.git_version().trim_start_matches('v').split('+').next().and_then(Version::parse);
+    let current = current.context("the cluster names no version")?;
     let target = target_version(current, wanted)?;
 
     // All patches of a minor version behave alike.
     let mut report = UpgradeReport::default();
-    if target.minor > current.minor {
+    if target.1 > current.1 {
         report = during("check", collect(&client, &clusters.data_folder(name).await?)).await?;
     }
     if format == OutputFormat::Json {
@@ -71,12 +72,18 @@ pub async fn run(clusters: &Clusters<'_>, name: &str, wanted: Option<&str>, form
     Ok(())
 }
 
-fn target_version(current: KubernetesVersion, wanted: Option<&str>) -> Result<KubernetesVersion> {
-    let next = KubernetesVersion::of_minor(current.minor + 1);
-    let target = wanted.map(str::parse).transpose()?.or(next);
-    let target = target.with_context(|| format!("the cluster has {current}, and Kelson has no later minor version"))?;
+/// Resolves a version as the region does.
+fn target_version(current: Version, wanted: Option<&str>) -> Result<Version> {
+    let target = match wanted.map(|text| text.strip_prefix('v').unwrap_or(text)) {
+        Some(text) if current.satisfies(text) => current,
+        Some(text) => Version::resolve_for_tests(text)?,
+        None => {
+            let next = current.upgrades().last().filter(|next| next.1 > current.1);
+            next.with_context(|| format!("the cluster has {current}, and Kelson has no later minor version"))?
+        }
+    };
     ensure!(
-        (current.minor..=current.minor + 1).contains(&target.minor),
+        target >= current && target.1 <= current.1 + 1,
         "an upgrade cannot lead from {current} to {target}: omit --kubernetes-version to check the next minor version"
     );
     Ok(target)

@@ -123,7 +123,8 @@ impl ServerFlags {
         let api_server = self.kube_apiserver_arg.clone();
         let controllers = self.kube_controller_manager_arg.clone();
         let scheduler = self.kube_scheduler_arg.clone();
-        let is_chosen = self.kubernetes_version.is_some();
+        let earlier = KubernetesVersion::UNRECORDED.minor;
+        let wants_later = self.kubernetes_version.is_some_and(|wanted| wanted.minor > earlier);
         VersionOptions::new(self.kubernetes_version, move |minor| {
             let in_version = |minor| -> Result<_> {
                 let gates = apiserver::api_gates(&api_server, minor).context("--kube-apiserver-arg")?;
@@ -137,9 +138,8 @@ impl ServerFlags {
             };
 
             // The flags may have been written for an earlier release.
-            let earlier = KubernetesVersion::UNRECORDED.minor;
             in_version(minor).or_else(|error| match in_version(earlier) {
-                Ok(features) if !is_chosen && minor > earlier => {
+                Ok(features) if !wants_later && minor > earlier => {
                     tracing::warn!("Kubernetes 1.{earlier} is emulated until the flags suit 1.{minor}: {error:#}");
                     Ok(features)
                 }

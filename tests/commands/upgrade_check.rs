@@ -34,6 +34,7 @@ fn a_dry_run_lists_what_the_upgrade_would_refuse_and_changes_nothing() {
         assert!(table.contains(part), "{table}");
     }
     assert!(user.refusal("cluster upgrade old --dry-run --kubernetes-version 1.37").contains("next minor version"));
+    assert!(user.refusal("cluster upgrade old --dry-run --kubernetes-version 1.35.0").contains("cannot lead"));
     assert!(user.refusal("cluster upgrade old").contains("--kubernetes-version"));
     assert_eq!(user.json("cluster show old"), before);
 }

@@ -73,7 +73,10 @@ struct User {
 
 impl WebhookCredentials {
     pub(super) fn new(mut document: Value) -> Result<WebhookCredentials, String> {
-        document.as_object_mut().and_then(|fields| fields.remove("staticManifestsDir"));
+        let folder = document.as_object_mut().and_then(|fields| fields.remove("staticManifestsDir"));
+        if folder.is_some_and(|folder| !folder.is_string() && !folder.is_null()) {
+            return Err("staticManifestsDir must be one path".into());
+        }
         let settings: Settings = match ConfigDocument::of(&document).kind() == "WebhookAdmission" {
             true => decode_value(document, "WebhookAdmission", &["apiserver.config.k8s.io/v1alpha1"])?,
             false => decode_value(document, "WebhookAdmissionConfiguration", &["apiserver.config.k8s.io/v1"])?,

@@ -270,7 +270,8 @@ impl<'a> Steps<'a> {
         let core = &attributes.request.cluster.core;
         let read = Cached::all(core).into_iter().filter(|(cached, _)| self.read(*cached)).map(|(_, served)| served);
         // A hook that is created and deleted meanwhile may have changed an object.
-        Some(read.chain(&core.admission).map(|served| served.storage.cache.changes()).sum())
+        let stored: u64 = read.chain(&core.admission).map(|served| served.storage.cache.changes()).sum();
+        Some(stored + attributes.request.admission.manifests.changes())
     }
 
     /// Takes out a plugin whose work a fast path does itself. Returns whether it was there.

@@ -30,11 +30,12 @@ async fn ordinary_objects_and_requests_have_no_findings_in_any_version() {
         cluster.merge(&format!("{PODS}/p/status"), json!({"status": {"phase": "Running"}})).await.ok();
         cluster.post("/api/v1/namespaces/default/secrets", json!({"metadata": {"name": "s"}})).await.ok();
         cluster.get(PODS).await.ok();
+        cluster.post("/apis/storage.k8s.io/v1/csidrivers", json!({"metadata": {"name": "d"}})).await.ok();
 
         let report = check(&cluster).await;
         assert!(report.objects.is_empty() && report.requests.is_empty(), "{minor}: {report:?}");
         assert!(report.checked_objects > 100);
-        assert_eq!([report.checked_requests, report.unchecked_requests], [2, 0], "only writes of the pod itself");
+        assert_eq!([report.checked_requests, report.unchecked_requests], [3, 0], "no read, status or Secret");
     }
 }
 

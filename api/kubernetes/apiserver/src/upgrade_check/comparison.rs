@@ -161,7 +161,7 @@ impl<'a> VersionComparison<'a> {
             }
             outcome
         };
-        let mut found = self.now.sync_scope(outcome).differences(&self.next.sync_scope(outcome));
+        let mut found = self.now.sync_scope(outcome).differences(&self.next.sync_scope(outcome), object);
 
         let gate = Gate::ExcludeAdmissionWebhookVirtualResources;
         if self.next.is_on(gate) && !self.now.is_on(gate) {

@@ -39,12 +39,12 @@ impl WriteOutcome {
         WriteOutcome { object, refusals }
     }
 
-    /// The new refusals of `next`, or else the fields in which its object differs.
-    pub fn differences(&self, next: &WriteOutcome) -> Vec<Finding> {
+    /// The new refusals of `next`, or else the fields in which its object differs. `sent` is the input of both.
+    pub fn differences(&self, next: &WriteOutcome, sent: &Value) -> Vec<Finding> {
         let new = next.refusals.iter().filter(|(key, _)| !self.refusals.contains_key(key));
         let mut found: Vec<_> = new.map(|((field, _), why)| Finding::new(FindingEffect::Refused, field, why)).collect();
         if found.is_empty() {
-            changed_fields("", &self.object, &next.object, &mut found);
+            changed_fields("", sent, &self.object, &next.object, &mut found);
         }
 
         found.truncate(MAX_FINDINGS);
@@ -65,21 +65,23 @@ fn write(served: &Served, object: &mut Value, old: Option<&Value>) -> ApiResult<
     strategy::update(stored, None, &old, object).map(drop)
 }
 
-fn changed_fields(path: &str, now: &Value, next: &Value, found: &mut Vec<Finding>) {
+fn changed_fields(path: &str, sent: &Value, now: &Value, next: &Value, found: &mut Vec<Finding>) {
     let detail = match (now, next) {
         _ if now == next => return,
         (Value::Object(one), Value::Object(other)) => {
             for name in [one, other].into_iter().flat_map(Map::keys).collect::<BTreeSet<_>>() {
-                changed_fields(&format!("{path}.{name}"), &now[name], &next[name], found);
+                changed_fields(&format!("{path}.{name}"), &sent[name], &now[name], &next[name], found);
             }
             return;
         }
         (Value::Array(one), Value::Array(other)) => {
             for at in 0..one.len().max(other.len()) {
-                changed_fields(&format!("{path}[{at}]"), &now[at], &next[at], found);
+                changed_fields(&format!("{path}[{at}]"), &sent[at], &now[at], &next[at], found);
             }
             return;
         }
+        // A new switch that is off by default changes nothing.
+        (Value::Null, Value::Bool(false)) if sent.is_null() => return,
         (Value::Null, _) => format!("is absent now, and becomes {next}"),
         (_, Value::Null) => "is dropped".into(),
         _ => format!("is {now} now, and becomes {next}"),

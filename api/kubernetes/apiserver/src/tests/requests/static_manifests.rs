@@ -110,6 +110,12 @@ async fn a_mistake_in_a_manifest_or_a_version_without_the_gate_prevents_the_star
         assert!(found.contains(why), "{found}");
     }
     assert!(refusal(config(PLUGIN, &folder.path().join("absent"))).await.contains("cannot read"));
+    for plugin in [PLUGIN, "ValidatingAdmissionWebhook"] {
+        let mut listed = config(plugin, Path::new("/a"));
+        listed.admission =
+            listed.admission.map(|file| ConfigFile::from_text(file.text.replace(r#""/a""#, r#"["/a"]"#)));
+        assert!(refusal(listed).await.contains("staticManifestsDir"));
+    }
     let older = Config { features: FeatureGates::new(36, &[].into()).unwrap(), ..config(PLUGIN, folder.path()) };
     assert!(refusal(older).await.contains("ManifestBasedAdmissionControlConfig"));
 }

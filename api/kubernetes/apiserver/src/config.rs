@@ -241,7 +241,7 @@ impl Config {
                 || is_read && resource.strategy.beta.is_none()
                 || versions.any(|other| is_enabled(&other.resource))
         };
-        let all = builtin_resources(exists, start).into_iter();
+        let all = builtin_resources(self.features.emulated_minor(), exists, start).into_iter();
         all.map(|served| if is_enabled(&served.resource) { served } else { served.disabled() }).collect()
     }
 

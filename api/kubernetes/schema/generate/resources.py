@@ -10,8 +10,8 @@ import versions
 from facts import Facts
 
 ALL_VERBS = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]
-# Resources of upstream whose kinds are in the schema only, and subresources of features in alpha.
-UNSERVED = {("v1", "bindings"), ("storage.k8s.io/v1", "csinodes/status")}
+# Resources of upstream whose kinds are in the schema only.
+UNSERVED = {("v1", "bindings")}
 
 
 def order(api_version: str) -> tuple[str, int, int, int]:

@@ -46,6 +46,13 @@ pub struct BuiltinResource {
 }
 
 impl BuiltinResource {
+    /// The subresources in Kubernetes 1.`minor`.
+    pub fn subresources_in(&self, minor: u32) -> Vec<Subresource> {
+        let lines = lines_in(self.strategy, minor).into_iter().flatten();
+        let names = lines.filter_map(|line| line.strip_prefix("  subresources ")).flat_map(str::split_whitespace);
+        names.filter_map(Subresource::parse).collect()
+    }
+
     /// What the discovery of Kubernetes 1.`minor` has in `storageVersionHash`.
     pub fn storage_version_hash(&self, minor: u32) -> Option<&'static str> {
         lines_in(self.strategy, minor)?.find_map(|line| line.strip_prefix("  hash "))
@@ -162,6 +169,13 @@ fn parse(block: &'static str) -> Option<BuiltinResource> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subresource_may_be_younger_than_its_resource() {
+        let nodes = builtin().iter().find(|resource| resource.plural == "csinodes").unwrap();
+        assert!(nodes.subresources_in(36).is_empty());
+        assert_eq!(nodes.subresources_in(37), [Subresource::Status]);
+    }
 
     #[test]
     fn every_resource_is_read_and_has_a_strategy() {

@@ -83,9 +83,8 @@ fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mu
         }
     }
     // The unset fields of a structure come and go with it.
-    if let (Some(structure), Some(only)) = (ty.structure(), old.xor(new)) {
-        let unset = structure.fields.iter().filter(|field| TypeRef::Field(field).is_null_when_absent());
-        unset.filter(|field| !only.contains_key(field.name)).for_each(|field| visit(field.name, None, None, found));
+    if let Some(only) = old.xor(new) {
+        ty.null_fields().filter(|name| !only.contains_key(*name)).for_each(|name| visit(name, None, None, found));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use kelson_schema::versions::since;
 use serde_json::Value;
 
 use super::set::shown;
@@ -122,6 +123,13 @@ fn without_identity(value: &Value, element: &str, keys: &[&str]) -> Option<Strin
         (Value::Null, true) => "associative list without keys has an element that's an explicit null",
         (_, true) => return None,
         (Value::Null, false) => "associative list with keys may not have a null element",
+        (Value::Object(_), false) if !since(34) => {
+            let key = keys.iter().find(|key| !element.contains(&format!("{key:?}:")))?;
+            return Some(format!(
+                "associative list with keys has an element that omits key field {key:?} (and doesn't have default \
+                 value)"
+            ));
+        }
         (Value::Object(_), false) if element == "k:{}" => {
             let keys: Vec<String> = keys.iter().map(|key| format!("{key:?}")).collect();
             return Some(format!(

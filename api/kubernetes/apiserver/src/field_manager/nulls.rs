@@ -18,9 +18,9 @@ pub(super) fn add(value: &mut Value, ty: TypeRef<'_>) {
             for (name, member) in members.iter_mut().filter(|(_, member)| member.is_object() || member.is_array()) {
                 add(member, ty.member(name).0);
             }
-            for field in ty.structure().into_iter().flat_map(|structure| &structure.fields) {
-                if TypeRef::Field(field).is_null_when_absent() && !members.contains_key(field.name) {
-                    members.insert(field.name.into(), Value::Null);
+            for name in ty.null_fields() {
+                if !members.contains_key(name) {
+                    members.insert(name.into(), Value::Null);
                 }
             }
         }

@@ -9,13 +9,17 @@ use crate::registry::{ObjectType, Resource, Subresource};
 pub type ResetFields = &'static [&'static [&'static str]];
 
 /// The built-in resources whose `/status` ignores metadata.
-const STATUS_WITHOUT_METADATA: [&str; 8] = [
+const STATUS_WITHOUT_METADATA: [&str; 12] = [
     "apiservices",
+    "csinodes",
     "devicetaintrules",
     "flowschemas",
+    "podcertificaterequests",
+    "podgroups",
     "prioritylevelconfigurations",
     "resourceclaims",
     "servicecidrs",
+    "storageversionmigrations",
     "validatingadmissionpolicies",
     "volumeattachments",
 ];
@@ -36,7 +40,7 @@ pub fn fields(resource: &Resource, subresource: Option<Subresource>) -> ResetFie
         ("resourceclaims", Some(Subresource::Status)) if !versions::since(35) => &[&["spec"]],
         ("", Some(Subresource::Status)) if !versions::since(36) => &[&["spec"]],
         ("customresourcedefinitions", Some(Subresource::Status)) if !versions::since(36) => &[&["spec"], &["metadata"]],
-        ("csinodes", None) => &[&["status"]],
+        ("podcertificaterequests", Some(Subresource::Status)) if !versions::since(37) => &[&["spec"]],
         (plural, Some(Subresource::Status)) if is_custom || STATUS_WITHOUT_METADATA.contains(&plural) => {
             &[&["spec"], &["metadata"]]
         }

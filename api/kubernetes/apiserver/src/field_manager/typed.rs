@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use kelson_schema::custom::Kind;
+use kelson_schema::versions;
 use serde_json::{Map, Value};
 
 use super::set::go_json;
@@ -102,7 +103,18 @@ impl<'a> TypeRef<'a> {
     pub fn is_null_when_absent(self) -> bool {
         let TypeRef::Field(field) = self else { return false };
         let has_own_encoding = matches!(field.shape, Shape::Time | Shape::MicroTime | Shape::Any);
-        field.keep || (has_own_encoding && !field.optional && field.name != "creationTimestamp")
+        field.keep
+            || has_own_encoding
+                && if field.name == "creationTimestamp" { !versions::since(34) } else { !field.optional }
+    }
+
+    /// The fields of a structure that are null when absent, as far as the current version has them.
+    pub fn null_fields(self) -> impl Iterator<Item = &'static str> {
+        self.structure().into_iter().flat_map(|ty| {
+            let names =
+                ty.fields.iter().filter(|field| TypeRef::Field(field).is_null_when_absent()).map(|field| field.name);
+            names.filter(move |name| ty.field_in(name, versions::current()).is_some())
+        })
     }
 
     /// The type of a member of an object, and whether the schema names this member.

@@ -3,11 +3,12 @@
 use std::sync::LazyLock;
 
 use http::{Method, header};
+use kelson_schema::versions::since;
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
 use super::compare::{Changes, compare};
-use super::managed::{MAX_NAME, ManagedFields, Manager, entries, is_printable, is_reset, take_entries};
+use super::managed::{MAX_NAME, ManagedFields, Manager, entries, is_printable, is_reset, put_entries, take_entries};
 use super::reset::{self, ResetFields};
 use super::set::FieldSet;
 use super::typed::TypeRef;
@@ -101,7 +102,7 @@ impl<'a> FieldManager<'a> {
     /// Sets the entries of an object that has its defaults. `live` is `None` for a new object.
     ///
     /// A client may replace the entries, except through a subresource; absent or malformed ones count as unchanged.
-    /// If a conversion fails, the write succeeds without entries.
+    /// If a conversion fails, the write succeeds with the stored entries; before 1.37 without any.
     pub fn update(&self, live: Option<&Value>, new: &mut Value) {
         let stored = live.and_then(entries);
         let sent = take_entries(new).filter(|sent| self.manager.subresource.is_empty() && Some(sent) != stored);
@@ -115,7 +116,10 @@ impl<'a> FieldManager<'a> {
         };
         match recorded {
             Ok(managed) => managed.write(new),
-            Err(error) => tracing::warn!(kind = self.kind, error = error.message(), "managedFields are dropped"),
+            Err(error) => {
+                tracing::warn!(kind = self.kind, error = error.message(), "managedFields are not updated");
+                put_entries(new, stored.filter(|_| since(37)).cloned());
+            }
         }
         // Entries are some levels deeper than their fields, which may be at the limit.
         if entries(new).is_some_and(|list| nesting::depth(list) + 2 > nesting::MAX_STORED) {
@@ -160,7 +164,9 @@ impl<'a> FieldManager<'a> {
         let new = versions.convert(new, own, version)?;
         let Changes { written, removed } = compare(&old, &new, versions.ty(version));
         // For a custom resource itself, kube-apiserver knows the reset fields only in the version of the request.
-        if version != own && self.manager.subresource.is_empty() && matches!(self.ty, TypeRef::CustomRoot(_)) {
+        // Before 1.35, the same holds for its status.
+        let is_converted = version != own && matches!(self.ty, TypeRef::CustomRoot(_));
+        if is_converted && (self.manager.subresource.is_empty() || !since(35)) {
             return Ok(Changes { written, removed });
         }
         Ok(Changes { written: self.without_reset(written), removed: self.without_reset(removed) })

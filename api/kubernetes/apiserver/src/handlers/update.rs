@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use http::{Response, StatusCode};
+use kelson_schema::versions::since;
 use kelson_wire::kube::Body;
 use serde_json::Value;
 
@@ -54,9 +55,11 @@ async fn replace_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
             kinds::wait_applied(request, outcome.revision).await;
             encode::updated(request, &outcome)
         }
-        (Err(error), Some(value)) if may_create && error.code() == StatusCode::NOT_FOUND => {
+        // 1.33 compares the uid with that of an absent object for all kinds.
+        (Err(error), Some(value)) if (may_create || !since(34)) && error.code() == StatusCode::NOT_FOUND => {
             match metadata_text(&value, "uid") {
-                "" => Box::pin(create::insert(request, value)).await,
+                "" if may_create => Box::pin(create::insert(request, value)).await,
+                "" => Err(error),
                 uid => Err(uid_mismatch(request, uid, "")),
             }
         }

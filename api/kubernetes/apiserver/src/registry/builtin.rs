@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use kelson_schema::resources::{self, BuiltinResource};
 use kelson_schema::strategy::{Beta, SelectableField, Strategy};
+use kelson_schema::versions::RELEASES;
 
 use super::resource::{Field, ObjectType, Resource, resource_labels};
 
@@ -12,9 +13,29 @@ pub struct Builtin {
     pub resource: Arc<Resource>,
     /// Group and version in which objects are stored, if that is another one.
     pub stored_as: Option<(String, String)>,
+    /// The resource in the minor versions in which it has other subresources.
+    variants: Vec<(u32, Arc<Resource>)>,
 }
 
 impl Builtin {
+    fn new(builtin: &BuiltinResource) -> Builtin {
+        let variant = |minor: u32| {
+            let subresources = builtin.subresources_in(minor);
+            let differs = builtin.strategy.exists_in(minor) && subresources != builtin.subresources;
+            differs.then(|| (minor, Arc::new(Resource { subresources, ..describe(builtin) })))
+        };
+        Builtin {
+            resource: Arc::new(describe(builtin)),
+            stored_as: builtin.stored_as.map(|ty| (ty.group().into(), ty.version().into())),
+            variants: RELEASES.iter().filter_map(|(minor, _)| variant(*minor)).collect(),
+        }
+    }
+
+    /// The resource as Kubernetes 1.`minor` serves it.
+    pub fn resource_in(&self, minor: u32) -> &Arc<Resource> {
+        self.variants.iter().find(|(of, _)| *of == minor).map_or(&self.resource, |(_, resource)| resource)
+    }
+
     /// Whether its objects are stored in this other version.
     pub fn is_stored_as(&self, other: &Resource) -> bool {
         let is_other =
@@ -23,17 +44,17 @@ impl Builtin {
     }
 }
 
-static BUILTIN: LazyLock<Vec<Builtin>> = LazyLock::new(|| resources::builtin().iter().map(describe).collect());
+static BUILTIN: LazyLock<Vec<Builtin>> = LazyLock::new(|| resources::builtin().iter().map(Builtin::new).collect());
 
 /// Every built-in resource, core group first.
 pub fn builtin() -> &'static [Builtin] {
     &BUILTIN
 }
 
-fn describe(builtin: &BuiltinResource) -> Builtin {
+fn describe(builtin: &BuiltinResource) -> Resource {
     let BuiltinResource { ty, strategy, plural, .. } = *builtin;
     let owned = |words: &[&str]| words.iter().copied().map(String::from).collect();
-    let resource = Resource {
+    Resource {
         group: ty.group().into(),
         version: ty.version().into(),
         plural: plural.into(),
@@ -54,9 +75,7 @@ fn describe(builtin: &BuiltinResource) -> Builtin {
         unstored: !builtin.verbs.contains(&"watch"),
         deprecation_warning: deprecation_warning(builtin),
         ..Resource::default()
-    };
-    let stored_as = builtin.stored_as.map(|ty| (ty.group().into(), ty.version().into()));
-    Builtin { resource: Arc::new(resource), stored_as }
+    }
 }
 
 /// The warning that each request for a deprecated resource gets.

@@ -194,6 +194,7 @@ pub struct Catalog {
 
 /// The built-in resources that `exists` accepts. `start` makes the storage of a resource in its stored version.
 pub fn builtin_resources(
+    minor: u32,
     exists: impl Fn(&Resource) -> bool,
     mut start: impl FnMut(&Arc<Resource>) -> Arc<Storage>,
 ) -> Vec<Arc<Served>> {
@@ -202,11 +203,11 @@ pub fn builtin_resources(
     let mut storage =
         |resource: &Arc<Resource>| if resource.unstored { Storage::none(resource) } else { start(resource) };
     let mut served: Vec<_> =
-        stored.map(|entry| Served::new(entry.resource.clone(), storage(&entry.resource))).collect();
+        stored.map(|entry| entry.resource_in(minor)).map(|one| Served::new(one.clone(), storage(one))).collect();
     for entry in builtin() {
         let same = |other: &&Arc<Served>| entry.is_stored_as(&other.resource);
         if let Some(storage) = served.iter().find(same).map(|other| other.storage.clone()) {
-            served.push(Served::new(entry.resource.clone(), storage));
+            served.push(Served::new(entry.resource_in(minor).clone(), storage));
         }
     }
     served
@@ -216,7 +217,8 @@ pub fn builtin_resources(
 impl Catalog {
     /// The stable built-in resources with empty caches.
     pub fn idle() -> Catalog {
-        Catalog::new(builtin_resources(|resource| resource.strategy.beta.is_none(), Storage::none))
+        let minor = kelson_schema::versions::current();
+        Catalog::new(builtin_resources(minor, |resource| resource.strategy.beta.is_none(), Storage::none))
     }
 }
 

@@ -35,7 +35,8 @@ fn git_version() -> String {
 fn builtin_documents(config: &Config, catalog: &Catalog) -> Arc<Documents> {
     let make = || {
         let is_served = |resource: &&Resource| catalog.served().any(|one| std::ptr::eq(&*one.resource, *resource));
-        let resources = builtin().iter().map(|entry| &*entry.resource).filter(is_served);
+        let minor = config.features.emulated_minor();
+        let resources = builtin().iter().map(|entry| &**entry.resource_in(minor)).filter(is_served);
         let has_enums = features::enabled(Feature::OpenAPIEnums);
         OpenApi::with_enums(resources.map(describe).collect(), &git_version(), has_enums).documents().clone()
     };

@@ -132,6 +132,7 @@ const GATED: &[GatedFields] = {
         off("Job", &["spec.scheduling"]),
         off("CronJob", &["spec.jobTemplate.spec.scheduling"]),
         off("Node", &["spec.podPreemptionPolicy"]),
+        off("CSINode", &["status.storageHealth"]),
         off("PersistentVolumeClaim", &["status.healthStatus"]),
         off(CLAIM_SPEC, &["devices.requests.*.exactly.derivedAttributes",
             "devices.requests.*.firstAvailable.*.derivedAttributes"]),

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
+use crate::defaults::edit::keep_metadata;
 use crate::features::{Gate, enabled};
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
@@ -16,6 +17,7 @@ use crate::validate::{Errors, Path, format};
 pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     returns_deleted: true,
+    prepare_status: keep_metadata,
     validate,
     validate_update,
     table: Table::new(&[Column::NAME, Column::integer("Drivers").with(|row| row.count("/spec/drivers")), Column::AGE]),

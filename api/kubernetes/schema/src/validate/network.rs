@@ -9,6 +9,7 @@ use super::error::{Errors, quote};
 use super::format::{self, Problems};
 use super::path::Path;
 use super::warnings::Warnings;
+use crate::versions::since;
 
 /// Longest DNS name, in bytes.
 const MAX_HOST: usize = 253;
@@ -89,10 +90,14 @@ pub(crate) fn warn_ip(value: &str, path: &Path<'_>, warnings: &mut Warnings) {
     }
     let Some(wanted) = cidr::parse_ip_sloppy(value).map(|ip| ip.to_canonical().to_string()) else { return };
     if strict.is_none() {
-        warnings.add(path, format!("non-standard IP address {value:?} is invalid: use {wanted:?}"));
+        warnings.add(path, format!("non-standard IP address {value:?} {}: use {wanted:?}", invalidity()));
     } else if wanted != value {
         warnings.add(path, format!("IPv6 address {value:?} should be in RFC 5952 canonical format ({wanted:?})"));
     }
+}
+
+fn invalidity() -> &'static str {
+    if since(36) { "is invalid" } else { "will be considered invalid in a future Kubernetes release" }
 }
 
 /// Warns of a range that is not in its canonical form.
@@ -106,7 +111,7 @@ pub(crate) fn warn_cidr(value: &str, path: &Path<'_>, warnings: &mut Warnings) {
         warnings.add(path, detail);
     }
     if cidr::parse(value) != Some(range) {
-        warnings.add(path, format!("non-standard CIDR value {value:?} is invalid: use {wanted:?}"));
+        warnings.add(path, format!("non-standard CIDR value {value:?} {}: use {wanted:?}", invalidity()));
     } else if !has_host_bits && wanted != value {
         warnings.add(path, format!("IPv6 CIDR value {value:?} should be in RFC 5952 canonical format ({wanted:?})"));
     }

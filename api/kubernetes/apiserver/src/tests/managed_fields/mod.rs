@@ -240,7 +240,7 @@ async fn a_default_that_storage_prunes_does_not_make_an_apply_a_change() {
 }
 
 #[tokio::test]
-async fn an_entry_of_a_version_that_the_definition_lacks_fails_an_apply_and_an_update_drops_all_entries() {
+async fn an_entry_of_a_version_that_the_definition_lacks_fails_an_apply_and_an_update_keeps_the_entries() {
     let cluster = Cluster::new().await;
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
     let definition = json!({"metadata": {"name": "things.x.io"}, "spec": {
@@ -258,7 +258,10 @@ async fn an_entry_of_a_version_that_the_definition_lacks_fails_an_apply_and_an_u
     let refused = cluster.send(Method::PATCH, path, APPLY, thing.to_string()).await;
     assert_eq!(refused.code, 500);
     assert_eq!(refused.body["message"], "request to convert CR to an invalid group/version: x.io/v1");
-    assert!(managers(&cluster.merge(path, json!({"metadata": {"labels": {"b": "1"}}})).await.ok()).is_empty());
+    let updated = cluster.merge(path, json!({"metadata": {"labels": {"b": "1"}}})).await.ok();
+    assert_eq!(updated["metadata"]["managedFields"].as_array().unwrap().len(), 1);
+    assert_eq!(updated["metadata"]["managedFields"][0]["apiVersion"], "x.io/v1");
+    cluster.merge(path, json!({"metadata": {"managedFields": [{}]}})).await.ok();
     cluster.send(Method::PATCH, path, APPLY, thing.to_string()).await.ok();
 }
 

@@ -422,9 +422,14 @@ fn template_update(template: &Value, old: &Value, path: &Path<'_>, errors: &mut 
         }
     }
     let keeps_pod = old_pod.as_object() == Some(&restored);
+    let fixed_metadata = |template: &Value| {
+        let mut metadata = child(template, "metadata").as_object().cloned().unwrap_or_default();
+        metadata.retain(|name, _| !may_move || name != "labels" && name != "annotations");
+        metadata
+    };
     if may_resize && !keeps_pod {
         errors.invalid_internal(&path.field("template.spec"), pod, "core/PodSpec", IMMUTABLE);
-    } else if !keeps_pod || !may_move && !may_resize && template != before {
+    } else if !keeps_pod || !may_resize && fixed_metadata(template) != fixed_metadata(before) {
         errors.invalid_internal(&path.field("template"), template, "core/PodTemplateSpec", IMMUTABLE);
     }
 }

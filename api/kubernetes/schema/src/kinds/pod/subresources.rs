@@ -198,10 +198,11 @@ fn none_removed(resources: &Value, old: &Value, level: &str, path: &Path<'_>, er
     }
 }
 
-/// Whether all but CPU and memory is as before.
+/// Whether all but CPU and memory is as before. Until 1.34, the first requests or limits may be of any resource.
 fn same_others(resources: &Value, old: &Value) -> bool {
+    let is_same = |part: &str| others(child(resources, part)) == others(child(old, part));
     list(resources, "claims") == list(old, "claims")
-        && ["requests", "limits"].iter().all(|part| others(child(resources, part)) == others(child(old, part)))
+        && ["requests", "limits"].into_iter().all(|part| is_same(part) || old.get(part).is_none() && !since(35))
 }
 
 /// The rules of every update, and those of the whole specification.

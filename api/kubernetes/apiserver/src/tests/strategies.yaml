@@ -314,7 +314,7 @@ statuses:
   status: {allocation: {devices: {results: [{request: r, driver: d, pool: p, device: a}]}}}
   through: status
   update: {status: {allocation: {devices: {results: [{request: r, driver: d, pool: p, device: b}]}}}}
-  error: field is immutable
+  error: field cannot be modified once set
 - base: devices
   through: status
   update: {status: {reservedFor: [{resource: pods, name: a, uid: a}]}}

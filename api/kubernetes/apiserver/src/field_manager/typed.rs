@@ -82,6 +82,8 @@ impl<'a> TypeRef<'a> {
 
     fn has_granular_lists(self) -> bool {
         match self {
+            // The only list whose type differs between the served versions.
+            TypeRef::Field(field) if field.name == "nodeAllocatableResourceClaimStatuses" => versions::since(37),
             TypeRef::Field(field) => matches!(field.list, ListKind::Set | ListKind::Map(_)),
             TypeRef::Custom(schema) => schema.list != custom::ListType::Atomic,
             _ => false,
@@ -102,10 +104,11 @@ impl<'a> TypeRef<'a> {
     /// Whether Go's structures have null for this field where stored objects leave it out.
     pub fn is_null_when_absent(self) -> bool {
         let TypeRef::Field(field) = self else { return false };
-        let has_own_encoding = matches!(field.shape, Shape::Time | Shape::MicroTime | Shape::Any);
-        field.keep
-            || has_own_encoding
-                && if field.name == "creationTimestamp" { !versions::since(34) } else { !field.optional }
+        match field.shape {
+            Shape::Time if field.name == "creationTimestamp" => !versions::since(34),
+            Shape::Time | Shape::MicroTime | Shape::Any => field.keep || !field.optional,
+            _ => field.keep,
+        }
     }
 
     /// The fields of a structure that are null when absent, as far as the current version has them.

@@ -17,8 +17,9 @@ use crate::defaults::edit::count_change;
 struct GatedFields {
     /// `None` for a feature that is not implemented: it stays off, whatever its gate says.
     gate: Option<Gate>,
-    /// The first minor version that drops them.
+    /// The first and the last minor version that drop them.
     since: u32,
+    until: u32,
     /// A kind, [`POD_SPEC`] or [`CLAIM_SPEC`].
     within: &'static str,
     paths: &'static [&'static str],
@@ -36,11 +37,11 @@ const ABBREVIATIONS: [(&str, &str); 2] = [
 ];
 
 const fn gated(gate: Gate, within: &'static str, paths: &'static [&'static str]) -> GatedFields {
-    GatedFields { gate: Some(gate), since: 0, within, paths }
+    GatedFields { gate: Some(gate), since: 0, until: u32::MAX, within, paths }
 }
 
 const fn off(within: &'static str, paths: &'static [&'static str]) -> GatedFields {
-    GatedFields { gate: None, since: 0, within, paths }
+    GatedFields { gate: None, since: 0, until: u32::MAX, within, paths }
 }
 
 impl GatedFields {
@@ -48,8 +49,12 @@ impl GatedFields {
         GatedFields { since, ..self }
     }
 
+    const fn until(self, until: u32) -> GatedFields {
+        GatedFields { until, ..self }
+    }
+
     fn are_dropped(&self, gates: &FeatureGates) -> bool {
-        self.gate.is_none_or(|gate| !gates.is_on(gate)) && gates.emulated_minor() >= self.since
+        self.gate.is_none_or(|gate| !gates.is_on(gate)) && (self.since..=self.until).contains(&gates.emulated_minor())
     }
 }
 
@@ -103,8 +108,9 @@ const GATED: &[GatedFields] = {
         gated(DRADeviceTaints, CLAIM_SPEC,
             &["devices.requests.*.exactly.tolerations", "devices.requests.*.firstAvailable.*.tolerations"]).since(35),
         gated(DRAPrioritizedList, CLAIM_SPEC, &["devices.requests.*.firstAvailable"]),
-        gated(DRADeviceBindingConditions, "ResourceClaim", &["status.allocation.allocationTimestamp",
-            "status.allocation.devices.results.*.bindingConditions|bindingFailureConditions"]),
+        gated(DRADeviceBindingConditions, "ResourceClaim", &["status.allocation.allocationTimestamp"]).until(34),
+        gated(DRADeviceBindingConditions, "ResourceClaim",
+            &["status.allocation.devices.results.*.bindingConditions|bindingFailureConditions"]),
         gated(DRAConsumableCapacity, "ResourceClaim",
             &["status.allocation.devices.results.*.shareID|consumedCapacity", "status.devices.*.shareID"]),
         gated(DRAResourceClaimDeviceStatus, "ResourceClaim", &["status.devices"]),

@@ -80,6 +80,6 @@ impl Features {
 
 impl Default for Features {
     fn default() -> Features {
-        Features::new(NEWEST_MINOR, |_| true)
+        Features::new(NEWEST_MINOR, |gate| gate != "DRAFractionalCapacityRange")
     }
 }

@@ -113,7 +113,9 @@ impl<'a> TypeRef<'a> {
 
     /// The fields of a structure that are null when absent, as far as the current version has them.
     pub fn null_fields(self) -> impl Iterator<Item = &'static str> {
-        self.structure().into_iter().flat_map(|ty| {
+        // The metadata in a custom resource is no Go structure.
+        let is_custom = matches!(self, TypeRef::Struct(ty) if ty.name == "ObjectMeta");
+        self.structure().filter(|_| !is_custom).into_iter().flat_map(|ty| {
             let names =
                 ty.fields.iter().filter(|field| TypeRef::Field(field).is_null_when_absent()).map(|field| field.name);
             names.filter(move |name| ty.field_in(name, versions::current()).is_some())

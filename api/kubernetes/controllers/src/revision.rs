@@ -17,6 +17,8 @@ pub(crate) struct NewRevision<'a> {
     pub hash_label: (&'a str, &'a str),
     /// `status.collisionCount` of the owner.
     pub collisions: Option<i64>,
+    /// The minor version of Kubernetes.
+    pub minor: u32,
 }
 
 /// Creates a revision. Returns whether it exists afterwards. If its name is used for another template, the collision
@@ -40,7 +42,7 @@ pub(crate) async fn create(
             "annotations": owner.annotations,
             "ownerReferences": [control::controller_ref(gvr, owner)],
         },
-        "data": new.template.restoring_patch(),
+        "data": new.template.restoring_patch(new.minor),
         "revision": new.number,
     });
     match client.create::<IgnoredAny>(&Gvr::CONTROLLER_REVISIONS, &owner.namespace, &body).await {

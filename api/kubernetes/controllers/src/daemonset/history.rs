@@ -93,7 +93,7 @@ mod tests {
         let hash = set.spec.template.hash(None, 37);
         let text = json!({
             "metadata": {"name": format!("d-{hash}"), "labels": {REVISION_LABEL: hash}},
-            "data": set.spec.template.restoring_patch(), "revision": number,
+            "data": set.spec.template.restoring_patch(37), "revision": number,
         });
         Arc::new(serde_json::from_str(&text.to_string()).unwrap())
     }

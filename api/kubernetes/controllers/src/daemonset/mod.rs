@@ -211,8 +211,9 @@ impl DaemonSets {
     async fn create_revision(&self, set: &DaemonSet, hash: &str, number: i64) -> Result<bool, Error> {
         let template = &set.spec.template;
         let collisions = set.status.collision_count;
-        let name = format!("{}-{}", set.metadata.name, template.hash(collisions, self.context.features.minor));
-        let new = NewRevision { name: &name, number, template, hash_label: (REVISION_LABEL, hash), collisions };
+        let minor = self.context.features.minor;
+        let name = format!("{}-{}", set.metadata.name, template.hash(collisions, minor));
+        let new = NewRevision { name: &name, number, template, hash_label: (REVISION_LABEL, hash), collisions, minor };
         revision::create(&self.context.client, &Gvr::DAEMON_SETS, &set.metadata, new).await
     }
 

@@ -55,7 +55,7 @@ mod tests {
     }
 
     fn revision(image: &str, number: i64) -> Arc<ControllerRevision> {
-        let data = set(image).spec.template.restoring_patch();
+        let data = set(image).spec.template.restoring_patch(37);
         let text = json!({"metadata": {"name": format!("db-{image}")}, "data": data, "revision": number});
         Arc::new(serde_json::from_str(&text.to_string()).unwrap())
     }

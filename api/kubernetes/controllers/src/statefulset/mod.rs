@@ -217,10 +217,11 @@ impl StatefulSets {
         let meta = &set.metadata;
         let template = &set.spec.template;
         let collisions = set.status.collision_count;
-        let hash = template.revision_hash(collisions, self.context.features.minor);
+        let minor = self.context.features.minor;
+        let hash = template.revision_hash(collisions, minor);
         let name = format!("{}-{hash}", meta.name.get(..MAX_REVISION_PREFIX).unwrap_or(&meta.name));
         let hash_label = ("controller.kubernetes.io/hash", hash.as_str());
-        let new = NewRevision { name: &name, number, template, hash_label, collisions };
+        let new = NewRevision { name: &name, number, template, hash_label, collisions, minor };
         let exists = revision::create(&self.context.client, &STATEFUL_SETS, meta, new).await?;
         Ok(exists.then_some(name))
     }

@@ -102,9 +102,13 @@ impl Template {
         differs_by_absence(&self.value(), &other.value())
     }
 
-    /// Returns the patch that restores this template, as ControllerRevisions contain it.
-    pub(crate) fn restoring_patch(&self) -> Value {
+    /// Returns the patch that restores this template, as ControllerRevisions contain it. Clients compare its bytes
+    /// with the JSON that Go writes in this version.
+    pub(crate) fn restoring_patch(&self, minor: u32) -> Value {
         let mut template = self.value();
+        if minor < template_hash::OMITS_ZERO_TIME {
+            template_hash::add_zero_times(&mut template);
+        }
         template["$patch"] = json!("replace");
         json!({"spec": {"template": template}})
     }
@@ -116,7 +120,7 @@ impl Template {
 
     /// Returns the hash for a StatefulSet. No count of collisions is the same as 0.
     pub(crate) fn revision_hash(&self, collisions: Option<i64>, minor: u32) -> String {
-        template_hash::of_patch(self.restoring_patch(), collisions.unwrap_or(0), minor)
+        template_hash::of_patch(&self.restoring_patch(minor), collisions.unwrap_or(0))
     }
 
     /// Returns the canonical form.

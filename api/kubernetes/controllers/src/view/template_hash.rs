@@ -22,7 +22,7 @@ const FNV_PRIME: u32 = 0x0100_0193;
 const ZERO_TIME: &str = "{Time:(time.Time){wall:(uint64)0 ext:(int64)0 loc:(*time.Location)<nil>}}";
 
 /// First minor version whose JSON has no `creationTimestamp: null`.
-const OMITS_ZERO_TIME: u32 = 34;
+pub(super) const OMITS_ZERO_TIME: u32 = 34;
 
 /// The version and the rest of the line, for each line of a type.
 static TYPES: LazyLock<FxHashMap<&str, Vec<(u32, &str)>>> = LazyLock::new(|| {
@@ -49,10 +49,7 @@ pub(super) fn of_structures(template: Value, collisions: Option<i64>, minor: u32
 }
 
 /// The hash of the patch in a revision of a StatefulSet: FNV-1 of its JSON, with Go's escapes.
-pub(super) fn of_patch(mut patch: Value, collisions: i64, minor: u32) -> String {
-    if minor < OMITS_ZERO_TIME {
-        add_zero_times(&mut patch);
-    }
+pub(super) fn of_patch(patch: &Value, collisions: i64) -> String {
     let mut text = format!("{patch}{collisions}");
     for escaped in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
         text = text.replace(escaped, &format!("\\u{:04x}", u32::from(escaped)));
@@ -61,7 +58,7 @@ pub(super) fn of_patch(mut patch: Value, collisions: i64, minor: u32) -> String 
 }
 
 /// Adds the empty time of creation to the metadata of a template and of its claim templates.
-fn add_zero_times(value: &mut Value) {
+pub(super) fn add_zero_times(value: &mut Value) {
     match value {
         Value::Object(members) => {
             if let Some(Value::Object(metadata)) = members.get_mut("metadata") {

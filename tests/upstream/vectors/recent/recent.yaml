@@ -25,6 +25,16 @@ vectors:
   values: {/spec/priority: [1000000001], /spec/schedulingPolicy: [{basic: {}}]}
 ---
 apiVersion: scheduling.k8s.io/v1beta1
+kind: PodGroup
+metadata: {name: rack}
+spec:
+  schedulingPolicy: {basic: {}}
+  schedulingConstraints: {topology: [{key: example.com/rack}]}
+  preemptionPolicy: Never
+vectors:
+  gates: {GenericWorkload: true, TopologyAwareWorkloadScheduling: true, PodGroupPreemptionPolicy: true}
+---
+apiVersion: scheduling.k8s.io/v1beta1
 kind: Workload
 metadata: {name: training}
 spec:

@@ -27,6 +27,7 @@ mod pod_security;
 mod pods;
 mod priority;
 mod privileged;
+mod protection;
 mod quota;
 mod runtime_class;
 mod service_account;

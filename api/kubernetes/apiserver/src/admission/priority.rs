@@ -1,8 +1,8 @@
-//! Priority: the priority of a pod comes from its PriorityClass.
+//! Priority: the priority of a pod or of a pod group comes from its PriorityClass.
 
-use kelson_objects::Object;
-use kelson_objects::core::Pod;
 use kelson_objects::scheduling::PriorityClass;
+use kelson_objects::{Object, json_object};
+use kelson_schema::features::{Gate, enabled};
 use serde_json::Value;
 
 use super::state::priority_classes::PriorityClasses;
@@ -12,18 +12,32 @@ use crate::status::ApiResult;
 
 const PREEMPT: &str = "PreemptLowerPriority";
 
+/// A Pod or a PodGroup.
+#[json_object]
+struct Prioritized {
+    spec: PrioritizedSpec,
+}
+
+#[json_object]
+struct PrioritizedSpec {
+    priority_class_name: String,
+    priority: Option<i64>,
+    preemption_policy: Option<String>,
+}
+
 fn classes<R>(request: &ApiRequest<'_>, look: impl FnOnce(&PriorityClasses) -> R) -> R {
     let cache = &request.cluster.core.priority_classes.storage.cache;
     request.admission.priority_classes.read(&[cache], || PriorityClasses::of(request.cluster), look)
 }
 
-/// Sets priority and preemption policy of a pod.
+/// Sets priority and preemption policy of a pod or of a pod group.
 ///
 /// # Errors
 /// 403 for an unknown class, and for values other than those of the class.
-pub fn admit_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    let spec = Pod::of_mut(pod).spec_mut();
-    if let Some(old) = attributes.old.map(|old| Pod::of(old).spec()) {
+pub fn admit(attributes: &Attributes<'_>, object: &mut Value) -> ApiResult<()> {
+    let is_group = attributes.resource().kind == "PodGroup";
+    let spec = Prioritized::of_mut(object).spec_mut();
+    if let Some(old) = attributes.old.map(|old| Prioritized::of(old).spec()) {
         // An update that leaves the two fields out keeps them.
         spec.set_priority(spec.priority().or(old.priority()));
         if spec.preemption_policy().is_none() {
@@ -41,22 +55,30 @@ pub fn admit_pod(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> 
     });
     let Some((name, priority, policy)) = found else {
         let why = format!("no PriorityClass with name {name} was found");
-        return Err(attributes.forbidden(pod, why));
+        return Err(attributes.forbidden(object, why));
     };
     if let Some(given) = spec.priority().filter(|given| *given != priority) {
-        let why = format!(
-            "the integer value of priority ({given}) must not be provided in pod spec; priority admission controller \
-             computed {priority} from the given PriorityClass name"
-        );
-        return Err(attributes.forbidden(pod, why));
+        let why = if is_group {
+            format!(
+                "priority set in the pod group ({given}) must match the priority computed ({priority}) based on the \
+                 priority class set in the spec"
+            )
+        } else {
+            format!(
+                "the integer value of priority ({given}) must not be provided in pod spec; priority admission \
+                 controller computed {priority} from the given PriorityClass name"
+            )
+        };
+        return Err(attributes.forbidden(object, why));
     }
-    if let Some(policy) = policy {
+    if let Some(policy) = policy.filter(|_| !is_group || enabled(Gate::PodGroupPreemptionPolicy)) {
         if let Some(given) = spec.preemption_policy().filter(|given| *given != policy) {
+            let kind = if is_group { "pod group" } else { "pod" };
             let why = format!(
-                "the string value of PreemptionPolicy ({given}) must not be provided in pod spec; priority admission \
-                 controller computed {policy} from the given PriorityClass name"
+                "the string value of PreemptionPolicy ({given}) must not be provided in {kind} spec; priority \
+                 admission controller computed {policy} from the given PriorityClass name"
             );
-            return Err(attributes.forbidden(pod, why));
+            return Err(attributes.forbidden(object, why));
         }
         spec.set_preemption_policy(policy);
     }

@@ -1,4 +1,4 @@
-//! Plugins about storage and ingress: default classes, protection of objects in use, growing claims.
+//! Plugins about storage and ingress: default classes and growing claims.
 
 use std::cmp::Reverse;
 
@@ -61,20 +61,6 @@ pub fn set_ingress_class(attributes: &Attributes<'_>, ingress: &mut Value) -> Ap
         && let Some(name) = default_class(classes, &DEFAULT_INGRESS)
     {
         ingress.spec_mut().set_ingress_class_name(name);
-    }
-    Ok(())
-}
-
-/// StorageObjectInUseProtection: a finalizer that a controller removes once nothing uses the object.
-pub fn protect(attributes: &Attributes<'_>, object: &mut Value) -> ApiResult<()> {
-    let finalizer = match attributes.resource().plural.as_str() {
-        "persistentvolumeclaims" => "kubernetes.io/pvc-protection",
-        "persistentvolumes" => "kubernetes.io/pv-protection",
-        _ => "kubernetes.io/vac-protection",
-    };
-    let finalizers = PartialObjectMetadata::of_mut(object).metadata_mut().finalizers_mut();
-    if !finalizers.contains(finalizer) {
-        finalizers.push(finalizer);
     }
     Ok(())
 }

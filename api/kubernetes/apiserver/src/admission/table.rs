@@ -10,8 +10,8 @@ use super::chain::Cached::{
 use super::chain::{Resources, Step, Table};
 use super::{
     Operation, Plugin, configured, dynamic, external_ips, images, limits, namespace, node_enrollment, node_identity,
-    node_restriction, node_selector, nodes, owners, pod_security, pods, priority, privileged, quota, runtime_class,
-    service_account, signing, storage, toleration_restriction,
+    node_restriction, node_selector, nodes, owners, pod_security, pods, priority, privileged, protection, quota,
+    runtime_class, service_account, signing, storage, toleration_restriction,
 };
 use crate::auth::enrollment;
 use crate::auth::node::node_of;
@@ -33,6 +33,7 @@ const NAMESPACES: Resources = &[("", "namespaces")];
 const NODES: Resources = &[("", "nodes")];
 const NODES_AND_REQUESTS: Resources = &[NODES[0], REQUESTS[0]];
 const PODS: Resources = &[("", "pods")];
+const POD_GROUPS: Resources = &[("scheduling.k8s.io", "podgroups")];
 const PRIORITY_CLASSES: Resources = &[("scheduling.k8s.io", "priorityclasses")];
 const PROTECTED: Resources = &[CLAIMS[0], ("", "persistentvolumes"), ("storage.k8s.io", "volumeattributesclasses")];
 const REQUESTS: Resources = &[("certificates.k8s.io", "certificatesigningrequests")];
@@ -77,7 +78,8 @@ fn mutating() -> Vec<Step> {
         Step::of(Plugin::TaintNodesByCondition, Change(nodes::taint)).on(CREATE, NODES).reads(&[]),
         Step::of(Plugin::AlwaysPullImages, Change(images::admit)).on(WRITE, PODS).reads(&[]),
         Step::of(Plugin::PodNodeSelector, Change(node_selector::admit)).on(CREATE, PODS).reads(&[Namespaces]),
-        Step::of(Plugin::Priority, Change(priority::admit_pod)).on(WRITE, PODS).reads(&[PriorityClasses]),
+        Step::of(Plugin::Priority, Change(priority::admit)).on(WRITE, PODS).reads(&[PriorityClasses]),
+        Step::of(Plugin::Priority, Change(priority::admit)).on(CREATE, POD_GROUPS).reads(&[PriorityClasses]),
         Step::of(Plugin::DefaultTolerationSeconds, Change(pods::tolerate_lost_node)).on(WRITE, PODS).reads(&[]),
         Step::of(Plugin::PodTolerationRestriction, Change(toleration_restriction::admit))
             .on(WRITE, PODS)
@@ -86,7 +88,8 @@ fn mutating() -> Vec<Step> {
         Step::of(Plugin::DefaultStorageClass, Change(storage::set_storage_class))
             .on(CREATE, CLAIMS)
             .reads(&[StorageClasses]),
-        Step::of(Plugin::StorageObjectInUseProtection, Change(storage::protect)).on(CREATE, PROTECTED).reads(&[]),
+        Step::of(Plugin::StorageObjectInUseProtection, Change(protection::protect)).on(CREATE, PROTECTED).reads(&[]),
+        Step::of(Plugin::PodGroupProtection, Change(protection::protect)).on(CREATE, POD_GROUPS).reads(&[]),
         Step::of(Plugin::RuntimeClass, add_runtime).on(CREATE, PODS).reads(&[RuntimeClasses]),
         Step::of(Plugin::DefaultIngressClass, Change(storage::set_ingress_class))
             .on(CREATE, INGRESSES)

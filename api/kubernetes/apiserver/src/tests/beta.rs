@@ -166,3 +166,22 @@ async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
     cluster.merge(&status, issued(&key)).await.ok();
     cluster.merge(&status, json!({"status": {"certificateChain": "x"}})).await.fails_with(422, "immutable after");
 }
+
+#[tokio::test]
+async fn a_pod_group_gets_its_priority_and_a_finalizer() {
+    const GROUPS: &str = "/apis/scheduling.k8s.io/v1beta1/namespaces/default/podgroups";
+    let cluster = with_beta(37, &[Feature::GenericWorkload]).await;
+    let class = json!({"metadata": {"name": "high"}, "value": 1000});
+    cluster.post("/apis/scheduling.k8s.io/v1/priorityclasses", class).await.ok();
+    let spec = json!({"schedulingPolicy": {"basic": {}}, "priorityClassName": "high"});
+    let mut group = json!({"metadata": {"name": "a"}, "spec": spec});
+
+    let made = cluster.post(GROUPS, group.clone()).await.ok();
+    assert_eq!((&made["spec"]["priority"], &made["spec"]["preemptionPolicy"]), (&json!(1000), &Value::Null));
+    assert_eq!(made["metadata"]["finalizers"], json!(["scheduling.k8s.io/podgroup-protection"]));
+
+    group["spec"]["priority"] = json!(2000);
+    let message = "podgroups.scheduling.k8s.io \"a\" is forbidden: priority set in the pod group (2000) must match the \
+        priority computed (1000) based on the priority class set in the spec";
+    cluster.post(GROUPS, group).await.fails(403, message);
+}

@@ -98,6 +98,10 @@ const GATED: &[GatedFields] = {
         gated(CSIServiceAccountTokenSecrets, "CSIDriver", &["spec.serviceAccountTokenInSecrets"]),
         gated(MutableCSINodeAllocatableCount, "CSIDriver", &["spec.nodeAllocatableUpdatePeriodSeconds"]),
         gated(SELinuxMountReadWriteOncePod, "CSIDriver", &["spec.seLinuxMount"]),
+        gated(PodGroupPreemptionPolicy, "PodGroup", &["spec.preemptionPolicy"]),
+        gated(PodGroupPreemptionPolicy, "Workload", &["spec.podGroupTemplates.*.preemptionPolicy"]),
+        gated(TopologyAwareWorkloadScheduling, "PodGroup", &["spec.schedulingConstraints"]),
+        gated(TopologyAwareWorkloadScheduling, "Workload", &["spec.podGroupTemplates.*.schedulingConstraints"]),
         gated(VolumeLimitScaling, "CSIDriver", &["spec.preventPodSchedulingIfMissing"]),
         gated(MutableCSINodeAllocatableCount, "VolumeAttachment", &["status.attachError|detachError.errorCode"]),
         gated(DRAExtendedResource, "DeviceClass", &["spec.extendedResourceName"]),
@@ -148,10 +152,8 @@ const GATED: &[GatedFields] = {
         off("ResourceSlice", &["spec.devices.*.attributes.*.bools|ints|strings|versions"]),
         off("ResourceSlice", &["spec.devices.*.consumesCounters.*.compatibilityGroups"]),
         off("ResourceSlice", &["spec.devices.*.nodeAllocatableResourceMappings|nodeAllocatableResources"]),
-        off("PodGroup", &["spec.parentCompositePodGroupName|preemptionPolicy|resourceClaims|schedulingConstraints",
-            "status.resourceClaimStatuses"]),
-        off("Workload", &["spec.compositePodGroupTemplates",
-            "spec.podGroupTemplates.*.preemptionPolicy|resourceClaims|schedulingConstraints"]),
+        off("PodGroup", &["spec.parentCompositePodGroupName|resourceClaims", "status.resourceClaimStatuses"]),
+        off("Workload", &["spec.compositePodGroupTemplates", "spec.podGroupTemplates.*.resourceClaims"]),
     ]
 };
 

@@ -6,7 +6,7 @@ use crate::defaults::edit::keep_metadata;
 use crate::features::Gate;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{at_least, maybe, named};
+use crate::validate::check::{at_least, at_most, maybe, named, supported};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::read::{child, int, list};
 use crate::validate::{Errors, Path, conditions, format};
@@ -28,25 +28,36 @@ pub(super) const BETA: Beta = Beta::new(37, 40).gated(Gate::GenericWorkload);
 
 /// Higher priorities are reserved for the system.
 const MAX_PRIORITY: i64 = 1_000_000_000;
+const IMMUTABLE_FIELDS: &[&str] =
+    &["workloadRef", "schedulingConstraints", "disruptionMode", "priorityClassName", "priority", "preemptionPolicy"];
 
 /// The spec of a group, or its template in a Workload. An update changes only the size of a gang.
 pub(super) fn validate_spec(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     let before = old.map(|old| child(old, "schedulingPolicy"));
     policy(child(spec, "schedulingPolicy"), before, &path.field("schedulingPolicy"), errors);
     if let Some(old) = old {
-        return unchanged(spec, old, &["workloadRef", "disruptionMode", "priorityClassName", "priority"], path, errors);
+        return unchanged(spec, old, IMMUTABLE_FIELDS, path, errors);
     }
 
     if let Some(workload) = spec.get("workloadRef") {
         named(workload, "workloadName", format::dns_subdomain, &path.field("workloadRef"), errors);
         named(workload, "templateName", format::dns_label, &path.field("workloadRef"), errors);
     }
+    constraints(child(spec, "schedulingConstraints"), &path.field("schedulingConstraints"), errors);
     if let Some(mode) = spec.get("disruptionMode") {
         either(mode, ["single", "all"], &path.field("disruptionMode"), errors);
     }
     maybe(spec, "priorityClassName", format::dns_subdomain, path, errors);
     if let Some(priority) = int(spec, "priority").filter(|priority| *priority > MAX_PRIORITY) {
         errors.invalid(&path.field("priority"), priority, format!("must be less than or equal to {MAX_PRIORITY}"));
+    }
+    supported(spec, "preemptionPolicy", &["Never", "PreemptLowerPriority"], path, errors);
+}
+
+fn constraints(constraints: &Value, path: &Path<'_>, errors: &mut Errors) {
+    at_most(constraints, "topology", 1, path, errors);
+    if let [level] = list(constraints, "topology") {
+        named(level, "key", format::qualified_name, &path.field("topology").index(0), errors);
     }
 }
 

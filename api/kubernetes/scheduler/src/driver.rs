@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use crate::binding::{BindingCycle, BindingResult, BindingStep, DEFAULT_SCHEDULER, Eviction, PodBinding, StatusReport};
 use crate::devices::prebind::WrittenClaims;
 use crate::devices::view::ResourceClaimView;
-use crate::features::Features;
 use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
 use crate::quarantine::Quarantine;
@@ -24,7 +23,7 @@ use crate::retry::error_message;
 use crate::updates::Updates;
 use crate::view::OwnerKind;
 use crate::volumes::prebind::WrittenVolumes;
-use crate::{Config, binder, devices, volumes};
+use crate::{Config, Settings, binder, devices, volumes};
 
 /// Maximum rate of `Scheduled` events, per second.
 const SCHEDULED_EVENTS: u32 = 20;
@@ -84,20 +83,12 @@ pub struct Driver {
 impl Driver {
     pub fn new(
         client: Client,
-        config: Config,
-        features: Features,
+        settings: Settings,
         metrics: Arc<Metrics>,
         inbox: Arc<Updates>,
         recovery: Recovery,
     ) -> Driver {
-        let model = Model::with_features(
-            features,
-            config.profiles.clone(),
-            config.workers,
-            config.seed,
-            config.waits,
-            metrics.clone(),
-        );
+        let model = Model::configured(&settings, metrics.clone());
         Driver {
             recovery,
             model,
@@ -111,7 +102,7 @@ impl Driver {
             failed_events: Recorder::new(client.clone(), DEFAULT_SCHEDULER, FAILED_EVENTS),
             sequence: 0,
             client,
-            config,
+            config: settings.config,
             metrics,
             inbox,
         }

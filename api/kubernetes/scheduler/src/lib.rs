@@ -43,7 +43,7 @@ use kelson_wire::panics;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::binding::DEFAULT_SCHEDULER;
-use crate::configuration::ProfileSettings;
+use crate::configuration::{Configuration, Extensions, ProfileSettings};
 use crate::driver::{Driver, Recovery};
 pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain, explain_with};
 pub use crate::features::Features;
@@ -98,6 +98,34 @@ impl Default for Config {
     }
 }
 
+/// Everything that decides what a scheduler does.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Settings {
+    pub config: Config,
+    pub features: Features,
+    pub extensions: Extensions,
+}
+
+impl Settings {
+    /// Returns the settings of a file, as [`configuration::read_extended`] returns it, with the default features.
+    pub fn from_file(file: &Configuration, extensions: Extensions) -> Settings {
+        let config = Config { profiles: file.profiles.clone(), waits: file.waits, ..Config::default() };
+        Settings { config, features: Features::default(), extensions }
+    }
+
+    /// Returns these settings for another version of Kubernetes or other feature gates.
+    #[must_use]
+    pub fn with_features(self, features: Features) -> Settings {
+        Settings { features, ..self }
+    }
+
+    /// Creates metrics with a series for each profile.
+    pub fn new_metrics(&self) -> Arc<Metrics> {
+        Metrics::of(self.config.profiles.iter().map(|profile| &*profile.core.name))
+    }
+}
+
 /// Runs the scheduler until `shutdown`, then waits up to 5 seconds for answers to bindings. After a panic it starts
 /// again without the object that caused it.
 pub fn run(
@@ -110,7 +138,6 @@ pub fn run(
 }
 
 /// Like [`run`], for another version of Kubernetes or other feature gates.
-#[inline(never)]
 pub fn run_with(
     client: Client,
     config: Config,
@@ -118,34 +145,39 @@ pub fn run_with(
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(supervise(client, config, features, metrics, shutdown))
+    run_configured(client, Settings { config, features, extensions: Extensions::default() }, metrics, shutdown)
 }
 
-async fn supervise(
+/// Like [`run`], with all settings.
+#[inline(never)]
+pub fn run_configured(
     client: Client,
-    config: Config,
-    features: Features,
+    settings: Settings,
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
-) {
+) -> BoxFuture<'static, ()> {
+    Box::pin(supervise(client, settings, metrics, shutdown))
+}
+
+async fn supervise(client: Client, settings: Settings, metrics: Arc<Metrics>, shutdown: CancellationToken) {
     let quarantine = Arc::new(Quarantine::default());
     let mut starts = 0;
     panics::supervise(COMPONENT, || {
         starts += 1;
         let recovery = Recovery { quarantine: quarantine.clone(), is_searching: starts > 1 };
-        run_once(client.clone(), config.clone(), features, metrics.clone(), recovery, shutdown.clone())
+        run_once(client.clone(), settings.clone(), metrics.clone(), recovery, shutdown.clone())
     })
     .await;
 }
 
 async fn run_once(
     client: Client,
-    config: Config,
-    features: Features,
+    settings: Settings,
     metrics: Arc<Metrics>,
     recovery: Recovery,
     shutdown: CancellationToken,
 ) {
+    let features = settings.features;
     let inbox = Arc::new(Updates::new());
     let mut sources = Reflectors::new(client.clone());
     let follow = async {
@@ -181,6 +213,6 @@ async fn run_once(
     }
     tracing::info!("scheduler started");
     metrics.set_leading(true);
-    Driver::new(client, config, features, metrics.clone(), inbox, recovery).run(shutdown).await;
+    Driver::new(client, settings, metrics.clone(), inbox, recovery).run(shutdown).await;
     metrics.set_leading(false);
 }

@@ -11,7 +11,7 @@ use crate::configuration::fields::Fields;
 use crate::{convert, raw};
 
 /// Checks that `apiVersion` and `kind` are those of the arguments of plugin `name`.
-fn head(name: &str, fields: &mut Fields<'_>) {
+pub fn head(name: &str, fields: &mut Fields<'_>) {
     let version = fields.text("apiVersion");
     let kind = fields.text("kind");
     if let Some(version) = version.filter(|version| version != VERSION) {

@@ -5,7 +5,8 @@
 //! of requests.
 
 mod arguments;
-mod fields;
+pub(crate) mod extensions;
+pub(crate) mod fields;
 mod plugins;
 
 use std::collections::HashSet;
@@ -14,6 +15,9 @@ use std::time::Duration;
 use kelson_sched::{Profile, QueueConfig};
 use serde_json::Value;
 
+pub use crate::configuration::extensions::Extensions;
+use crate::configuration::extensions::OPTIONAL_PLUGINS;
+use crate::configuration::extensions::ProfileExtensions;
 use crate::configuration::fields::{Complaints, Fields};
 
 /// Supported `apiVersion`.
@@ -67,11 +71,26 @@ pub struct LeaderElection {
     pub name: String,
 }
 
-/// Reads a configuration. `duration` parses durations in Go's format.
+/// Like [`read_extended`], for a file without optional plugins and extenders.
 ///
 /// # Errors
 /// Returns all errors of the file in one line.
 pub fn read(file: Value, duration: impl Fn(&str) -> Result<Duration, String>) -> Result<Configuration, String> {
+    let (configuration, extensions) = read_extended(file, duration)?;
+    if !extensions.is_empty() {
+        return Err("the file has optional plugins or extenders: read it with read_extended".into());
+    }
+    Ok(configuration)
+}
+
+/// Reads a configuration. `duration` parses durations in Go's format.
+///
+/// # Errors
+/// Returns all errors of the file in one line.
+pub fn read_extended(
+    file: Value,
+    duration: impl Fn(&str) -> Result<Duration, String>,
+) -> Result<(Configuration, Extensions), String> {
     let word = |name: &str| file.get(name).and_then(Value::as_str).unwrap_or_default();
     if (word("apiVersion"), word("kind")) != (VERSION, KIND) {
         return Err(format!("no kind {:?} is registered for version {:?}", word("kind"), word("apiVersion")));
@@ -81,7 +100,8 @@ pub fn read(file: Value, duration: impl Fn(&str) -> Result<Duration, String>) ->
     for known in ["apiVersion", "kind"] {
         fields.take(known);
     }
-    if let Some(parallelism) = fields.number("parallelism").filter(|parallelism| *parallelism <= 0) {
+    let parallelism = fields.number("parallelism");
+    if let Some(parallelism) = parallelism.filter(|parallelism| *parallelism <= 0) {
         fields.invalid("parallelism", parallelism, "should be an integer value greater than zero");
     }
     fields.number_in("percentageOfNodesToScore", 0, 100);
@@ -96,6 +116,7 @@ pub fn read(file: Value, duration: impl Fn(&str) -> Result<Duration, String>) ->
     let waits = waits(&mut fields);
     let mut profiles = Vec::new();
     fields.each("profiles", |profile| profiles.push(read_profile(profile)));
+    let (mut profiles, optional): (Vec<_>, Vec<_>) = profiles.into_iter().unzip();
     if profiles.is_empty() {
         profiles.push(ProfileSettings::default());
     }
@@ -107,7 +128,8 @@ pub fn read(file: Value, duration: impl Fn(&str) -> Result<Duration, String>) ->
     }
     drop(fields);
     complaints.into_result()?;
-    Ok(Configuration { leader_election, kubeconfig, profiles, waits })
+    let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());
+    Ok((Configuration { leader_election, kubeconfig, profiles, waits }, Extensions { profiles: optional, parallelism }))
 }
 
 fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Duration, String>) -> LeaderElection {
@@ -171,7 +193,7 @@ fn waits(fields: &mut Fields<'_>) -> QueueConfig {
     QueueConfig { initial_backoff, max_backoff, ..default }
 }
 
-fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
+fn read_profile(mut fields: Fields<'_>) -> (ProfileSettings, ProfileExtensions) {
     let mut core = Profile::default();
     let mut bind_within = BIND_WITHIN;
     let mut devices_within = BIND_WITHIN;
@@ -186,6 +208,8 @@ fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
     let plugins = plugins::read(fields.object("plugins"));
     core.filters = plugins.filters;
     core.weights = plugins.weights;
+    let mut extensions = ProfileExtensions::default();
+    let mut unread: Vec<_> = OPTIONAL_PLUGINS.iter().zip(plugins.optional).collect();
     let mut configured = HashSet::new();
     fields.each("pluginConfig", |mut entry| {
         let name = entry.text("name").unwrap_or_default();
@@ -194,6 +218,12 @@ fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
             entry.say(format!("{path}: Duplicate value: {name:?}"));
         }
         if !plugins::is_known(&name) {
+            if let Some(at) = unread.iter().position(|(plugin, _)| plugin.name == name) {
+                let (plugin, state) = unread.remove(at);
+                let mut arguments = entry.object("args");
+                arguments::head(&name, &mut arguments);
+                return (plugin.read)(arguments, state, &mut extensions);
+            }
             entry.take("args");
             entry.invalid("name", format!("{name:?}"), "there is no such plugin in this scheduler");
             return;
@@ -206,7 +236,11 @@ fn read_profile(mut fields: Fields<'_>) -> ProfileSettings {
             name => arguments::read(name, entry.object("args"), &mut core),
         }
     });
-    ProfileSettings { core, preempts: plugins.preempts, bind_within, devices_within }
+    for (plugin, state) in unread {
+        // The list was taken above, so this object is empty.
+        (plugin.read)(fields.object("pluginConfig"), state, &mut extensions);
+    }
+    (ProfileSettings { core, preempts: plugins.preempts, bind_within, devices_within }, extensions)
 }
 
 #[cfg(test)]

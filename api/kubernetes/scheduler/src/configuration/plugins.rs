@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kelson_sched::{Filter, FilterSet, ScoreWeights};
 
+use crate::configuration::extensions::{OPTIONAL_PLUGINS, OptionalPlugin, PluginState};
 use crate::configuration::fields::Fields;
 
 /// Plugins of kube-scheduler's default profile that this scheduler implements, with their default weights.
@@ -57,6 +58,9 @@ const POINTS: &[(&str, &str)] = &[
     ("preBind", "PreBindPlugin"),
     ("bind", "BindPlugin"),
     ("postBind", "PostBindPlugin"),
+    ("placementGenerate", "PlacementGeneratePlugin"),
+    ("placementScore", "PlacementScorePlugin"),
+    ("podGroupPostFilter", "PodGroupPostFilterPlugin"),
     ("multiPoint", "multipoint plugin"),
 ];
 
@@ -87,9 +91,11 @@ pub struct Plugins {
     pub weights: ScoreWeights,
     /// Whether `DefaultPreemption` is enabled.
     pub preempts: bool,
+    /// In the order of [`OPTIONAL_PLUGINS`].
+    pub optional: Vec<PluginState>,
 }
 
-/// Whether a plugin of this name exists.
+/// Whether the default profile has a plugin of this name.
 pub fn is_known(name: &str) -> bool {
     KNOWN.iter().any(|(known, _)| *known == name)
 }
@@ -98,7 +104,7 @@ pub fn is_known(name: &str) -> bool {
 pub fn read(mut fields: Fields<'_>) -> Plugins {
     let mut sets: BTreeMap<&str, Set> = BTreeMap::new();
     for (point, kind) in POINTS {
-        sets.insert(*point, read_set(fields.object(point), kind));
+        sets.insert(*point, read_set(fields.object(point), point, kind));
     }
     for (point, needed) in [("queueSort", "PrioritySort"), ("bind", "DefaultBinder")] {
         if !sets[point].allows(needed, sets["multiPoint"].allows(needed, true)) {
@@ -136,23 +142,43 @@ pub fn read(mut fields: Fields<'_>) -> Plugins {
         fields.say(format!("{}: Forbidden: the weight of VolumeBinding must be 1", fields.at("score")));
     }
     let everywhere = sets["multiPoint"].allows("DefaultPreemption", true);
-    Plugins { filters, weights, preempts: sets["postFilter"].allows("DefaultPreemption", everywhere) }
+    let optional = OPTIONAL_PLUGINS.iter().map(|plugin| state_of(plugin, &sets)).collect();
+    Plugins { filters, weights, preempts: sets["postFilter"].allows("DefaultPreemption", everywhere), optional }
 }
 
-fn read_set(mut fields: Fields<'_>, kind: &str) -> Set {
+/// An optional plugin works as a whole: it is enabled if it is enabled at one of its extension points.
+fn state_of(plugin: &OptionalPlugin, sets: &BTreeMap<&str, Set>) -> PluginState {
+    let own = || plugin.points.iter().filter_map(|point| sets.get(point));
+    let is_on = |default: bool| {
+        let everywhere = sets["multiPoint"].allows(plugin.name, default);
+        own().map(|set| set.allows(plugin.name, everywhere)).max().unwrap_or(everywhere)
+    };
+    PluginState {
+        is_enabled: Some(is_on(true)).filter(|with_default| *with_default == is_on(false)),
+        weight: own().chain([&sets["multiPoint"]]).find_map(|set| set.weight(plugin.name)),
+    }
+}
+
+fn read_set(mut fields: Fields<'_>, point: &str, kind: &str) -> Set {
     let mut set = Set::default();
     let mut unknown = Vec::new();
     fields.each("enabled", |mut plugin| {
         let name = plugin.text("name").unwrap_or_default();
         let weight = plugin.number("weight").unwrap_or(0);
-        if !is_known(&name) {
+        let optional = OPTIONAL_PLUGINS.iter().find(|optional| optional.name == name);
+        if optional.is_none() && !is_known(&name) {
             unknown.push(name);
             return;
         }
         if weight < 0 || weight > i64::from(i32::MAX) {
             plugin.invalid("weight", weight, "must be a positive 32-bit integer");
         }
-        if kind == "ScorePlugin" && !SCORING.contains(&name.as_str()) {
+        let extends = match optional {
+            Some(optional) if point == "multiPoint" || optional.points.contains(&point) => true,
+            _ if point == "score" => SCORING.contains(&name.as_str()),
+            _ => is_known(&name),
+        };
+        if !extends {
             plugin.say(format!("{kind} {name:?} does not extend {kind} plugin"));
         }
         if set.enabled.insert(name.clone(), weight).is_some() {

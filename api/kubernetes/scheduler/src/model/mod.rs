@@ -23,7 +23,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::binding::{
     BatchResult, BindingResult, DEFAULT_SCHEDULER, Eviction, PodBinding, StatusReport, UNSCHEDULABLE,
 };
-use crate::configuration::ProfileSettings;
+use crate::configuration::{Extensions, ProfileSettings};
 use crate::default_spread::DefaultSpread;
 use crate::devices::DeviceObjects;
 use crate::devices::cel::Cel;
@@ -33,6 +33,7 @@ use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
 use crate::view::{BudgetView, Condition, NodeView, PodView};
 use crate::volumes::binder::VolumeBinder;
+use crate::{Config, Settings};
 
 const SCHEDULER_ERROR: &str = "SchedulerError";
 /// Names of the queues, in the order of `SchedulingQueue::depths`.
@@ -81,6 +82,9 @@ pub struct Model {
     pub(super) cluster: Cluster,
     pub(super) queue: SchedulingQueue,
     pub(super) profiles: Vec<ProfileSettings>,
+    /// Has an entry for each profile.
+    #[allow(dead_code)]
+    pub(super) extensions: Extensions,
     pub(super) pods: FxHashMap<PodId, TrackedPod>,
     by_uid: FxHashMap<Arc<str>, PodId>,
     next_id: u64,
@@ -126,12 +130,22 @@ impl Model {
     /// Creates an empty state.
     pub fn with_features(
         features: Features,
-        mut profiles: Vec<ProfileSettings>,
+        profiles: Vec<ProfileSettings>,
         workers: usize,
         seed: u64,
         waits: QueueConfig,
         metrics: Arc<Metrics>,
     ) -> Model {
+        let config = Config { profiles, workers, seed, waits, ..Config::default() };
+        Model::configured(&Settings { config, features, extensions: Extensions::default() }, metrics)
+    }
+
+    /// Creates an empty state with all settings.
+    pub fn configured(settings: &Settings, metrics: Arc<Metrics>) -> Model {
+        let Config { mut profiles, workers, seed, waits, .. } = settings.config.clone();
+        let features = settings.features;
+        let mut extensions = settings.extensions.clone();
+        extensions.profiles.resize_with(profiles.len(), Default::default);
         profiles.iter_mut().for_each(|profile| features.restrict(&mut profile.core));
         let cores = profiles.iter().map(|profile| profile.core.clone()).collect();
         let mut cluster = Cluster::with_profiles(workers, seed, cores).with_rules(features.core_rules());
@@ -141,6 +155,7 @@ impl Model {
             cluster,
             queue: SchedulingQueue::new(waits),
             profiles,
+            extensions,
             pods: FxHashMap::default(),
             by_uid: FxHashMap::default(),
             next_id: 0,

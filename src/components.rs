@@ -7,8 +7,9 @@ use anyhow::Result;
 use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::PrivateKeyPem;
-use kelson_kube::{AuthenticationConfig, FeatureGates, RequestHeaderConfig};
+use kelson_kube::{AuthenticationConfig, FeatureGates, Gateway, RequestHeaderConfig, User};
 use kelson_nodesim::{KubeletConfig, Simulator};
+use kelson_scheduler::Settings;
 use kelson_wire::kube::Client;
 use tokio_util::sync::CancellationToken;
 
@@ -89,22 +90,25 @@ pub fn start_simulator(tasks: &mut Tasks, name: &'static str, simulator: Simulat
     tasks.start(name, simulator.run(tasks.token()).map(anyhow::Ok));
 }
 
-/// Runs a scheduler with the default configuration. Its metrics are not served.
+/// Runs a scheduler. Its metrics are not served.
 pub async fn run_scheduler(
     client: Client,
-    gates: FeatureGates,
+    settings: Settings,
     stop: CancellationToken,
 ) -> Result<(), kelson_controllers::Error> {
-    let metrics = kelson_scheduler::Metrics::new(kelson_scheduler::DEFAULT_SCHEDULER);
-    kelson_scheduler::run_with(
-        client,
-        kelson_scheduler::Config::default(),
-        standalone::scheduler_features(gates),
-        metrics,
-        stop,
-    )
-    .await;
+    let metrics = settings.new_metrics();
+    kelson_scheduler::run_configured(client, settings, metrics, stop).await;
     Ok(())
+}
+
+/// Publishes the scheduler's settings in a cluster that has the gates `usual` without flags.
+pub fn publish_scheduler(tasks: &mut Tasks, gateway: &Gateway, settings: &Settings, usual: FeatureGates) {
+    // The scheduler's role has no rights on ConfigMaps.
+    let user = User::new("kelson:scheduler-settings", &["system:masters", "system:authenticated"]);
+    let client = Client::new(gateway.transport(user), "kelson");
+    let published = settings.publish(client, standalone::scheduler_features(usual));
+    let task = tasks.token().run_until_cancelled_owned(published.then(|()| std::future::pending::<()>()));
+    tasks.start("scheduler settings", task.map(|_| anyhow::Ok(())));
 }
 
 /// Interval at which so many simulated nodes renew their leases. The controllers must know of a longer one.

@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::certificates::{Certificates, SIMULATED_NODES};
+use crate::dev_flags::ComponentOptions;
 use crate::folder::Folder;
 use crate::node::LocalNode;
 use crate::portal::PortalListen;
@@ -89,6 +90,8 @@ pub struct DevOptions {
     /// Keep everything in memory and leave nothing behind.
     #[arg(long)]
     ephemeral: bool,
+    #[command(flatten)]
+    components: ComponentOptions,
 }
 
 /// Runs until a signal, or until a component fails.
@@ -134,12 +137,15 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let advertise = SocketAddr::new(listen::reachable(api_address.ip()), api_address.port());
     let version = KubernetesVersion::of_cluster(&*store, options.kubernetes_version).await?;
     let gates = FeatureGates::new(version.minor, &[].into())?;
-    let config = kelson_kube::Config {
+    let flagged = options.components.flagged(version.minor)?;
+    let scheduling = options.components.scheduler(version.minor)?;
+    let mut config = flagged.api_server(kelson_kube::Config {
         version: version.numbers(),
         features: gates,
-        compaction_interval: options.etcd_compaction_interval,
         ..components::gateway_config(&certificates, advertise)?
-    };
+    });
+    config.compaction_interval = options.etcd_compaction_interval;
+    let kubelet_gates = standalone::kubelet_gates(config.features);
     let gateway = Gateway::start(store.clone(), config).await.context("API server")?;
     let tls = certificates.server_tls(advertise.ip())?;
     gateways.start("API server", gateway.clone().serve(api_listener, tls, gateways.token()));
@@ -160,10 +166,11 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let lease_interval = components::lease_interval(options.nodes);
     settings.node_monitor_grace_period = settings.node_monitor_grace_period.max(5 * lease_interval);
     settings.node_monitor_period = settings.node_monitor_period.max(lease_interval / 2);
-    let features = standalone::controller_features(gates);
+    let features = flagged.controller_features(gates);
     clients.start("controllers", kelson_controllers::run_with(controllers, settings, features, token.clone()));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
-    clients.start("scheduler", components::run_scheduler(scheduler, gates, token));
+    components::publish_scheduler(&mut clients, &gateway, &scheduling, gates);
+    clients.start("scheduler", components::run_scheduler(scheduler, scheduling, token));
     let agents = client(SIMULATED_NODES).with_field_manager("kubelet");
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut settings = components::nodesim_config(options.nodes, listen, &certificates)?;
@@ -172,7 +179,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     settings.timings.lease = lease;
     let earlier = settings.clone();
     let (simulator, nodes) = Simulator::new(agents, settings).await?;
-    let simulator = simulator.with_gates(standalone::kubelet_gates(gates)).with_kubelet_version(&version.to_string());
+    let simulator = simulator.with_gates(kubelet_gates).with_kubelet_version(&version.to_string());
     components::start_simulator(&mut clients, "nodesim", simulator);
 
     let token = clients.token();

@@ -12,6 +12,7 @@ mod components;
 mod controllers;
 mod deploy;
 mod dev;
+mod dev_flags;
 mod doctor;
 mod envtest;
 mod examples;

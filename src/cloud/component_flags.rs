@@ -19,7 +19,7 @@ const GATES: &str = "feature-gates=";
 pub struct FlaggedSettings {
     api_server: Option<kelson_kube::Config>,
     controllers: Option<kelson_controllers::Config>,
-    scheduler: Option<kelson_scheduler::Config>,
+    scheduler: Option<kelson_scheduler::Settings>,
     controller_gates: FeatureGates,
     scheduler_gates: FeatureGates,
 }
@@ -110,13 +110,10 @@ impl FlaggedSettings {
         standalone::controller_features(with_changes(own, self.controller_gates))
     }
 
-    /// The same for the scheduler.
-    pub fn scheduler_features(&self, own: FeatureGates) -> kelson_scheduler::Features {
-        standalone::scheduler_features(with_changes(own, self.scheduler_gates))
-    }
-
-    pub fn scheduler(&self) -> kelson_scheduler::Config {
-        self.scheduler.clone().unwrap_or_default()
+    /// The scheduler's settings in such a cluster.
+    pub fn scheduler(&self, own: FeatureGates) -> kelson_scheduler::Settings {
+        let features = standalone::scheduler_features(with_changes(own, self.scheduler_gates));
+        self.scheduler.clone().unwrap_or_default().with_features(features)
     }
 }
 

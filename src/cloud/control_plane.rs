@@ -255,26 +255,14 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     parts.clients.start("controllers", lead(elected, token.clone(), run));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
     let elected = election(&scheduler, "kube-scheduler");
-    let configured = flagged.scheduler();
-    let features = flagged.scheduler_features(gates);
-    let run = move |token| schedule(scheduler.clone(), configured.clone(), features, token);
+    let configured = flagged.scheduler(gates);
+    components::publish_scheduler(&mut parts.clients, &gateway, &configured, gates);
+    let run = move |token| components::run_scheduler(scheduler.clone(), configured.clone(), token);
     parts.clients.start("scheduler", lead(elected, token.clone(), run));
     let folder = settings.folder.clone();
     let id = settings.id.clone();
     let logs = logs::collect(client("kelson:logs"), folder, id, Demand::always(), token);
     parts.clients.start("logs", logs);
-    Ok(())
-}
-
-/// Runs the scheduler. Its metrics are not served.
-async fn schedule(
-    client: Client,
-    config: kelson_scheduler::Config,
-    features: kelson_scheduler::Features,
-    stop: CancellationToken,
-) -> Result<(), Error> {
-    let metrics = kelson_scheduler::Metrics::of(config.profiles.iter().map(|profile| &*profile.core.name));
-    kelson_scheduler::run_with(client, config, features, metrics, stop).await;
     Ok(())
 }
 

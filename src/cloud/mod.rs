@@ -47,6 +47,7 @@ use crate::folder::Folder;
 use crate::portal::PortalListen;
 use crate::{listen, portal, shutdown};
 pub use commands::{Cluster, in_region, report, run as cluster};
+pub use component_flags::FlaggedSettings;
 pub use control_plane::run as run_control_plane;
 pub use data_dir::DataDir;
 use machine::Machine;

@@ -86,7 +86,9 @@ impl Components {
         }
         if self.has_scheduler {
             let client = client("system:kube-scheduler", "kube-scheduler");
-            start_task(tasks, "scheduler", run_scheduler(client, self.gates, tasks.token()));
+            let features = standalone::scheduler_features(self.gates);
+            let settings = kelson_scheduler::Settings::default().with_features(features);
+            start_task(tasks, "scheduler", run_scheduler(client, settings, tasks.token()));
         }
         let Some(config) = self.nodes else { return Ok(()) };
         let total = config.nodes;

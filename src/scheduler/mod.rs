@@ -2,21 +2,21 @@
 //! kube-scheduler's.
 
 mod explain;
+mod settings;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::Election;
 use kelson_kube::FeatureGates;
-use kelson_scheduler::configuration::{self, Configuration, LeaderElection};
-use kelson_scheduler::{Config, Metrics};
+use kelson_scheduler::Settings;
+use kelson_scheduler::configuration::LeaderElection;
 use kelson_wire::kube::Client;
-use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::ClientOptions;
@@ -24,10 +24,11 @@ use crate::components;
 use crate::interval;
 use crate::listen;
 use crate::shutdown;
-use crate::standalone::{scheduler_features, wait_for_gates};
+use crate::standalone::{parse_gates, scheduler_features, wait_for_gates, with_named_gates};
 use crate::status;
 
 pub use explain::{Explain, run as explain};
+pub use settings::{SettingsFlags, configuration, configuration_tree};
 
 /// `kelson scheduler`.
 #[derive(Args)]
@@ -37,6 +38,9 @@ pub struct Scheduler {
     /// A KubeSchedulerConfiguration (kubescheduler.config.k8s.io/v1): profiles, plugin arguments, leader election.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Feature gates that differ from the defaults of the API server's version.
+    #[arg(long, value_name = "NAME=BOOL,...")]
+    feature_gates: Vec<String>,
     /// Where to serve /metrics, /healthz, /livez and /readyz over HTTP; nowhere without it.
     #[arg(long, value_name = "ADDR")]
     metrics_listen: Option<SocketAddr>,
@@ -100,56 +104,43 @@ pub fn candidate(client: &Client, lead: &LeaderElection) -> Option<Election> {
 }
 
 /// Starts the scheduler as one of `tasks`, and returns its metrics. With an election it works only while it leads.
-/// Without `gates` it follows the version of the API server.
 pub fn start(
     client: Client,
-    file: Configuration,
-    gates: Option<FeatureGates>,
+    settings: Settings,
+    gates: impl Future<Output = Result<FeatureGates>> + Send + 'static,
     election: Option<Election>,
     tasks: &mut Tasks,
 ) -> status::Metrics {
-    let metrics = Metrics::of(file.profiles.iter().map(|profile| &*profile.core.name));
+    let metrics = settings.new_metrics();
     let counted = metrics.clone();
     let token = tasks.token();
-    let settings = Config { profiles: file.profiles, waits: file.waits, ..Config::default() };
     tasks.start("scheduler", async move {
+        // A candidate may wait for longer than an upgrade takes, so the version is read when it leads.
+        let mut refusal = None;
+        let refused = &mut refusal;
         let schedule = |token: CancellationToken| async move {
-            let gates = if gates.is_some() { gates } else { token.run_until_cancelled(wait_for_gates(&client)).await };
-            let Some(features) = gates.map(scheduler_features) else { return Ok(()) };
-            kelson_scheduler::run_with(client, settings, features, counted, token).await;
-            Ok(())
+            match token.run_until_cancelled(gates).await {
+                Some(Ok(gates)) => {
+                    let settings = settings.with_features(scheduler_features(gates));
+                    kelson_scheduler::run_configured(client, settings, counted, token).await;
+                }
+                other => *refused = other.and_then(Result::err),
+            }
+            Ok::<(), kelson_controllers::Error>(())
         };
         match election {
-            Some(election) => election.lead(token, schedule).await,
-            None => schedule(token).await,
+            Some(election) => election.lead(token, schedule).await?,
+            None => schedule(token).await?,
         }
+        refusal.map_or(anyhow::Ok(()), Err)
     });
     Arc::new(move || metrics.text())
 }
 
-/// Reads a configuration file; without one everything is kube-scheduler's default.
-pub fn configuration(file: Option<&Path>) -> Result<Configuration> {
-    let named = file.map_or_else(String::new, |file| format!("--config {}: ", file.display()));
-    configuration::read(configuration_tree(file)?, interval::parse_positive).map_err(|why| anyhow!("{named}{why}"))
-}
-
-/// Returns a KubeSchedulerConfiguration as it is written; without a file, an empty one.
-pub fn configuration_tree(file: Option<&Path>) -> Result<Value> {
-    Ok(match file {
-        None => json!({"apiVersion": configuration::VERSION, "kind": "KubeSchedulerConfiguration"}),
-        Some(file) => {
-            let named = || format!("--config {}", file.display());
-            let converted =
-                kelson_common::yaml::to_json(&std::fs::read(file).with_context(named)?).with_context(named)?;
-            ensure!(converted.duplicates.is_empty(), "{}: {}", named(), converted.duplicates.join(", "));
-            converted.value
-        }
-    })
-}
-
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(mut options: Scheduler) -> Result<()> {
-    let file = configuration(options.config.as_deref())?;
+    parse_gates(&options.feature_gates)?;
+    let (file, settings) = configuration(options.config.as_deref())?;
     let lead = options.election.over(file.leader_election.clone())?;
     options.client.kubeconfig = options.client.kubeconfig.or(file.kubeconfig.as_ref().map(PathBuf::from));
     let stop = shutdown::token()?;
@@ -157,7 +148,10 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
     let listener = options.metrics_listen.map(|address| listen::on(address, "--metrics-listen")).transpose()?;
     let mut tasks = Tasks::default();
     let election = candidate(&client, &lead);
-    let metrics = start(client, file, None, election, &mut tasks);
+    let asked = client.clone();
+    let named = options.feature_gates;
+    let gates = async move { with_named_gates(wait_for_gates(&asked).await, &named) };
+    let metrics = start(client, settings, gates, election, &mut tasks);
     if let Some(listener) = listener {
         println!("metrics on http://{}/metrics", listener.local_addr()?);
         tasks.start("metrics", status::serve(listener, metrics, tasks.token()));

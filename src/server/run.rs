@@ -155,7 +155,7 @@ impl ServerFlags {
         flags.iter().cloned().chain(version.map(|version| format!("emulated-version={version}"))).collect()
     }
 
-    async fn options(&self, data_dir: DataDir) -> Result<ServerOptions> {
+    async fn options(&self, data_dir: DataDir, scheduler: kelson_scheduler::Config) -> Result<ServerOptions> {
         let host_name =
             || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_lowercase();
         let recorded = RecordedIdentity::of(&data_dir);
@@ -192,7 +192,7 @@ impl ServerFlags {
                 .context("--kube-apiserver-arg")?,
             controllers: standalone::controllers_config(&self.kube_controller_manager_arg)
                 .context("--kube-controller-manager-arg")?,
-            scheduler: standalone::scheduler_config(&self.kube_scheduler_arg).context("--kube-scheduler-arg")?,
+            scheduler,
         })
     }
 }
@@ -202,10 +202,14 @@ pub async fn run(flags: ServerFlags, dir: DataDir) -> Result<()> {
     let stop = shutdown::token()?;
     umask::set_private();
     kelson_allocator::use_small_pages();
-    let Some(options) = stop.run_until_cancelled(flags.options(dir.clone())).await else { return Ok(()) };
+    let scheduler = standalone::scheduler_config(&flags.kube_scheduler_arg).context("--kube-scheduler-arg")?;
+    let Some(options) = stop.run_until_cancelled(flags.options(dir.clone(), scheduler.config)).await else {
+        return Ok(());
+    };
     let options = options?;
     let url = options.api_url();
-    kelson_server::run_with(options, flags.version_options()?, stop, |_server, _tasks| {
+    let version = flags.version_options()?.with_scheduler_extensions(scheduler.extensions);
+    kelson_server::run_with(options, version, stop, |_server, _tasks| {
         println!("Kubernetes API  {url}\nkubeconfig      {}\nready", dir.admin_kubeconfig().display());
         if let Err(error) = kelson_store::notify_ready() {
             tracing::warn!(%error, "the service manager cannot be notified");

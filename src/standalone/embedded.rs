@@ -47,12 +47,12 @@ pub fn controllers_config(flags: &[String]) -> Result<kelson_controllers::Config
 }
 
 /// The scheduler's settings with these flags.
-pub fn scheduler_config(flags: &[String]) -> Result<kelson_scheduler::Config> {
+pub fn scheduler_config(flags: &[String]) -> Result<kelson_scheduler::Settings> {
     let values = embedded::parse(scheduler::PROGRAM, flags, is_owned)?;
     check(&values)?;
     let named = values.text("config");
-    let mut file = crate::scheduler::configuration(Some(Path::new(&named)).filter(|_| !named.is_empty()))?;
+    let (_, mut settings) = crate::scheduler::configuration(Some(Path::new(&named)).filter(|_| !named.is_empty()))?;
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
-    file.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
-    Ok(kelson_scheduler::Config { profiles: file.profiles, waits: file.waits, ..kelson_scheduler::Config::default() })
+    settings.config.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
+    Ok(settings)
 }

@@ -90,11 +90,21 @@ pub fn reads_gate(name: &str) -> bool {
 fn named_gates(flags: &[String]) -> Result<BTreeMap<String, bool>> {
     let lists = flags.iter().filter_map(|flag| flag.trim_start_matches('-').split_once('='));
     let lists = lists.filter(|(name, _)| name.replace('_', "-") == "feature-gates");
+    parse_gates(&lists.map(|(_, list)| list.to_owned()).collect::<Vec<_>>())
+}
+
+/// The default gates of the version of `gates`, with the changes in values of `--feature-gates`.
+pub fn with_named_gates(gates: FeatureGates, lists: &[String]) -> Result<FeatureGates> {
+    FeatureGates::new(gates.emulated_minor(), &parse_gates(lists)?).context("--feature-gates")
+}
+
+/// The gates in values of `--feature-gates`.
+pub fn parse_gates(lists: &[String]) -> Result<BTreeMap<String, bool>> {
     let read = |pair: &str| {
         let (name, value) = pair.split_once('=')?;
         Some((name.trim().trim_start_matches("kube:").to_owned(), parse_bool(value.trim())?))
     };
-    let gates: Option<_> = lists.flat_map(|(_, list)| list.split_terminator(',')).map(read).collect();
+    let gates: Option<_> = lists.iter().flat_map(|list| list.split_terminator(',')).map(read).collect();
     gates.context("feature-gates is a list of NAME=true and NAME=false")
 }
 

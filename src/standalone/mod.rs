@@ -16,8 +16,8 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 pub use embedded::{check_controller_flag, check_scheduler_flag, controllers_config, scheduler_config};
 pub use features::{
-    component_gates, controller_features, kubelet_gates, reads_gate, scheduler_features, served_gates,
-    server_controller_gates, wait_for_gates,
+    component_gates, controller_features, kubelet_gates, parse_gates, reads_gate, scheduler_features, served_gates,
+    server_controller_gates, wait_for_gates, with_named_gates,
 };
 
 use crate::flags::run::{run_as_upstream, with_flags};

@@ -41,17 +41,17 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let gates = features::from_flags(values, is_scheduler_gate)?;
     let named = values.text("config");
     let path = Some(Path::new(&named)).filter(|_| !named.is_empty());
-    let mut file = scheduler::configuration(path)?;
+    let (file, mut settings) = scheduler::configuration(path)?;
     let pages = Pages::new(values, gates, &json!({"componentconfig": scheduler::configuration_tree(path)?}));
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
-    file.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
+    settings.config.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
     let config = kubeconfig(values, &file.kubeconfig.clone().unwrap_or_else(|| values.text("kubeconfig")))?;
     let client = crate::client::new(&config, PROGRAM.command)?;
     let election = election(values, &client, Some(&file.leader_election))?;
     let stop = shutdown::token()?;
     let server = SecureServer::open(values).await?;
     let mut tasks = Tasks::default();
-    let metrics = scheduler::start(client, file, Some(gates), election, &mut tasks);
+    let metrics = scheduler::start(client, settings, std::future::ready(Ok(gates)), election, &mut tasks);
     if let Some(server) = server {
         server.start(metrics, pages, &mut tasks);
     }

@@ -20,10 +20,11 @@ use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
 use crate::quarantine::Quarantine;
 use crate::retry::error_message;
+use crate::settings::{Config, Settings};
 use crate::updates::Updates;
 use crate::view::OwnerKind;
 use crate::volumes::prebind::WrittenVolumes;
-use crate::{Config, Settings, binder, devices, volumes};
+use crate::{binder, devices, volumes};
 
 /// Maximum rate of `Scheduled` events, per second.
 const SCHEDULED_EVENTS: u32 = 20;

@@ -9,7 +9,8 @@ use crate::kinds::DEVICE_TAINT_RULES;
 const NEWEST_MINOR: u32 = 37;
 
 /// A version of Kubernetes with the values of its gates. The default is the newest version with its default gates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "camelCase", default)]
 #[non_exhaustive]
 pub struct Features {
     /// Decides only what Kubernetes has changed without a gate.

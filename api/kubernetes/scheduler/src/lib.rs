@@ -20,6 +20,7 @@ mod metrics;
 mod model;
 mod pod_constraints;
 mod pod_groups;
+mod published;
 mod quarantine;
 mod raw;
 mod reflectors;
@@ -28,22 +29,21 @@ mod request_tests;
 mod retry;
 #[cfg(test)]
 mod scripted_api;
+mod settings;
 pub mod simulation;
 mod updates;
 mod view;
 mod volumes;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kelson_sched::QueueConfig;
 use kelson_wire::kube::{Client, Gvr};
 use kelson_wire::panics;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::binding::DEFAULT_SCHEDULER;
-use crate::configuration::{Configuration, Extensions, ProfileSettings};
+use crate::configuration::Extensions;
 use crate::driver::{Driver, Recovery};
 pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain, explain_with};
 pub use crate::features::Features;
@@ -54,77 +54,11 @@ use crate::kinds::{
 pub use crate::metrics::{Attempt, Metrics};
 use crate::quarantine::Quarantine;
 use crate::reflectors::Reflectors;
+pub use crate::settings::{Config, Settings};
 use crate::updates::Updates;
 
 /// Name of the scheduler in the counter of panics.
 const COMPONENT: &str = "scheduler";
-
-/// Scheduler settings. The defaults are those of `kelson dev`.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Profiles by scheduler name. Pods with another `spec.schedulerName` are ignored.
-    pub profiles: Vec<ProfileSettings>,
-    /// Number of threads that place large batches, at least 1.
-    pub workers: usize,
-    /// Maximum number of pods per batch. Further pods wait for the next batch.
-    pub batch: usize,
-    /// Maximum number of concurrent binding requests. Further placed pods wait.
-    pub bindings_in_flight: usize,
-    /// Maximum number of concurrent status reports of unschedulable pods.
-    pub reports_in_flight: usize,
-    /// Maximum number of concurrent evictions.
-    pub evictions_in_flight: usize,
-    /// Waiting times of the scheduling queue.
-    pub waits: QueueConfig,
-    /// Time after which the scheduler reads a bound pod whose binding did not appear in the watch.
-    pub confirm_within: Duration,
-    /// Seed for the choice among nodes with equal scores.
-    pub seed: u64,
-}
-
-impl Default for Config {
-    fn default() -> Config {
-        Config {
-            profiles: vec![ProfileSettings::default()],
-            workers: 1,
-            batch: 4096,
-            bindings_in_flight: 128,
-            reports_in_flight: 16,
-            evictions_in_flight: 32,
-            waits: QueueConfig::default(),
-            confirm_within: Duration::from_secs(30),
-            seed: rand::random(),
-        }
-    }
-}
-
-/// Everything that decides what a scheduler does.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Settings {
-    pub config: Config,
-    pub features: Features,
-    pub extensions: Extensions,
-}
-
-impl Settings {
-    /// Returns the settings of a file, as [`configuration::read_extended`] returns it, with the default features.
-    pub fn from_file(file: &Configuration, extensions: Extensions) -> Settings {
-        let config = Config { profiles: file.profiles.clone(), waits: file.waits, ..Config::default() };
-        Settings { config, features: Features::default(), extensions }
-    }
-
-    /// Returns these settings for another version of Kubernetes or other feature gates.
-    #[must_use]
-    pub fn with_features(self, features: Features) -> Settings {
-        Settings { features, ..self }
-    }
-
-    /// Creates metrics with a series for each profile.
-    pub fn new_metrics(&self) -> Arc<Metrics> {
-        Metrics::of(self.config.profiles.iter().map(|profile| &*profile.core.name))
-    }
-}
 
 /// Runs the scheduler until `shutdown`, then waits up to 5 seconds for answers to bindings. After a panic it starts
 /// again without the object that caused it.

@@ -32,6 +32,7 @@ pub struct ServerContext {
     pub gateway: Gateway,
     pub features: ComponentFeatures,
     pub backups: BackupHandle,
+    pub scheduler: kelson_scheduler::Settings,
     pub scheduler_metrics: Arc<kelson_scheduler::Metrics>,
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use kelson_kube::{FeatureGates, KubernetesVersion, VersionError};
+use kelson_scheduler::configuration::Extensions;
 use kelson_wire::store::Store;
 
 use crate::records::RETRY_INTERVAL;
@@ -31,6 +32,7 @@ impl ComponentFeatures {
 pub struct VersionOptions {
     wanted: Option<KubernetesVersion>,
     features: Box<dyn Fn(u32) -> Result<ComponentFeatures> + Send + Sync>,
+    pub(crate) scheduler_extensions: Extensions,
 }
 
 impl VersionOptions {
@@ -43,7 +45,13 @@ impl VersionOptions {
         features: impl Fn(u32) -> Result<ComponentFeatures> + Send + Sync + 'static,
     ) -> Result<VersionOptions> {
         wanted.map(|wanted| features(wanted.minor)).transpose()?;
-        Ok(VersionOptions { wanted, features: Box::new(features) })
+        Ok(VersionOptions { wanted, features: Box::new(features), scheduler_extensions: Extensions::default() })
+    }
+
+    /// Adds the optional plugins and extenders of the scheduler.
+    #[must_use]
+    pub fn with_scheduler_extensions(self, scheduler_extensions: Extensions) -> VersionOptions {
+        VersionOptions { scheduler_extensions, ..self }
     }
 
     /// Reads the cluster's version, after a move to the wanted one.

@@ -306,6 +306,9 @@ async fn start_api(
     let current =
         renewed.map(|renewed| renewed.clone()).map_err(|_| anyhow!("the renewal of certificates has ended"))?;
     let mut config = api_server::config(options, &current)?;
+    let mut scheduler = kelson_scheduler::Settings::default();
+    scheduler.config = options.scheduler.clone();
+    scheduler.extensions = version.scheduler_extensions.clone();
     let (version, features) = version.resolve(&*records.store).await?;
     config.version = version.numbers();
     config.features = features.api_server;
@@ -317,7 +320,6 @@ async fn start_api(
         }
         sleep(RETRY_INTERVAL).await;
     };
-    let profiles = options.scheduler.profiles.iter().map(|profile| &*profile.core.name);
     let (backup_task, backups) = BackupTask::new(&options.backups, &options.name, node, records);
     start_until_stopped(&mut tasks.clients, "backups", backup_task.run());
     let context = Arc::new(ServerContext {
@@ -328,7 +330,8 @@ async fn start_api(
         gateway: gateway.clone(),
         features,
         backups,
-        scheduler_metrics: kelson_scheduler::Metrics::of(profiles),
+        scheduler_metrics: scheduler.new_metrics(),
+        scheduler: scheduler.with_features(features.scheduler),
     });
     let tls = api_server::tls(options, &current)?;
     start_until_stopped(&mut tasks.keys, "reloading", api_server::follow(context.clone(), tls.clone()));

@@ -17,6 +17,8 @@ pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
 pub struct Extensions {
     /// In the order of the profiles. Missing entries have the defaults.
     pub(crate) profiles: Vec<ProfileExtensions>,
+    /// `profiles` as the file has it, or null.
+    pub(crate) written_profiles: serde_json::Value,
     /// `parallelism`, at least 1.
     pub parallelism: Option<usize>,
 }

@@ -24,7 +24,7 @@ use crate::configuration::fields::{Complaints, Fields};
 pub const VERSION: &str = "kubescheduler.config.k8s.io/v1";
 /// Default of `bindTimeoutSeconds` and `bindingTimeout` in kube-scheduler.
 const BIND_WITHIN: Duration = Duration::from_secs(600);
-const KIND: &str = "KubeSchedulerConfiguration";
+pub(crate) const KIND: &str = "KubeSchedulerConfiguration";
 
 /// Contents of a configuration file.
 #[derive(Debug)]
@@ -95,6 +95,7 @@ pub fn read_extended(
     if (word("apiVersion"), word("kind")) != (VERSION, KIND) {
         return Err(format!("no kind {:?} is registered for version {:?}", word("kind"), word("apiVersion")));
     }
+    let written_profiles = file.get("profiles").cloned().unwrap_or_default();
     let mut complaints = Complaints::default();
     let mut fields = Fields::of("", file, &mut complaints);
     for known in ["apiVersion", "kind"] {
@@ -129,7 +130,10 @@ pub fn read_extended(
     drop(fields);
     complaints.into_result()?;
     let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());
-    Ok((Configuration { leader_election, kubeconfig, profiles, waits }, Extensions { profiles: optional, parallelism }))
+    Ok((
+        Configuration { leader_election, kubeconfig, profiles, waits },
+        Extensions { profiles: optional, written_profiles, parallelism },
+    ))
 }
 
 fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Duration, String>) -> LeaderElection {

@@ -31,9 +31,9 @@ use crate::features::Features;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
+use crate::settings::{Config, Settings};
 use crate::view::{BudgetView, Condition, NodeView, PodView};
 use crate::volumes::binder::VolumeBinder;
-use crate::{Config, Settings};
 
 const SCHEDULER_ERROR: &str = "SchedulerError";
 /// Names of the queues, in the order of `SchedulingQueue::depths`.

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use crate::context::{AUTHENTICATED, ServerContext};
 use crate::keys::{Authority, ClusterKeys};
+use crate::kubernetes_version::ComponentFeatures;
 use crate::options::ServerOptions;
 
 const CONTROLLERS: &str = "kube-controller-manager";
@@ -53,10 +54,14 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
         "controllers",
         kelson_controllers::run_with(client(CONTROLLERS), config, context.features.controllers, tasks.token()),
     );
-    let config = context.options.scheduler.clone();
+    let usual = kelson_kube::FeatureGates::new(context.features.api_server.emulated_minor(), &[].into());
+    let published =
+        context.scheduler.publish(context.admin(), ComponentFeatures::new(usual.unwrap_or_default()).scheduler);
+    let published = tasks.token().run_until_cancelled_owned(published.then(|()| std::future::pending::<()>()));
+    tasks.start("scheduler settings", published.map(|_| anyhow::Ok(())));
     let metrics = context.scheduler_metrics.clone();
     let scheduling =
-        kelson_scheduler::run_with(client(SCHEDULER), config, context.features.scheduler, metrics, tasks.token());
+        kelson_scheduler::run_configured(client(SCHEDULER), context.scheduler.clone(), metrics, tasks.token());
     tasks.start("scheduler", scheduling.map(anyhow::Ok));
     let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone() });
     tasks.start("add-ons", kelson_addons::run(transport, context.info(), tasks.token()));

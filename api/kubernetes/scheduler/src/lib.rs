@@ -20,6 +20,7 @@ mod metrics;
 mod model;
 mod pod_constraints;
 mod pod_groups;
+mod published;
 mod quarantine;
 mod raw;
 mod reflectors;
@@ -28,22 +29,21 @@ mod request_tests;
 mod retry;
 #[cfg(test)]
 mod scripted_api;
+mod settings;
 pub mod simulation;
 mod updates;
 mod view;
 mod volumes;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kelson_sched::QueueConfig;
 use kelson_wire::kube::{Client, Gvr};
 use kelson_wire::panics;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::binding::DEFAULT_SCHEDULER;
-use crate::configuration::ProfileSettings;
+use crate::configuration::Extensions;
 use crate::driver::{Driver, Recovery};
 pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain, explain_with};
 pub use crate::features::Features;
@@ -54,49 +54,11 @@ use crate::kinds::{
 pub use crate::metrics::{Attempt, Metrics};
 use crate::quarantine::Quarantine;
 use crate::reflectors::Reflectors;
+pub use crate::settings::{Config, Settings};
 use crate::updates::Updates;
 
 /// Name of the scheduler in the counter of panics.
 const COMPONENT: &str = "scheduler";
-
-/// Scheduler settings. The defaults are those of `kelson dev`.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Profiles by scheduler name. Pods with another `spec.schedulerName` are ignored.
-    pub profiles: Vec<ProfileSettings>,
-    /// Number of threads that place large batches, at least 1.
-    pub workers: usize,
-    /// Maximum number of pods per batch. Further pods wait for the next batch.
-    pub batch: usize,
-    /// Maximum number of concurrent binding requests. Further placed pods wait.
-    pub bindings_in_flight: usize,
-    /// Maximum number of concurrent status reports of unschedulable pods.
-    pub reports_in_flight: usize,
-    /// Maximum number of concurrent evictions.
-    pub evictions_in_flight: usize,
-    /// Waiting times of the scheduling queue.
-    pub waits: QueueConfig,
-    /// Time after which the scheduler reads a bound pod whose binding did not appear in the watch.
-    pub confirm_within: Duration,
-    /// Seed for the choice among nodes with equal scores.
-    pub seed: u64,
-}
-
-impl Default for Config {
-    fn default() -> Config {
-        Config {
-            profiles: vec![ProfileSettings::default()],
-            workers: 1,
-            batch: 4096,
-            bindings_in_flight: 128,
-            reports_in_flight: 16,
-            evictions_in_flight: 32,
-            waits: QueueConfig::default(),
-            confirm_within: Duration::from_secs(30),
-            seed: rand::random(),
-        }
-    }
-}
 
 /// Runs the scheduler until `shutdown`, then waits up to 5 seconds for answers to bindings. After a panic it starts
 /// again without the object that caused it.
@@ -110,7 +72,6 @@ pub fn run(
 }
 
 /// Like [`run`], for another version of Kubernetes or other feature gates.
-#[inline(never)]
 pub fn run_with(
     client: Client,
     config: Config,
@@ -118,34 +79,39 @@ pub fn run_with(
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(supervise(client, config, features, metrics, shutdown))
+    run_configured(client, Settings { config, features, extensions: Extensions::default() }, metrics, shutdown)
 }
 
-async fn supervise(
+/// Like [`run`], with all settings.
+#[inline(never)]
+pub fn run_configured(
     client: Client,
-    config: Config,
-    features: Features,
+    settings: Settings,
     metrics: Arc<Metrics>,
     shutdown: CancellationToken,
-) {
+) -> BoxFuture<'static, ()> {
+    Box::pin(supervise(client, settings, metrics, shutdown))
+}
+
+async fn supervise(client: Client, settings: Settings, metrics: Arc<Metrics>, shutdown: CancellationToken) {
     let quarantine = Arc::new(Quarantine::default());
     let mut starts = 0;
     panics::supervise(COMPONENT, || {
         starts += 1;
         let recovery = Recovery { quarantine: quarantine.clone(), is_searching: starts > 1 };
-        run_once(client.clone(), config.clone(), features, metrics.clone(), recovery, shutdown.clone())
+        run_once(client.clone(), settings.clone(), metrics.clone(), recovery, shutdown.clone())
     })
     .await;
 }
 
 async fn run_once(
     client: Client,
-    config: Config,
-    features: Features,
+    settings: Settings,
     metrics: Arc<Metrics>,
     recovery: Recovery,
     shutdown: CancellationToken,
 ) {
+    let features = settings.features;
     let inbox = Arc::new(Updates::new());
     let mut sources = Reflectors::new(client.clone());
     let follow = async {
@@ -181,6 +147,6 @@ async fn run_once(
     }
     tracing::info!("scheduler started");
     metrics.set_leading(true);
-    Driver::new(client, config, features, metrics.clone(), inbox, recovery).run(shutdown).await;
+    Driver::new(client, settings, metrics.clone(), inbox, recovery).run(shutdown).await;
     metrics.set_leading(false);
 }

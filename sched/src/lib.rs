@@ -19,6 +19,7 @@
 mod cluster;
 mod deprecated;
 mod devices;
+mod groups;
 mod interner;
 mod nodes;
 mod pipeline;
@@ -48,6 +49,9 @@ pub use devices::objects::{
     DeviceSubRequest, EXTENDED_RESOURCE_CLAIM, NodeSelection, PodResourceClaim, ResourceClaim, ResourceSlice,
     SelectorLanguage,
 };
+pub use groups::membership::GroupId;
+pub use groups::request::{GroupFailure, GroupPlacement, GroupPreemption, GroupRequest};
+pub use groups::trial::Trial;
 pub use nodes::ledger::NodeId;
 pub use nodes::selector::{NodeSelectorTerm, Operator, Requirement};
 pub use nodes::taint::{Taint, TaintEffect, Toleration, TolerationOperator};

@@ -152,9 +152,19 @@ impl PlacementWorker {
 
     /// Examines all nodes once, without a ranking.
     fn choose_scanned(&mut self, state: &ClusterState, class: &PodClass) -> Option<NodeId> {
+        self.choose_among(state, class, &mut FilterPipeline::new(state, class), None)
+    }
+
+    /// Chooses the best of some nodes, or of all, without claiming it.
+    pub fn choose_among(
+        &mut self,
+        state: &ClusterState,
+        class: &PodClass,
+        pipeline: &mut FilterPipeline,
+        nodes: Option<&[NodeId]>,
+    ) -> Option<NodeId> {
         let mut scan = std::mem::take(&mut self.scan);
-        let mut pipeline = FilterPipeline::new(state, class);
-        scan_nodes(state, class, &mut pipeline, &mut scan);
+        scan_nodes(state, class, pipeline, nodes, &mut scan);
         self.normalizer.prepare(class, &pipeline.topology, scan.keys());
         let max_devices = scan.max_devices();
         let weights = &class.profile.weights;
@@ -241,7 +251,7 @@ impl NodeScan {
 }
 
 /// Collects the feasible nodes.
-fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipeline, into: &mut NodeScan) {
+fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipeline, nodes: Option<&[NodeId]>, into: &mut NodeScan) {
     into.nodes.clear();
     into.keys.clear();
     into.width = CELLS + pipeline.topology.width();
@@ -268,6 +278,9 @@ fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipel
         let node_local = plugins::node_local(&state.ledger, id, class, node_filter.image_score(class, node));
         into.nodes.push(ScannedNode { id, node_local, devices, storage });
     };
+    if let Some(nodes) = nodes {
+        return nodes.iter().copied().for_each(look);
+    }
     match &class.node_names {
         Some(names) => names.iter().filter_map(|name| state.find(name)).for_each(&mut look),
         None => state.ids().for_each(&mut look),
@@ -293,7 +306,7 @@ pub(crate) struct RawPluginScores {
 pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, NodeScores, RawPluginScores)> {
     let mut pipeline = FilterPipeline::new(state, class);
     let mut scan = NodeScan::default();
-    scan_nodes(state, class, &mut pipeline, &mut scan);
+    scan_nodes(state, class, &mut pipeline, None, &mut scan);
     let mut normalizer = ScoreNormalizer::default();
     normalizer.prepare(class, &pipeline.topology, scan.keys());
     let max_devices = scan.max_devices();

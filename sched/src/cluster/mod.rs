@@ -6,6 +6,7 @@ pub mod placed_pods;
 pub mod preemption;
 pub mod reserve;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -14,6 +15,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::cluster::nomination::NominatedPod;
 use crate::cluster::placed_pods::{PlacedPod, PlacedPods, PodState};
 use crate::cluster::preemption::{DisruptionBudget, PreemptionRanking};
+use crate::groups::membership::GroupState;
 use crate::nodes::columns::{EPHEMERAL_STORAGE, MEMORY, MILLI_CPU, PODS};
 use crate::nodes::ledger::NodeId;
 use crate::pipeline::FilterPipeline;
@@ -74,9 +76,12 @@ pub struct Cluster {
     classes: PodClasses,
     profiles: Vec<Arc<Profile>>,
     pub(crate) pods: PlacedPods,
-    workers: Vec<PlacementWorker>,
+    pub(crate) workers: Vec<PlacementWorker>,
     pub(crate) nominees: FxHashMap<PodId, NominatedPod>,
     pub(crate) nominees_by_node: FxHashMap<NodeId, Vec<PodId>>,
+    /// The nominated pods that are not hidden, by priority.
+    pub(crate) visible_nominees: BTreeSet<(i32, PodId)>,
+    pub(crate) groups: GroupState,
     pub(crate) has_released_nomination: bool,
     /// Placed pods that terminate because a scheduler has preempted them.
     pub(crate) preempted: FxHashSet<PodId>,
@@ -114,6 +119,8 @@ impl Cluster {
             workers: (0..workers.max(1) as u64).map(|at| PlacementWorker::new(seed.wrapping_add(at + 1))).collect(),
             nominees: FxHashMap::default(),
             nominees_by_node: FxHashMap::default(),
+            visible_nominees: BTreeSet::new(),
+            groups: GroupState::default(),
             has_released_nomination: false,
             preempted: FxHashSet::default(),
             budgets: Vec::new(),
@@ -277,6 +284,12 @@ impl Cluster {
     /// Places pods in the given order, highest priority first. With several workers the order can differ by a few dozen
     /// pods, and each worker chooses the best node that it knows of. A pod that is placed already keeps its node.
     pub fn schedule(&mut self, pods: &[Pod]) -> Vec<Decision> {
+        let chosen = self.place_batch(pods);
+        self.decisions(pods, chosen)
+    }
+
+    /// Like [`Cluster::schedule`], without diagnoses.
+    pub(crate) fn place_batch(&mut self, pods: &[Pod]) -> Vec<Option<NodeId>> {
         self.state.reserve_journal(pods.len());
         for pair in pods.windows(2).filter(|pair| Arc::ptr_eq(&pair[0].class, &pair[1].class)) {
             pair[0].class.mark_requested();
@@ -297,6 +310,10 @@ impl Cluster {
                 *chosen = self.place_one(pod, &mut failed);
             }
         }
+        chosen
+    }
+
+    fn decisions(&mut self, pods: &[Pod], chosen: Vec<Option<NodeId>>) -> Vec<Decision> {
         let mut diagnoses: FxHashMap<_, Arc<Diagnosis>> = FxHashMap::default();
         let mut nominees = 0;
         let decide = |(pod, chosen): (&Pod, Option<NodeId>)| match chosen {
@@ -406,25 +423,8 @@ impl Cluster {
         }
     }
 
-    /// Places a gang: pods that only run together, in order. If fewer than `least` of them find a node, none is placed.
-    pub fn schedule_gang(&mut self, pods: &[Pod], least: usize) -> Vec<Decision> {
-        let had: Vec<bool> = pods.iter().map(|pod| self.pods.contains(pod.id)).collect();
-        let mut decisions = self.schedule(pods);
-        let placed = decisions.iter().filter(|decision| matches!(decision, Decision::Bound(_))).count();
-        if placed >= least {
-            return decisions;
-        }
-        for ((pod, decision), had) in pods.iter().zip(&mut decisions).zip(had).rev() {
-            if matches!(decision, Decision::Bound(_)) && !had {
-                self.remove_pod(pod.id);
-                *decision = Decision::Unschedulable(Arc::new(self.diagnose(&pod.class)));
-            }
-        }
-        decisions
-    }
-
     /// Records a pod that was placed but is not bound yet.
-    fn assume(&mut self, pod: &Pod, node: NodeId) {
+    pub(crate) fn assume(&mut self, pod: &Pod, node: NodeId) {
         // Reservations are made before the pod counts as a user of its own claims.
         let reservations = pod.class.needs_reservation.then(|| self.reserve(pod, node));
         self.state.count_pod(node, &pod.class, true, 1);
@@ -474,7 +474,7 @@ impl Cluster {
     }
 
     /// Explains why no node is feasible for a pod, with the nominated pods that it has to respect.
-    fn diagnose_pod(&mut self, pod: &Pod, own: Option<PodId>) -> Diagnosis {
+    pub(crate) fn diagnose_pod(&mut self, pod: &Pod, own: Option<PodId>) -> Diagnosis {
         let hidden = self.hide_nominees(pod.priority, own);
         let mut diagnosis = self.diagnose(&pod.class);
         if diagnosis.refusal.is_none() && self.may_conflict_with_nominees(&pod.class) {

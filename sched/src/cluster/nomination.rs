@@ -38,6 +38,7 @@ impl Cluster {
         self.end_nomination(pod.id, Some(node));
         let nominee = NominatedPod { node, class: pod.class.clone(), priority: pod.priority, is_hidden: false };
         self.nominees.insert(pod.id, nominee);
+        self.visible_nominees.insert((pod.priority, pod.id));
         self.nominees_by_node.entry(node).or_default().push(pod.id);
     }
 
@@ -56,21 +57,32 @@ impl Cluster {
 
     /// Ends a nomination. `successor` is the node that the pod holds from now on.
     pub(crate) fn end_nomination(&mut self, id: PodId, successor: Option<NodeId>) -> Option<NodeId> {
-        let NominatedPod { node, class, is_hidden, .. } = self.nominees.remove(&id)?;
+        let node = self.suspend_nomination(id)?.node;
+        if !self.nominees_by_node.contains_key(&node) {
+            self.state.free_row(node);
+        }
+        self.has_released_nomination |= successor != Some(node);
+        Some(node)
+    }
+
+    /// Takes a nomination out of the cluster. The row of its node stays.
+    pub(crate) fn suspend_nomination(&mut self, id: PodId) -> Option<NominatedPod> {
+        let node = self.nominated(id)?;
+        self.hide_nomination(id);
         if let Some(on_node) = self.nominees_by_node.get_mut(&node) {
             on_node.retain(|other| *other != id);
             if on_node.is_empty() {
                 self.nominees_by_node.remove(&node);
             }
         }
-        if !is_hidden {
-            self.state.hide_nominee(node, &class);
-        }
-        if !self.nominees_by_node.contains_key(&node) {
-            self.state.free_row(node);
-        }
-        self.has_released_nomination |= successor != Some(node);
-        Some(node)
+        self.nominees.remove(&id)
+    }
+
+    /// Reverts [`Cluster::suspend_nomination`].
+    pub(crate) fn resume_nomination(&mut self, id: PodId, nominee: NominatedPod) {
+        self.nominees_by_node.entry(nominee.node).or_default().push(id);
+        self.nominees.insert(id, nominee);
+        self.restore_nominees(vec![id]);
     }
 
     /// Whether a nomination has given up its capacity since the last call. Rejected pods may fit then.
@@ -89,22 +101,25 @@ impl Cluster {
         on_node.copied().filter(|id| self.nominees[id].priority < priority).collect()
     }
 
-    /// Hides nominated pods of lower priority than `priority`, and the nomination of pod `own`. Returns the hidden
-    /// pods.
+    /// Hides nominated pods of lower priority than `priority`, and the nomination of pod `own`. Returns the pods
+    /// that were visible before.
     pub(crate) fn hide_nominees(&mut self, priority: i32, own: Option<PodId>) -> Vec<PodId> {
         if self.nominees.is_empty() {
             return Vec::new();
         }
-        let unseen = self.nominees.iter().filter(|(id, nominee)| nominee.priority < priority || Some(**id) == own);
-        let mut unseen: Vec<PodId> = unseen.map(|(id, _)| *id).collect();
-        unseen.sort_unstable();
-        for id in &unseen {
-            if let Some(nominee) = self.nominees.get_mut(id) {
-                nominee.is_hidden = true;
-                self.state.hide_nominee(nominee.node, &nominee.class);
-            }
-        }
+        let lower = self.visible_nominees.range(..(priority, PodId(0))).map(|(_, id)| *id);
+        let mut unseen: Vec<PodId> = lower.chain(own).collect();
+        unseen.retain(|id| self.hide_nomination(*id));
         unseen
+    }
+
+    /// Lifts the reservation of a nominated pod. Returns false if it has no visible one.
+    pub(crate) fn hide_nomination(&mut self, id: PodId) -> bool {
+        let Some(nominee) = self.nominees.get_mut(&id).filter(|nominee| !nominee.is_hidden) else { return false };
+        nominee.is_hidden = true;
+        self.visible_nominees.remove(&(nominee.priority, id));
+        self.state.hide_nominee(nominee.node, &nominee.class);
+        true
     }
 
     /// Restores hidden nominations, except those that have ended.
@@ -112,6 +127,7 @@ impl Cluster {
         for id in hidden {
             if let Some(nominee) = self.nominees.get_mut(&id) {
                 nominee.is_hidden = false;
+                self.visible_nominees.insert((nominee.priority, id));
                 self.state.add_nominee(nominee.node, &nominee.class);
             }
         }

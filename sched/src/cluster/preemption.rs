@@ -38,7 +38,7 @@ pub struct DisruptionBudget {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Preemption {
     pub node: NodeId,
-    /// Pods to evict, most important first.
+    /// Pods to evict, most important first. Members of a group that is evicted whole can be on other nodes.
     pub victims: Vec<PodId>,
     pub cost: PreemptionCost,
 }
@@ -105,15 +105,6 @@ fn count(hindrances: &mut BTreeMap<PreemptionObstacle, usize>, trial: &Preemptio
     }
 }
 
-/// A pod of lower priority on the evaluated node.
-struct PossibleVictim {
-    id: PodId,
-    class: Arc<PodClass>,
-    priority: i32,
-    started: u64,
-    live: bool,
-}
-
 impl Cluster {
     /// Replaces all disruption budgets.
     pub fn set_budgets(&mut self, budgets: Vec<DisruptionBudget>) {
@@ -158,10 +149,9 @@ impl Cluster {
     /// Whether preempted pods of lower priority are terminating on the nominated node of a pod, and that node can still
     /// take the pod.
     pub fn awaits_victims(&self, pod: &Pod) -> bool {
-        let Some(node) = self.nominated(pod.id).filter(|node| self.state.node(*node).present) else { return false };
-        if !self.candidates(node, pod.priority).iter().any(|candidate| self.preempted.contains(&candidate.id)) {
+        let Some(node) = self.nominated(pod.id).filter(|node| self.has_preempted_pods(*node, pod.priority)) else {
             return false;
-        }
+        };
         let mut pipeline = FilterPipeline::new(&self.state, &pod.class);
         let reasons = pipeline.reasons(&self.state, &pod.class, node);
         pipeline.refusal(&pod.class).is_none()
@@ -244,23 +234,15 @@ impl Cluster {
         best
     }
 
-    /// Lists the pods on a node with a priority below `priority`, most important first.
-    fn candidates(&self, node: NodeId, priority: i32) -> Vec<PossibleVictim> {
-        let Some(pods_by_node) = self.pods_by_node.as_ref().and_then(|pods_by_node| pods_by_node.get(node.index()))
-        else {
-            return Vec::new();
-        };
-        let lower = |id: &PodId| {
-            let placed = self.pods.get(*id).filter(|placed| placed.pod_state.priority < priority)?;
-            // A pod that has not started counts as the youngest.
-            let started = if placed.pod_state.started == 0 { u64::MAX } else { placed.pod_state.started };
-            let class = placed.class.clone();
-            let priority = placed.pod_state.priority;
-            Some(PossibleVictim { id: *id, class, priority, started, live: !placed.pod_state.terminating })
-        };
-        let mut candidates: Vec<PossibleVictim> = pods_by_node.iter().filter_map(lower).collect();
-        candidates.sort_by_key(|candidate| (Reverse(candidate.priority), candidate.started, candidate.id));
-        candidates
+    /// Lists the pods on a node. Empty before [`Cluster::index_pods_by_node`].
+    fn indexed_pods(&self, node: NodeId) -> impl Iterator<Item = PodId> {
+        self.pods_by_node.as_ref().and_then(|pods_by_node| pods_by_node.get(node.index())).into_iter().flatten().copied()
+    }
+
+    /// Whether preempted pods with a priority below `priority` are terminating on a present node.
+    pub(crate) fn has_preempted_pods(&self, node: NodeId, priority: i32) -> bool {
+        self.state.node(node).present
+            && self.indexed_pods(node).any(|id| self.preempted.contains(&id) && self.victim_priority(id) < priority)
     }
 
     /// Checks whether evictions can make a node feasible, based on the first filter that rejects it.
@@ -311,50 +293,43 @@ impl Cluster {
         node: NodeId,
     ) -> Result<(PreemptionCost, Vec<PodId>), Vec<PreemptionObstacle>> {
         self.may_help(pipeline, class, node)?;
-        let candidates = self.candidates(node, priority);
-        if candidates.is_empty() {
+        let units = self.units_below(self.indexed_pods(node), priority);
+        if units.is_empty() {
             return Err(vec![PreemptionObstacle::NoVictims]);
         }
-        let counted = !pipeline.topology.is_empty();
-        candidates.iter().for_each(|candidate| self.hide_pod(node, candidate, counted));
-        let mut victims = vec![false; candidates.len()];
-        let mut violations = 0;
-        let feasible = self.would_fit(class, node, pipeline);
-        let mut still = Vec::new();
-        if !feasible {
-            still = self.rejections(pipeline, class, node).into_iter().map(PreemptionObstacle::Still).collect();
-        } else {
-            let over_budget = self.over_budget(&candidates);
-            let ranking = (0..candidates.len()).filter(|at| over_budget[*at]);
-            let ranking: Vec<usize> = ranking.chain((0..candidates.len()).filter(|at| !over_budget[*at])).collect();
-            for at in ranking {
-                self.restore_pod(node, &candidates[at], counted);
-                if !self.would_fit(class, node, pipeline) {
-                    self.hide_pod(node, &candidates[at], counted);
-                    victims[at] = true;
-                    violations += usize::from(over_budget[at]);
-                }
-            }
+        units.iter().for_each(|unit| self.count_unit(pipeline, unit, -1));
+        if !self.would_fit(class, node, pipeline) {
+            let still = self.rejections(pipeline, class, node).into_iter().map(PreemptionObstacle::Still).collect();
+            units.iter().for_each(|unit| self.count_unit(pipeline, unit, 1));
+            return Err(still);
         }
-        for (at, candidate) in candidates.iter().enumerate() {
-            if victims[at] || !feasible {
-                self.restore_pod(node, candidate, counted);
+
+        let violations = self.budget_violations(&units);
+        let mut evicted: Vec<usize> = (0..units.len()).collect();
+        evicted.sort_by_key(|at| violations[*at] == 0);
+        evicted.retain(|at| {
+            self.count_unit(pipeline, &units[*at], 1);
+            let is_victim = !self.would_fit(class, node, pipeline);
+            if is_victim {
+                self.count_unit(pipeline, &units[*at], -1);
             }
-        }
-        pipeline.topology.refresh(&self.state, node);
-        let gone: Vec<&PossibleVictim> =
-            candidates.iter().zip(&victims).filter(|(_, gone)| **gone).map(|(one, _)| one).collect();
-        let Some(first) = gone.first() else { return Err(still) };
-        let highest_priority = first.priority;
-        let oldest = gone.iter().filter(|one| one.priority == highest_priority).map(|one| one.started).min();
+            is_victim
+        });
+        evicted.sort_unstable();
+        let victims: Vec<PodId> = evicted.iter().flat_map(|at| &units[*at]).copied().collect();
+        self.count_unit(pipeline, &victims, 1);
+
+        let priorities = victims.iter().map(|id| self.victim_priority(*id));
+        let highest_priority = priorities.clone().max().ok_or_else(Vec::new)?;
+        let highest = victims.iter().filter(|id| self.victim_priority(**id) == highest_priority);
         let cost = PreemptionCost {
-            violations,
+            violations: evicted.iter().map(|at| violations[*at]).sum(),
             highest_priority,
-            priority_sum: gone.iter().map(|one| i64::from(one.priority) + (1 << 31)).sum(),
-            pods: gone.len(),
-            oldest_start: Reverse(oldest.unwrap_or(u64::MAX)),
+            priority_sum: priorities.map(|priority| i64::from(priority) + (1 << 31)).sum(),
+            pods: victims.len(),
+            oldest_start: Reverse(highest.map(|id| self.start_time(*id)).min().unwrap_or(u64::MAX)),
         };
-        Ok((cost, gone.iter().map(|one| one.id).collect()))
+        Ok((cost, victims))
     }
 
     fn would_fit(&mut self, class: &PodClass, node: NodeId, pipeline: &mut FilterPipeline) -> bool {
@@ -364,48 +339,22 @@ impl Cluster {
         if pipeline.is_plain(class) {
             return true;
         }
-        pipeline.topology.refresh(&self.state, node);
         self.rejections(pipeline, class, node).is_empty()
     }
 
-    /// Removes a pod temporarily. The change is not written to the journal because it is reverted before any other
-    /// reader runs.
-    fn hide_pod(&mut self, node: NodeId, candidate: &PossibleVictim, counted: bool) {
-        self.state.ledger.release(node, &candidate.class.demand.amounts);
-        if counted || candidate.class.needs_reservation {
-            self.state.count_pod(node, &candidate.class, candidate.live, -1);
-        }
-    }
-
-    /// Reverts [`Cluster::hide_pod`].
-    fn restore_pod(&mut self, node: NodeId, candidate: &PossibleVictim, counted: bool) {
-        self.state.ledger.force_claim(node, &candidate.class.demand.amounts);
-        if counted || candidate.class.needs_reservation {
-            self.state.count_pod(node, &candidate.class, candidate.live, 1);
-        }
-    }
-
-    /// Returns for each candidate whether its eviction would violate a disruption budget, if all are evicted in this
-    /// order.
-    fn over_budget(&self, candidates: &[PossibleVictim]) -> Vec<bool> {
-        let mut allowed: Vec<i32> = self.budgets.iter().map(|budget| budget.allowed).collect();
-        let violates = |candidate: &PossibleVictim| {
-            let template = &candidate.class.template;
-            let mut violates = false;
-            for (budget, allowed) in self.budgets.iter().zip(&mut allowed) {
-                let selects =
-                    |selector: &LabelSelector| !selector.requirements.is_empty() && selector.matches(&template.labels);
-                let covers = budget.namespace == template.namespace
-                    && !template.labels.is_empty()
-                    && budget.selector.as_ref().is_some_and(selects);
-                if covers && !self.disrupted.contains(&candidate.id) {
-                    *allowed -= 1;
-                    violates |= *allowed < 0;
-                }
+    /// Removes pods temporarily (`by` = -1), or adds them back (1). The change is not written to the journal because it
+    /// is reverted before any other reader runs.
+    fn count_unit(&mut self, pipeline: &mut FilterPipeline, pods: &[PodId], by: i32) {
+        for placed in pods.iter().filter_map(|id| self.pods.get(*id)) {
+            match by {
+                1 => self.state.ledger.force_claim(placed.node, &placed.class.demand.amounts),
+                _ => self.state.ledger.release(placed.node, &placed.class.demand.amounts),
             }
-            violates
-        };
-        candidates.iter().map(violates).collect()
+            if !pipeline.topology.is_empty() || placed.class.needs_reservation {
+                self.state.count_pod(placed.node, &placed.class, !placed.pod_state.terminating, by);
+                pipeline.topology.refresh(&self.state, placed.node);
+            }
+        }
     }
 
     /// Builds the index of pods by node on its first use.

@@ -21,6 +21,8 @@ pub(crate) struct DeviceFilter {
     /// Node selector terms of each allocated claim that is restricted to some nodes.
     allocated_nodes: Vec<Vec<CompiledTerm>>,
     unallocated: Vec<UnallocatedClaim>,
+    /// Pending allocations of other members of the group. Each member writes them if it comes first.
+    shared: DevicePlan,
     /// Score of the allocated claims. It counts only if other claims are still unallocated.
     score: i64,
     namespace: Arc<str>,
@@ -94,7 +96,9 @@ impl DeviceFilter {
             }
         }
         for (key, claim) in claims {
-            if let Some(allocation) = &claim.allocation {
+            let shared = state.devices.shared_allocation(&key);
+            self.shared.extend(shared.map(|allocation| (key.1.clone(), allocation.clone())));
+            if let Some(allocation) = claim.allocation.as_ref().or(shared) {
                 self.score += allocation_score(&claim);
                 let terms = allocation.nodes.as_ref();
                 self.allocated_nodes.extend(
@@ -137,7 +141,8 @@ impl DeviceFilter {
     /// Returns the reason if the node is not feasible.
     pub fn plan(&self, state: &ClusterState, id: NodeId) -> Result<DevicePlan, Reason> {
         let claims = self.claims_on(state, id);
-        self.allocate(state, id, &claims).map(|found| found.map_or(DevicePlan::default(), |allocator| allocator.plan()))
+        let own = self.allocate(state, id, &claims)?.map_or(DevicePlan::default(), |allocator| allocator.plan());
+        Ok(self.shared.iter().cloned().chain(own).collect())
     }
 
     /// Returns the claims to allocate on a node. The last one is for the extended resources that the node does not

@@ -43,6 +43,8 @@ pub(crate) struct DeviceInventory {
     pending: FxHashMap<Key, PendingAllocation>,
     /// Number of the latest pending allocation.
     last_number: u64,
+    /// Further pods can use the pending allocations with a higher number: those of their own group.
+    shared_after: Option<u64>,
 }
 
 fn choices(claim: &ResourceClaim) -> impl Iterator<Item = &DeviceSubRequest> {
@@ -173,10 +175,44 @@ impl DeviceInventory {
         in_flight.is_some()
     }
 
+    /// Begins or ends a period in which pods share the pending allocations that are made in it.
+    pub fn share_new_allocations(&mut self, is_on: bool) {
+        self.shared_after = is_on.then_some(self.last_number);
+    }
+
+    /// Returns the pending allocation of a claim if further pods can use it.
+    pub fn shared_allocation(&self, key: &Key) -> Option<&Allocation> {
+        let after = self.shared_after?;
+        self.pending.get(key).filter(|in_flight| in_flight.number > after).map(|in_flight| &in_flight.allocation)
+    }
+
+    /// Returns the pending or written allocation of a claim.
+    pub fn allocation(&self, key: &Key) -> Option<&Allocation> {
+        let pending = self.pending.get(key).map(|in_flight| &in_flight.allocation);
+        pending.or_else(|| self.claims.get(key)?.allocation.as_ref())
+    }
+
+    /// Frees the devices of a claim for a trial, or takes them again. Allocations of the trial itself stay.
+    pub fn set_allocation_hidden(&mut self, key: &Key, is_hidden: bool) {
+        match self.allocation(key).filter(|_| self.shared_allocation(key).is_none()).cloned() {
+            Some(allocation) if is_hidden => self.table.remove(&allocation),
+            Some(allocation) => self.table.add(&allocation),
+            None => {}
+        }
+        self.selectors.grow(self.table.len());
+    }
+
     /// Reserves the devices of a plan. Returns the number of each pending allocation.
     pub fn reserve(&mut self, namespace: &Arc<str>, plan: &DevicePlan) -> Vec<u64> {
         let mut numbers = Vec::with_capacity(plan.len());
         for (claim, allocation) in plan {
+            if self.shared_after.is_some()
+                && let Some(shared) = self.pending.get_mut(&(namespace.clone(), claim.clone()))
+            {
+                shared.references += 1;
+                numbers.push(shared.number);
+                continue;
+            }
             self.table.add(allocation);
             self.last_number += 1;
             let in_flight = PendingAllocation {

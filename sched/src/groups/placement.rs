@@ -1,0 +1,191 @@
+//! Placement of a group on a set of nodes: each pod in turn takes its best node, as in kube-scheduler.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::cluster::{Cluster, Decision};
+use crate::groups::request::{GroupFailure, GroupPlacement, GroupRequest};
+use crate::groups::trial::Trial;
+use crate::nodes::ledger::NodeId;
+use crate::pods::class::Pod;
+use crate::pods::template::PodId;
+use crate::reason::Diagnosis;
+
+/// Factor by which the batches of a group grow. Small first batches end a hopeless attempt early.
+const BATCH_GROWTH: usize = 16;
+/// Number of classes per failure that get a diagnosis, which examines all nodes.
+const MAX_DIAGNOSES: usize = 16;
+
+/// Pods to place on one set of nodes.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt<'a> {
+    pub pods: &'a [Pod],
+    pub needed: usize,
+    /// Sorted nodes. `None` stands for all.
+    pub nodes: Option<&'a [NodeId]>,
+    pub is_diagnosed: bool,
+}
+
+impl Cluster {
+    /// Places at least the needed pods of a group, and as many as fit.
+    ///
+    /// # Errors
+    /// Returns why too few pods fit. The cluster is unchanged then.
+    pub fn schedule_group(&mut self, request: &GroupRequest) -> Result<GroupPlacement, GroupFailure> {
+        let mut trial = self.trial();
+        trial.is_final = true;
+        let placement = trial.place(request)?;
+        trial.commit();
+        Ok(placement)
+    }
+
+    /// Places a gang: pods that only run together, in order. If fewer than `least` of them find a node, none is placed.
+    /// A pod that is placed already keeps its node, and counts.
+    pub fn schedule_gang(&mut self, pods: &[Pod], least: usize) -> Vec<Decision> {
+        let mut seen = FxHashSet::default();
+        let waiting = pods.iter().filter(|pod| !self.pods.contains(pod.id) && seen.insert(pod.id)).cloned().collect();
+        let placed = pods.iter().filter(|pod| self.pods.contains(pod.id)).count();
+        let failure = self.schedule_group(&GroupRequest::new(waiting, least.saturating_sub(placed))).err();
+
+        let rejected: FxHashMap<_, _> = failure.into_iter().flat_map(|failure| failure.rejected).collect();
+        let mut by_class = FxHashMap::default();
+        let decide = |pod: &Pod| match (self.placed(pod.id), rejected.get(&pod.id)) {
+            (Some(node), _) => Decision::Bound(node),
+            (None, Some(diagnosis)) => Decision::Unschedulable(diagnosis.clone()),
+            (None, None) => {
+                let diagnosis = by_class.entry(pod.class.id).or_insert_with(|| Arc::new(self.diagnose(&pod.class)));
+                Decision::Unschedulable(diagnosis.clone())
+            }
+        };
+        pods.iter().map(decide).collect()
+    }
+}
+
+impl Trial<'_> {
+    /// Places enough pods or none. Nominated pods take their nodes first, unless the group then does not fit.
+    pub(super) fn fill(&mut self, attempt: Attempt<'_>) -> Result<GroupPlacement, GroupFailure> {
+        let before = self.assumed.len();
+        let is_allowed = |node: &NodeId| attempt.nodes.is_none_or(|nodes| nodes.binary_search(node).is_ok());
+        for pod in attempt.pods {
+            if let Some(node) = self.suspended.get(&pod.id).map(|nominee| nominee.node).filter(is_allowed) {
+                self.place_on(pod, node);
+            }
+        }
+        if self.assumed.len() > before {
+            match self.place_rest(Attempt { is_diagnosed: false, ..attempt }) {
+                Ok(placement) => return Ok(placement),
+                Err(_) => self.truncate(before),
+            }
+        }
+        self.place_rest(attempt).inspect_err(|_| self.truncate(before))
+    }
+
+    /// Places the pods that have no node yet, until too many are rejected.
+    fn place_rest(&mut self, attempt: Attempt<'_>) -> Result<GroupPlacement, GroupFailure> {
+        let pods = attempt.pods;
+        let Some(spare) = pods.len().checked_sub(attempt.needed.max(1)) else {
+            return Err(GroupFailure { untried: pods.len(), ..GroupFailure::default() });
+        };
+        let mut placement = Vec::with_capacity(pods.len());
+        let mut rejected: Vec<&Pod> = Vec::new();
+        for (at, pod) in pods.iter().enumerate() {
+            if at == placement.len() {
+                let follows_equal_failure = placement.last() == Some(&None) && pods[at - 1].class.id == pod.class.id;
+                match (self.placed(pod.id), attempt.nodes) {
+                    (Some(node), _) => placement.push(Some(node)),
+                    (None, _) if follows_equal_failure => placement.push(None),
+                    (None, Some(nodes)) => placement.push(self.place_among(pod, nodes)),
+                    (None, None) => {
+                        let size = if self.is_final { BATCH_GROWTH * at.max(1) } else { 1 };
+                        let waiting = pods[at..].iter().take(size).take_while(|pod| self.placed(pod.id).is_none());
+                        let batch = &pods[at..at + waiting.count()];
+                        placement.extend(self.place_anywhere(batch));
+                    }
+                }
+            }
+            if placement[at].is_none() {
+                rejected.push(pod);
+            }
+            if rejected.len() > spare {
+                let fitting = at + 1 - rejected.len();
+                let rejected = if attempt.is_diagnosed { self.diagnoses(&rejected, attempt.nodes) } else { Vec::new() };
+                return Err(GroupFailure { fitting, untried: pods.len() - at - 1, domains: None, rejected });
+            }
+        }
+        Ok(placement)
+    }
+
+    fn place_anywhere(&mut self, pods: &[Pod]) -> GroupPlacement {
+        let placement = self.cluster.place_batch(pods);
+        self.assumed.extend(pods.iter().zip(&placement).filter_map(|(pod, node)| Some((pod.clone(), (*node)?))));
+        placement
+    }
+
+    /// Places a pod on the best of some nodes.
+    fn place_among(&mut self, pod: &Pod, nodes: &[NodeId]) -> Option<NodeId> {
+        let mut nodes = Cow::Borrowed(nodes);
+        loop {
+            let pipeline = self.pipelines.of(&self.cluster.state, &pod.class);
+            let node = self.cluster.workers[0].choose_among(&self.cluster.state, &pod.class, pipeline, Some(&nodes))?;
+            if self.place_on(pod, node) {
+                return Some(node);
+            }
+            // A pod that is nominated to the node rejects it.
+            nodes.to_mut().retain(|other| *other != node);
+        }
+    }
+
+    /// Places a pod on a node that passes all filters.
+    pub(super) fn place_on(&mut self, pod: &Pod, node: NodeId) -> bool {
+        let is_placed = self.accepts(pod, node) && self.occupy(pod, node);
+        if is_placed {
+            self.assumed.push((pod.clone(), node));
+        }
+        is_placed
+    }
+
+    /// Whether a node passes all filters for a pod.
+    pub(super) fn accepts(&mut self, pod: &Pod, node: NodeId) -> bool {
+        let pipeline = self.pipelines.of(&self.cluster.state, &pod.class);
+        self.cluster.state.node(node).present
+            && pipeline.refusal(&pod.class).is_none()
+            && self.cluster.rejections(pipeline, &pod.class, node).is_empty()
+    }
+
+    /// Claims a node for a pod. The caller records it for the rollback.
+    pub(super) fn occupy(&mut self, pod: &Pod, node: NodeId) -> bool {
+        self.cluster.state.reserve_journal(1);
+        let is_claimed = self.cluster.state.claim(node, &pod.class);
+        if is_claimed {
+            self.cluster.assume(pod, node);
+        }
+        is_claimed
+    }
+
+    fn diagnoses(&mut self, pods: &[&Pod], nodes: Option<&[NodeId]>) -> Vec<(PodId, Arc<Diagnosis>)> {
+        let mut by_class = FxHashMap::default();
+        for pod in pods {
+            if by_class.len() < MAX_DIAGNOSES {
+                by_class.entry(pod.class.id).or_insert_with(|| match nodes {
+                    Some(nodes) => Arc::new(self.diagnose_among(pod, nodes)),
+                    None => Arc::new(self.cluster.diagnose_pod(pod, None)),
+                });
+            }
+        }
+        pods.iter().filter_map(|pod| Some((pod.id, by_class.get(&pod.class.id)?.clone()))).collect()
+    }
+
+    fn diagnose_among(&mut self, pod: &Pod, nodes: &[NodeId]) -> Diagnosis {
+        let pipeline = self.pipelines.of(&self.cluster.state, &pod.class);
+        let refusal = pipeline.refusal(&pod.class);
+        let mut diagnosis = Diagnosis { nodes: nodes.len(), refusal, ..Diagnosis::default() };
+        if diagnosis.refusal.is_none() {
+            for reason in nodes.iter().flat_map(|node| self.cluster.rejections(pipeline, &pod.class, *node)) {
+                *diagnosis.reasons.entry(reason).or_default() += 1;
+            }
+        }
+        diagnosis
+    }
+}

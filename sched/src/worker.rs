@@ -251,7 +251,13 @@ impl NodeScan {
 }
 
 /// Collects the feasible nodes.
-fn scan_nodes(state: &ClusterState, class: &PodClass, pipeline: &mut FilterPipeline, nodes: Option<&[NodeId]>, into: &mut NodeScan) {
+fn scan_nodes(
+    state: &ClusterState,
+    class: &PodClass,
+    pipeline: &mut FilterPipeline,
+    nodes: Option<&[NodeId]>,
+    into: &mut NodeScan,
+) {
     into.nodes.clear();
     into.keys.clear();
     into.width = CELLS + pipeline.topology.width();

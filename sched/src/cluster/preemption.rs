@@ -236,7 +236,12 @@ impl Cluster {
 
     /// Lists the pods on a node. Empty before [`Cluster::index_pods_by_node`].
     fn indexed_pods(&self, node: NodeId) -> impl Iterator<Item = PodId> {
-        self.pods_by_node.as_ref().and_then(|pods_by_node| pods_by_node.get(node.index())).into_iter().flatten().copied()
+        self.pods_by_node
+            .as_ref()
+            .and_then(|pods_by_node| pods_by_node.get(node.index()))
+            .into_iter()
+            .flatten()
+            .copied()
     }
 
     /// Whether preempted pods with a priority below `priority` are terminating on a present node.

@@ -47,7 +47,7 @@ impl Cluster {
             pipelines: Pipelines::default(),
             frees_devices: true,
             is_final: false,
-kept_claims: BTreeSet::new(),
+            kept_claims: BTreeSet::new(),
             removed: BTreeSet::new(),
             claim_users: None,
         }

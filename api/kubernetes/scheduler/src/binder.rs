@@ -97,7 +97,7 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         "type": "DisruptionTarget",
         "status": "True",
         "reason": PREEMPTED,
-        "message": format!("{}: preempting to accommodate a higher priority pod", eviction.scheduler),
+        "message": eviction.condition_message(),
         "lastTransitionTime": timestamp::format(SystemTime::now()),
     });
     let patch = json!({ "metadata": { "uid": &*meta.uid }, "status": { "conditions": [condition] } });

@@ -103,14 +103,47 @@ impl StatusReport {
     }
 }
 
-/// A pod to evict for another pod.
+/// What a pod is evicted for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvictionCause {
+    Pod,
+    Group,
+    /// The other members of its gang find no nodes.
+    PartialGang,
+}
+
+/// A pod to evict.
 #[derive(Clone, Debug)]
 pub struct Eviction {
     pub id: PodId,
     pub victim: Arc<PodView>,
-    /// The uid of the pod that preempts.
+    pub cause: EvictionCause,
+    /// The uid of the pod or PodGroup that preempts, or the name of a group without an object.
     pub preemptor: Arc<str>,
     /// Scheduler name of the pod that preempts.
     pub scheduler: Arc<str>,
+    /// The nominated node of a pod, or `cluster`.
     pub node: Arc<str>,
+}
+
+impl Eviction {
+    /// Returns the message of the victim's condition `DisruptionTarget`.
+    pub fn condition_message(&self) -> String {
+        let why = match self.cause {
+            EvictionCause::Pod => "preempting to accommodate a higher priority pod",
+            EvictionCause::Group => "preempting to accommodate a higher priority podgroup",
+            EvictionCause::PartialGang => "evicting a gang that has too few scheduled pods",
+        };
+        format!("{}: {why}", self.scheduler)
+    }
+
+    /// Returns the message of the event `Preempted`.
+    pub fn event_message(&self) -> String {
+        let Eviction { preemptor, node, .. } = self;
+        match self.cause {
+            EvictionCause::Pod => format!("Preempted by pod {preemptor} on node {node}"),
+            EvictionCause::Group => format!("Preempted by podgroup {preemptor} on node {node}"),
+            EvictionCause::PartialGang => format!("Evicted because the rest of podgroup {preemptor} was not scheduled"),
+        }
+    }
 }

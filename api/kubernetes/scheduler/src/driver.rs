@@ -18,6 +18,7 @@ use crate::devices::prebind::WrittenClaims;
 use crate::devices::view::ResourceClaimView;
 use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
+use crate::pod_groups::status::ConditionWrite;
 use crate::quarantine::Quarantine;
 use crate::retry::error_message;
 use crate::settings::{Config, Settings};
@@ -76,6 +77,7 @@ pub struct Driver {
     bindings: JoinSet<TaskResult>,
     reports: JoinSet<Result<(), kelson_sched::PodId>>,
     evictions: JoinSet<(Eviction, Result<(), ApiError>)>,
+    group_conditions: JoinSet<(ConditionWrite, bool)>,
     scheduled_events: Recorder,
     failed_events: Recorder,
     sequence: u64,
@@ -99,6 +101,7 @@ impl Driver {
             bindings: JoinSet::new(),
             reports: JoinSet::new(),
             evictions: JoinSet::new(),
+            group_conditions: JoinSet::new(),
             scheduled_events: Recorder::new(client.clone(), DEFAULT_SCHEDULER, SCHEDULED_EVENTS),
             failed_events: Recorder::new(client.clone(), DEFAULT_SCHEDULER, FAILED_EVENTS),
             sequence: 0,
@@ -131,6 +134,7 @@ impl Driver {
                 Some(answer) = self.bindings.join_next() => self.on_task_done(answer),
                 Some(answer) = self.reports.join_next() => self.on_report_done(answer),
                 Some(answer) = self.evictions.join_next() => self.on_eviction_done(answer),
+                Some(answer) = self.group_conditions.join_next() => self.on_condition_done(answer),
                 () = sleep_until(wake) => {}
             }
         }
@@ -152,6 +156,9 @@ impl Driver {
         while let Some(answer) = self.evictions.try_join_next() {
             self.on_eviction_done(answer);
         }
+        while let Some(answer) = self.group_conditions.try_join_next() {
+            self.on_condition_done(answer);
+        }
         let inbox = &self.inbox;
         let model = &mut self.model;
         let quarantine = &self.recovery.quarantine;
@@ -167,6 +174,7 @@ impl Driver {
             quarantine.apply(slot, |delta| model.default_spread.selector_owner_changed(kind, delta));
         }
         quarantine.apply(&inbox.pod_groups, |delta| model.group_changed(delta, now));
+        quarantine.apply(&inbox.topologies, |delta| model.topology_changed(delta, now));
         quarantine.apply(&inbox.nodes, |delta| model.node_changed(delta, now));
         quarantine.apply(&inbox.storage_classes, |delta| model.class_changed(delta, now));
         quarantine.apply(&inbox.csi_drivers, |delta| model.driver_changed(delta, now));
@@ -381,6 +389,11 @@ impl Driver {
         {
             self.send_report(report);
         }
+        while self.group_conditions.len() < self.config.reports_in_flight.max(1)
+            && let Some(write) = self.model.pod_groups.conditions.start()
+        {
+            self.group_conditions.spawn(write.send(self.client.clone()));
+        }
         while self.evictions.len() < self.config.evictions_in_flight.max(1)
             && let Some(eviction) = self.model.next_eviction()
         {
@@ -395,13 +408,21 @@ impl Driver {
     fn on_eviction_done(&mut self, answer: Result<(Eviction, Result<(), ApiError>), tokio::task::JoinError>) {
         match answer {
             Ok((eviction, Ok(()))) => {
-                let message = format!("Preempted by pod {} on node {}", eviction.preemptor, eviction.node);
+                let message = eviction.event_message();
                 self.scheduled_events.event(&eviction.victim.reference(), "Normal", "Preempted", &message);
             }
             Ok((eviction, Err(error))) => {
                 tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
                 self.model.eviction_failed(eviction.id, self.now());
             }
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            Err(_) => {}
+        }
+    }
+
+    fn on_condition_done(&mut self, answer: Result<(ConditionWrite, bool), tokio::task::JoinError>) {
+        match answer {
+            Ok((write, is_written)) => self.model.pod_groups.conditions.finish(&write, is_written),
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             Err(_) => {}
         }

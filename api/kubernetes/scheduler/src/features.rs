@@ -7,6 +7,8 @@ use crate::kinds::DEVICE_TAINT_RULES;
 
 /// Minor version of Kubernetes that is implemented.
 const NEWEST_MINOR: u32 = 37;
+const OFF_BY_DEFAULT: [&str; 4] =
+    ["DRAFractionalCapacityRange", "GenericWorkload", "PodGroupPreemptionPolicy", "TopologyAwareWorkloadScheduling"];
 
 /// A version of Kubernetes with the values of its gates. The default is the newest version with its default gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -24,6 +26,9 @@ pub struct Features {
     pub(crate) announces_node: bool,
     pub(crate) storage_scoring: bool,
     pub(crate) volume_limit_scaling: bool,
+    generic_workload: bool,
+    pub(crate) group_topology: bool,
+    pub(crate) group_preemption_policy: bool,
 }
 
 impl Features {
@@ -40,6 +45,9 @@ impl Features {
             announces_node: is_on("NominatedNodeNameForExpectation"),
             storage_scoring: is_on("StorageCapacityScoring"),
             volume_limit_scaling: is_on("VolumeLimitScaling"),
+            generic_workload: is_on("GenericWorkload"),
+            group_topology: is_on("TopologyAwareWorkloadScheduling"),
+            group_preemption_policy: is_on("PodGroupPreemptionPolicy"),
         }
     }
 
@@ -62,6 +70,11 @@ impl Features {
         }
     }
 
+    /// Whether `spec.schedulingGroup` applies. The alpha APIs before 1.37 are not implemented.
+    pub(crate) fn has_workloads(self) -> bool {
+        self.generic_workload && self.minor >= 37
+    }
+
     /// The API of DeviceTaintRules, if they apply.
     pub(crate) fn taint_rules(self) -> Option<Gvr> {
         let version = if self.minor < 37 { "v1beta2" } else { "v1" };
@@ -81,6 +94,6 @@ impl Features {
 
 impl Default for Features {
     fn default() -> Features {
-        Features::new(NEWEST_MINOR, |gate| gate != "DRAFractionalCapacityRange")
+        Features::new(NEWEST_MINOR, |gate| !OFF_BY_DEFAULT.contains(&gate))
     }
 }

@@ -24,4 +24,6 @@ pub const RESOURCE_CLAIMS: Gvr = namespaced("resource.k8s.io", "v1", "resourcecl
 pub const RESOURCE_SLICES: Gvr = cluster_wide("resource.k8s.io", "resourceslices", "ResourceSlice");
 pub const DEVICE_CLASSES: Gvr = cluster_wide("resource.k8s.io", "deviceclasses", "DeviceClass");
 pub const DEVICE_TAINT_RULES: Gvr = cluster_wide("resource.k8s.io", "devicetaintrules", "DeviceTaintRule");
+pub const WORKLOAD_GROUPS: Gvr = namespaced("scheduling.k8s.io", "v1beta1", "podgroups", "PodGroup");
+pub const TOPOLOGIES: Gvr = Gvr { version: "v1alpha1", ..cluster_wide("kai.scheduler", "topologies", "Topology") };
 pub const POD_GROUPS: Gvr = namespaced("scheduling.x-k8s.io", "v1alpha1", "podgroups", "PodGroup");

@@ -124,6 +124,12 @@ async fn run_once(
         sources.follow_if_served(Gvr::REPLICA_SETS, &inbox.replica_sets).await;
         sources.follow_if_served(STATEFUL_SETS, &inbox.stateful_sets).await;
         sources.follow_if_served(POD_GROUPS, &inbox.pod_groups).await;
+        if features.has_workloads() {
+            sources.follow_if_served(kinds::WORKLOAD_GROUPS, &inbox.pod_groups).await;
+        }
+        if settings.extensions.profiles.iter().any(|profile| profile.topology_levels.is_some()) {
+            sources.follow_if_served(kinds::TOPOLOGIES, &inbox.topologies).await;
+        }
         sources.follow_if_served(STORAGE_CLASSES, &inbox.storage_classes).await;
         sources.follow_if_served(CSI_DRIVERS, &inbox.csi_drivers).await;
         sources.follow_if_served(CSI_NODES, &inbox.csi_nodes).await;

@@ -60,6 +60,7 @@ const SLI_SECONDS: [f64; 20] = exponential(0.01, 2.0);
 const POINT_SECONDS: [f64; 12] = exponential(0.0001, 2.0);
 const ATTEMPTS: [f64; 5] = exponential(1.0, 2.0);
 const VICTIMS: [f64; 7] = exponential(1.0, 2.0);
+const GROUP_VICTIMS: [f64; 11] = exponential(1.0, 2.0);
 /// Number of attempts from which on all pods share one label.
 const MANY_ATTEMPTS: u32 = 15;
 
@@ -102,6 +103,9 @@ struct Counts {
     incoming: BTreeMap<(&'static str, &'static str), u64>,
     preemptions: u64,
     victims: Histogram,
+    /// By profile and result.
+    group_attempts: BTreeMap<(usize, &'static str), u64>,
+    group_victims: Histogram,
     sizes: Sizes,
 }
 
@@ -134,6 +138,8 @@ impl Metrics {
                 incoming: BTreeMap::new(),
                 preemptions: 0,
                 victims: Histogram::new(&VICTIMS),
+                group_attempts: BTreeMap::new(),
+                group_victims: Histogram::new(&GROUP_VICTIMS),
                 sizes: Sizes::default(),
             }),
             leading: watch::Sender::new(false),
@@ -202,6 +208,14 @@ impl Metrics {
         }
     }
 
+    pub(super) fn group_attempted(&self, profile: usize, result: &'static str) {
+        *self.counts.lock().group_attempts.entry((profile, result)).or_default() += 1;
+    }
+
+    pub(super) fn group_preempted(&self, victims: usize) {
+        self.counts.lock().group_victims.observe(victims as f64, 1);
+    }
+
     pub(super) fn set_sizes(&self, sizes: Sizes) {
         self.counts.lock().sizes = sizes;
     }
@@ -265,6 +279,19 @@ impl Metrics {
         page.describe(name, Kind::Histogram, "Pods evicted for another one.");
         counts.victims.write(page, name, &[]);
         self.write_sizes(page, &counts.sizes);
+        self.write_groups(page, &counts);
+    }
+
+    fn write_groups(&self, page: &mut TextWriter, counts: &Counts) {
+        let name = "scheduler_podgroup_schedule_attempts_total";
+        page.describe(name, Kind::Counter, "Attempts to schedule pod groups, by the result.");
+        for ((profile, result), attempts) in &counts.group_attempts {
+            let profile = self.profiles.get(*profile).map_or("", String::as_str);
+            page.sample(name, &[("profile", &profile), ("result", result)], attempts);
+        }
+        let name = "scheduler_workload_preemption_victims";
+        page.describe(name, Kind::Histogram, "Pods evicted for a pod group.");
+        counts.group_victims.write(page, name, &[]);
     }
 
     fn write_sizes(&self, page: &mut TextWriter, sizes: &Sizes) {

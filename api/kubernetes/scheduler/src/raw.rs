@@ -118,7 +118,10 @@ pub struct Meta<'a> {
     pub resource_version: Text<'a>,
     pub creation_timestamp: Option<Text<'a>>,
     pub deletion_timestamp: Option<Text<'a>>,
+    pub generation: Option<i64>,
     pub labels: StringMap<'a>,
+    #[serde(deserialize_with = "null_default")]
+    pub annotations: Annotations<'a>,
     #[serde(deserialize_with = "null_default")]
     pub owner_references: Vec<OwnerReference<'a>>,
 }
@@ -131,6 +134,19 @@ pub struct OwnerReference<'a> {
     pub name: Text<'a>,
     #[serde(deserialize_with = "null_default")]
     pub controller: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, bound = "'de: 'a")]
+pub struct Annotations<'a> {
+    #[serde(rename = "pod-group-name")]
+    pub pod_group: Text<'a>,
+    #[serde(rename = "kai.scheduler/topology")]
+    pub topology: Text<'a>,
+    #[serde(rename = "kai.scheduler/topology-required-placement")]
+    pub required_level: Text<'a>,
+    #[serde(rename = "kai.scheduler/topology-preferred-placement")]
+    pub preferred_level: Text<'a>,
 }
 
 /// An object of any kind, with the parts of its spec and status that are read.
@@ -189,6 +205,8 @@ pub struct PodSpec<'a> {
     pub host_network: bool,
     #[serde(deserialize_with = "null_default")]
     pub scheduling_gates: Vec<IgnoredAny>,
+    #[serde(deserialize_with = "null_default")]
+    pub scheduling_group: SchedulingGroup<'a>,
     #[serde(deserialize_with = "null_default")]
     pub containers: Vec<Container<'a>>,
     #[serde(deserialize_with = "null_default")]
@@ -366,12 +384,8 @@ pub struct PairsSpec<'a> {
 /// A ReplicaSet or StatefulSet.
 pub type SelectorOwner<'a> = Object<'a, SelectorSpec>;
 
-/// A PodGroup of the coscheduling plugin.
-pub type PodGroup<'a> = Object<'a, PodGroupSpec>;
-
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct PodGroupSpec {
-    #[serde(deserialize_with = "null_default")]
-    pub min_member: i64,
+#[serde(rename_all = "camelCase", default, bound = "'de: 'a")]
+pub struct SchedulingGroup<'a> {
+    pub pod_group_name: Text<'a>,
 }

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use crate::default_spread::{PairsView, SelectorView};
 use crate::devices::taint_rule::TaintRuleView;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
-use crate::pod_groups::PodGroupView;
+use crate::pod_groups::view::{PodGroupView, TopologyView};
 use crate::view::{BudgetView, NamespaceView, NodeView, PodView};
 use crate::volumes::view::{AttachmentView, CapacityView, ClaimView, ClassView, DriverView, LimitsView, VolumeView};
 
@@ -75,6 +75,7 @@ kinds! {
     replica_sets: SelectorView,
     stateful_sets: SelectorView,
     pod_groups: PodGroupView,
+    topologies: TopologyView,
     storage_classes: ClassView,
     csi_drivers: DriverView,
     csi_nodes: LimitsView,
@@ -202,6 +203,7 @@ mod tests {
     #[test]
     fn views_accept_whatever_the_types_of_the_api_hold() {
         read::<PodView>(Gvr::PODS);
+        read::<PodGroupView>(crate::kinds::WORKLOAD_GROUPS);
         read::<NodeView>(Gvr::NODES);
         read::<NamespaceView>(Gvr::NAMESPACES);
         read::<PairsView>(Gvr::SERVICES);

@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::convert::{keyed, meta, term, toleration};
 use crate::devices::extended::{self, ContainerResource};
+use crate::pod_groups::view::GroupReference;
 use crate::{convert, devices, pod_constraints, raw, volumes};
 
 /// Reason of the condition `DisruptionTarget` of a preempted pod.
@@ -41,6 +42,8 @@ pub struct PodView {
     pub scheduler_name: Arc<str>,
     /// The phase is `Succeeded` or `Failed`. The pod does not use resources any more.
     pub ended: bool,
+    pub has_succeeded: bool,
+    pub group: Option<Arc<GroupReference>>,
     /// The pod has scheduling gates.
     pub gated: bool,
     pub priority: i32,
@@ -109,6 +112,7 @@ impl PodView {
     /// Sets the fields that depend on the status, or on whether the pod is bound.
     fn set_status(&mut self, status: &raw::PodStatus<'_>) {
         self.ended = matches!(status.phase.as_str(), "Succeeded" | "Failed");
+        self.has_succeeded = status.phase == "Succeeded";
         self.started = status.start_time.as_deref().map_or(0, millis);
         self.nominated = Some(&*status.nominated_node_name).filter(|name| !name.is_empty()).map(Into::into);
         self.names_extended_claim = status.extended_resource_claim_status.is_some();
@@ -243,6 +247,8 @@ impl From<raw::Pod<'_>> for PodView {
             node_name: pod.spec.node_name.as_str().into(),
             scheduler_name: pod.spec.scheduler_name.as_str().into(),
             ended: false,
+            has_succeeded: false,
+            group: GroupReference::of(&pod.metadata, &pod.spec),
             gated: !pod.spec.scheduling_gates.is_empty(),
             priority: pod.spec.priority.unwrap_or(0),
             started: 0,

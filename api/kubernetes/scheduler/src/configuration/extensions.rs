@@ -1,11 +1,20 @@
 //! Settings beyond the default plugins: optional plugins of each profile, and extenders.
 
+use std::sync::Arc;
+
 use crate::configuration::fields::Fields;
+use crate::configuration::pod_groups;
+use crate::pod_groups::settings::GroupSettings;
 
 /// Plugins that are not in kube-scheduler's default profile, or only behind a gate.
 pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
     // Pod groups.
-
+    pod_groups::GANGS,
+    pod_groups::PLACEMENTS,
+    pod_groups::POD_COUNT,
+    pod_groups::ALLOCATION,
+    pod_groups::PREEMPTION,
+    pod_groups::SMALLEST_DOMAIN,
     // Queues.
 
     // Packing.
@@ -27,10 +36,20 @@ pub struct Extensions {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ProfileExtensions {
     // Pod groups.
-
+    pub groups: GroupSettings,
+    /// `levels` of `SmallestTopologyDomain`, largest first. `None` without that plugin.
+    pub topology_levels: Option<Vec<Arc<str>>>,
     // Queues.
 
     // Packing.
+}
+
+impl ProfileExtensions {
+    /// The switches in `groups` do not count: a profile that only disables or weights default plugins changes them.
+    fn is_empty(&self) -> bool {
+        let groups = GroupSettings { partial_timeout: GroupSettings::default().partial_timeout, ..self.groups };
+        *self == ProfileExtensions { groups, ..ProfileExtensions::default() }
+    }
 }
 
 /// A plugin with settings in [`ProfileExtensions`].
@@ -54,6 +73,6 @@ pub(crate) struct PluginState {
 impl Extensions {
     /// Whether a scheduler without these settings makes the same decisions.
     pub fn is_empty(&self) -> bool {
-        self.profiles.iter().all(|profile| *profile == ProfileExtensions::default())
+        self.profiles.iter().all(ProfileExtensions::is_empty)
     }
 }

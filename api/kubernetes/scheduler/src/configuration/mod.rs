@@ -8,6 +8,7 @@ mod arguments;
 pub(crate) mod extensions;
 pub(crate) mod fields;
 mod plugins;
+mod pod_groups;
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -6,6 +6,8 @@
 
 mod device_waits;
 mod devices;
+mod group_members;
+mod group_requests;
 mod pod_groups;
 mod preemption;
 mod volumes;
@@ -83,7 +85,6 @@ pub struct Model {
     pub(super) queue: SchedulingQueue,
     pub(super) profiles: Vec<ProfileSettings>,
     /// Has an entry for each profile.
-    #[allow(dead_code)]
     pub(super) extensions: Extensions,
     pub(super) pods: FxHashMap<PodId, TrackedPod>,
     by_uid: FxHashMap<Arc<str>, PodId>,
@@ -199,6 +200,7 @@ impl Model {
 
     /// Applies an update of a pod.
     pub fn pod_changed(&mut self, delta: &Delta<PodView>, now: u64) {
+        self.count_succeeded(delta);
         let uid = |side: &Option<Arc<PodView>>| side.as_ref().map(|view| view.meta().uid.clone());
         if let Some(old) = uid(&delta.old).filter(|old| uid(&delta.new).as_ref() != Some(old)) {
             // The pod was deleted, or replaced by another one of the same name.
@@ -248,6 +250,7 @@ impl Model {
         if before.template != view.template {
             tracked.profile_template = None;
         }
+        self.member_updated(&before, view, id, now);
         if view.meta().is_terminating() {
             self.eviction_ended(id, now);
         }
@@ -257,7 +260,11 @@ impl Model {
             let profile_template = tracked.profile_template.clone();
             self.volume_binder.cancel(id);
             self.queue.remove(id);
-            self.group_member_bound(view, id);
+            self.group_member_bound(view, id, now);
+            if view.names_extended_claim {
+                let claim = self.devices.extended_claims_of(uid).next().map(|claim| claim.meta().name.clone());
+                self.cluster.set_extended_claim(id, claim);
+            }
             // The template it was placed with keeps the pod in the same class.
             let template = profile_template.unwrap_or_else(|| view.template.clone());
             let before = self.cluster.placed(id);
@@ -305,7 +312,7 @@ impl Model {
         if !ours || view.gated || view.meta().is_terminating() {
             tracked.stage = PodStage::Idle;
             self.queue.remove(id);
-            self.leave_group(view, id);
+            self.member_idle(view, id, now);
             return;
         }
         tracked.since.get_or_insert(now);
@@ -358,9 +365,9 @@ impl Model {
     fn delete_pod(&mut self, uid: &Arc<str>, now: u64) {
         let Some(id) = self.by_uid.remove(uid) else { return };
         self.eviction_ended(id, now);
-        if let Some(tracked) = self.pods.remove(&id) {
-            self.leave_group(&tracked.view, id);
-        }
+        self.pods.remove(&id);
+        self.leave_group(id, now);
+        self.cluster.set_extended_claim(id, None);
         self.gated.remove(&id);
         self.reports.remove(&id);
         self.queue.remove(id);

@@ -1,121 +1,207 @@
-//! Scheduling of pod groups.
+//! The scheduling cycle of a pod group: placement, preemption, reports, and the release of a gang that runs in part.
 
 use std::sync::Arc;
 
-use kelson_common::sort;
-use kelson_sched::{Decision, Diagnosis, FilterSet, Pod, PodId};
-use kelson_wire::kube::{Delta, Keyed};
+use kelson_sched::{ClusterEvents, FilterSet, GroupFailure, GroupPreemption, GroupRequest, PodId};
+use rustc_hash::FxHashMap;
 
-use crate::binding::{BatchResult, UNSCHEDULABLE};
-use crate::model::{Model, PodStage};
-use crate::pod_groups::{PodGroupView, group_of};
-use crate::view::PodView;
+use crate::binding::{BatchResult, EvictionCause, UNSCHEDULABLE};
+use crate::model::group_requests::GroupObstacle;
+use crate::model::{Model, SCHEDULER_ERROR};
+use crate::pod_groups::messages::{GROUP_UNSCHEDULABLE, shortfall};
+use crate::pod_groups::status::SCHEDULED;
+use crate::pod_groups::view::GroupApi;
 
 impl Model {
-    /// Applies an update of a PodGroup.
-    pub fn group_changed(&mut self, delta: &Delta<PodGroupView>, now: u64) {
-        if let Some(id) = self.pod_groups.group_changed(delta) {
-            self.queue_group(id, now);
-        }
-    }
-
-    /// Adds a group to the queue, with the position of its pod of highest priority, or the oldest of those.
-    pub(super) fn queue_group(&mut self, id: PodId, now: u64) {
-        let Some((_, group)) = self.pod_groups.get(id) else { return };
-        let views = group.waiting.iter().filter_map(|pod| self.pods.get(pod)).map(|tracked| &tracked.view);
-        let Some(first) = views.min_by_key(|view| (-i64::from(view.priority), view.created())).cloned() else { return };
-        let class = self.cluster.class(&first.template);
-        // A new pod may complete the group, so the group skips the backoff.
-        self.queue.remove(id);
-        self.queue.add(id, class, first.priority, first.created(), now);
-    }
-
-    /// Places the waiting pods of a group if enough of them find a node.
-    pub(super) fn schedule_group(&mut self, id: PodId, now: u64, batch: &mut BatchResult) {
-        let Some((key, group)) = self.pod_groups.get(id) else { return };
-        let minimum = self.pod_groups.minimum(key);
-        let key = key.clone();
-        let have = group.waiting.len() + group.placed.len();
-        let placed = group.placed.len();
-        let waiting: Vec<PodId> = group.waiting.iter().copied().collect();
-        if have < minimum {
-            for pod in &waiting {
-                let Some(name) = self.pods.get(pod).map(|tracked| tracked.view.meta().name.clone()) else { continue };
-                let message = format!(
-                    "0/{} nodes are available: pre-filter pod {name} cannot find enough sibling pods, current pods \
-                     number: {have}, minMember of group: {minimum}.",
-                    self.cluster.nodes()
-                );
-                self.report(*pod, UNSCHEDULABLE, &message.into(), None);
-            }
-            for pod in &waiting {
-                batch.count_unschedulable(self.pods.get(pod).and_then(|tracked| self.profile(&tracked.view)));
-            }
-            // Only another pod of the group can help. It queues the group again.
-            self.queue.reject(id, FilterSet::default(), now);
-            return;
-        }
-        let mut pods: Vec<Pod> = waiting.iter().filter_map(|pod| self.attempt(*pod, None)).collect();
-        sort::by_key(&mut pods, |pod| std::cmp::Reverse(pod.priority));
-        let decisions = self.cluster.schedule_gang(&pods, minimum.saturating_sub(placed));
-        for (pod, decision) in pods.iter().zip(decisions) {
-            match decision {
-                Decision::Bound(node) => {
-                    self.pod_groups.place(&key, pod.id);
-                    batch.bindings.extend(self.bind(pod, node));
-                }
-                Decision::Unschedulable(diagnosis) => {
-                    self.report(pod.id, UNSCHEDULABLE, &message(&diagnosis, &key.1), None);
-                    batch.count_unschedulable(self.pods.get(&pod.id).and_then(|tracked| self.profile(&tracked.view)));
-                }
-            }
-        }
-        if self.pod_groups.has_no_waiting_pods(&key) {
-            self.queue.remove(id);
-        } else {
-            // The pods of a group can be rejected for different reasons, so each event may help.
-            self.queue.reject(id, FilterSet::ALL, now);
-        }
-    }
-
-    /// Removes a pod from its group.
-    pub(super) fn leave_group(&mut self, pod: &PodView, id: PodId) {
-        if let Some((key, _)) = group_of(pod)
-            && let Some(idle) = self.pod_groups.leave(&key, id)
+    /// Places the waiting pods of a group if enough of them find a node, or else preempts for them.
+    pub(super) fn schedule_group(&mut self, entry: PodId, now: u64, batch: &mut BatchResult) {
+        if let Some(request) = self.group_request(entry, now, batch)
+            && let Err(failure) = self.place_group(entry, &request, now, batch)
         {
-            self.queue.remove(idle);
+            self.group_failed(entry, &request, &failure, now, batch);
         }
     }
 
-    /// Handles a bound pod of a group.
-    pub(super) fn group_member_bound(&mut self, pod: &PodView, id: PodId) {
-        let Some((key, minimum)) = group_of(pod) else { return };
-        // Pods that an earlier scheduler process bound count as well.
-        let new = self.new_id();
-        let entry = self.pod_groups.wait(key.clone(), minimum, id, new);
-        self.pod_groups.place(&key, id);
-        if self.pod_groups.has_no_waiting_pods(&key) {
-            self.queue.remove(entry);
+    /// Returns the request of a group. `None` if it cannot be tried; the group is reported and queued again then.
+    pub(super) fn group_request(&mut self, entry: PodId, now: u64, batch: &mut BatchResult) -> Option<GroupRequest> {
+        match self.prepare_group(entry)? {
+            Ok(request) => return Some(request),
+            Err(GroupObstacle::Gated(why)) => {
+                tracing::trace!(why, "pod group not tried");
+                let waiting = self.pod_groups.get(entry).filter(|group| group.victims == 0).map(|group| &group.waiting);
+                let mut nominated: Vec<PodId> = waiting.into_iter().flatten().copied().collect();
+                nominated.retain(|id| self.cluster.nominated(*id).is_some());
+                nominated.into_iter().for_each(|id| self.revoke_nomination(id));
+            }
+            Err(GroupObstacle::Incomplete(why)) => self.report_group(entry, UNSCHEDULABLE, &why, batch),
+            Err(GroupObstacle::Invalid(why)) => self.report_group(entry, SCHEDULER_ERROR, &why, batch),
+        }
+        // Only a change of the group can help, which queues it again.
+        self.requeue_group(entry, FilterSet::default(), now);
+        None
+    }
+
+    /// Places a group, and begins the binding cycles of its pods.
+    ///
+    /// # Errors
+    /// Returns why too few pods fit. Nothing is changed or reported then.
+    pub(super) fn place_group(
+        &mut self,
+        entry: PodId,
+        request: &GroupRequest,
+        now: u64,
+        batch: &mut BatchResult,
+    ) -> Result<(), GroupFailure> {
+        let placement = self.cluster.schedule_group(request)?;
+        self.count_group_attempt(entry, "scheduled");
+        for (pod, node) in request.pods.iter().zip(&placement) {
+            if let Some(node) = node {
+                self.member_placed(entry, pod.id);
+                self.reports.remove(&pod.id);
+                batch.bindings.extend(self.bind(pod, *node));
+            }
+        }
+        self.set_group_condition(entry, SCHEDULED, "");
+        if request.pods.iter().any(|pod| self.cluster.is_counted(&pod.class)) {
+            self.wake_pods("AssignedPodAdd", ClusterEvents::POD_COUNTED, now);
+        }
+        // The next attempt preempts for the other pods, or reports them. Without such pods the entry stays in flight
+        // until all are bound, so that refused bindings prolong its backoff.
+        if placement.contains(&None) {
+            self.queue_group(entry, now);
+        }
+        Ok(())
+    }
+
+    /// Preempts for a group that does not fit, reports it, and queues it again.
+    pub(super) fn group_failed(
+        &mut self,
+        entry: PodId,
+        request: &GroupRequest,
+        failure: &GroupFailure,
+        now: u64,
+        batch: &mut BatchResult,
+    ) {
+        if self.cluster.group_awaits_victims(request) {
+            self.count_group_attempt(entry, "waiting_on_preemption");
+            return self.requeue_group(entry, FilterSet::ALL, now);
+        }
+        let preemption = self.preempt_for_group(entry, request, now);
+        self.count_group_attempt(entry, if preemption.is_ok() { "waiting_on_preemption" } else { "unschedulable" });
+        let outlook = match &preemption {
+            Ok(found) => Some(format!("found a placement for podgroup, preempting {} victims", found.victims.len())),
+            Err(why) => why.clone(),
+        };
+        let mut message = shortfall(request, failure);
+        message.extend(outlook.map(|outlook| format!(", pod group preemption: {outlook}")));
+        self.set_group_condition(entry, UNSCHEDULABLE, &message);
+
+        if preemption.is_err() && !message.starts_with(GROUP_UNSCHEDULABLE) {
+            message = format!("{GROUP_UNSCHEDULABLE}, {message}");
+        }
+        let message: Arc<str> = message.into();
+        let diagnoses: FxHashMap<_, _> = failure.rejected.iter().cloned().collect();
+        for (at, pod) in request.pods.iter().enumerate() {
+            let nominated = match preemption.as_ref().ok().and_then(|found| found.nodes[at]) {
+                Some(node) => Some(self.cluster.node_name(node).clone()),
+                None => self.withdraw_nomination(pod.id),
+            };
+            let diagnosis = diagnoses.get(&pod.id);
+            batch.deallocations.extend(diagnosis.and_then(|diagnosis| self.find_deallocation(pod, diagnosis).0));
+            let text = diagnosis.map_or_else(|| message.clone(), |diagnosis| diagnosis.to_string().into());
+            self.report(pod.id, UNSCHEDULABLE, &text, nominated);
+            batch.count_unschedulable(Some(pod.class.template().profile));
+        }
+        // No event follows a placement that needs no victims.
+        if preemption.is_ok_and(|found| found.victims.is_empty()) {
+            self.queue.retry(entry, now);
+        }
+        // The pods of a group can be rejected for different reasons, so each event may help.
+        self.requeue_group(entry, FilterSet::ALL, now);
+    }
+
+    /// Nominates the pods of a group, and queues the evictions that make room for them.
+    ///
+    /// # Errors
+    /// Returns why preemption is not possible. `None` if the profile disables it.
+    fn preempt_for_group(
+        &mut self,
+        entry: PodId,
+        request: &GroupRequest,
+        now: u64,
+    ) -> Result<GroupPreemption, Option<String>> {
+        let group = self.pod_groups.get(entry).ok_or(None)?;
+        // Profiles for the other APIs turn preemption off at `postFilter`.
+        let preempts_for_pods = self.group_profile(group).is_some_and(|at| self.profiles[at].preempts);
+        if !self.group_settings(group).preempts || group.key.api != GroupApi::Kubernetes && !preempts_for_pods {
+            return Err(None);
+        }
+        if group.waiting.iter().filter_map(|id| self.pods.get(id)).any(|pod| pod.view.never_preempts) {
+            return Err(Some("not eligible due to preemptionPolicy=Never.".into()));
+        }
+
+        self.update_disrupted_pods();
+        let found = self.cluster.preempt_for_group(request).map_err(|failure| match failure {
+            Some(failure) => shortfall(request, &failure),
+            None => "No preemption victims found for incoming preemptor".into(),
+        })?;
+        self.metrics.group_preempted(found.victims.len());
+        for (pod, node) in request.pods.iter().zip(&found.nodes) {
+            node.iter().for_each(|node| self.cluster.nominate(pod, *node));
+        }
+        self.evict(entry, &found.victims, EvictionCause::Group, now);
+        Ok(found)
+    }
+
+    /// Writes one reason to a PodGroup and to its waiting pods.
+    pub(super) fn report_group(&mut self, entry: PodId, reason: &'static str, message: &str, batch: &mut BatchResult) {
+        let Some(group) = self.pod_groups.get(entry) else { return };
+        let profile = self.group_profile(group);
+        let text: Arc<str> = message.into();
+        for id in group.waiting.clone() {
+            let nominated = self.withdraw_nomination(id);
+            self.report(id, reason, &text, nominated);
+            batch.count_unschedulable(profile);
+        }
+        self.set_group_condition(entry, reason, message);
+        self.count_group_attempt(entry, if reason == SCHEDULER_ERROR { "error" } else { "unschedulable" });
+    }
+
+    fn count_group_attempt(&self, entry: PodId, result: &'static str) {
+        let profile = self.pod_groups.get(entry).and_then(|group| self.group_profile(group));
+        self.metrics.group_attempted(profile.unwrap_or(0), result);
+    }
+
+    /// Lets a group wait for an event. A gang that runs in part only waits for its backoff, since its time is limited.
+    fn requeue_group(&mut self, entry: PodId, filters: FilterSet, now: u64) {
+        if self.release_overdue_gang(entry, now) {
+            self.queue.retry(entry, now);
+        } else {
+            self.queue.reject(entry, filters, now);
         }
     }
 
-    /// Adds a pod to its group. Returns false if it has none.
-    pub(super) fn join_group(&mut self, pod: &PodView, id: PodId, now: u64) -> bool {
-        let Some((key, minimum)) = group_of(pod) else { return false };
-        let new = self.new_id();
-        if let Some(tracked) = self.pods.get_mut(&id) {
-            tracked.stage = PodStage::Pending;
-        }
-        let entry = self.pod_groups.wait(key, minimum, id, new);
-        self.queue_group(entry, now);
-        true
-    }
-}
+    /// Evicts the bound members of a gang whose other members have waited too long. Call it after each failure of the
+    /// group. Returns whether the gang runs in part.
+    pub(super) fn release_overdue_gang(&mut self, entry: PodId, now: u64) -> bool {
+        let Some(group) = self.pod_groups.get(entry) else { return false };
+        let Some(timeout) = self.group_settings(group).partial_timeout else { return false };
+        let members = self.live_members(group);
+        // A gang that has started does not lose its pods because its minimum is raised, or because some have finished.
+        let is_resized = group.object.as_ref().is_some_and(|object| {
+            object.condition.as_ref().is_some_and(|one| one.is_true() && one.observed_generation < object.generation)
+        });
+        let reached = group.reached_minimum.unwrap_or(if is_resized { 0 } else { usize::MAX });
+        let is_partial = !members.is_empty()
+            && members.len() + self.pod_groups.succeeded(&group.key) < self.gang_minimum(group).min(reached);
+        let is_making_room = group.waiting.iter().any(|id| self.cluster.nominated(*id).is_some());
+        let bound: Vec<PodId> = members.into_iter().filter(|id| group.bound.contains(id)).collect();
 
-fn message(diagnosis: &Diagnosis, group: &str) -> Arc<str> {
-    if diagnosis.nodes > 0 && diagnosis.refusal.is_none() && diagnosis.reasons.is_empty() {
-        let nodes = diagnosis.nodes;
-        return format!("0/{nodes} nodes are available: too few of the pods of group {group} fit at once.").into();
+        let Some(group) = self.pod_groups.get_mut(entry) else { return false };
+        group.partial_since = (is_partial && !bound.is_empty()).then(|| group.partial_since.unwrap_or(now));
+        if !is_making_room && group.partial_since.is_some_and(|since| now.saturating_sub(since) >= timeout) {
+            self.evict(entry, &bound, EvictionCause::PartialGang, now);
+        }
+        is_partial
     }
-    diagnosis.to_string().into()
 }

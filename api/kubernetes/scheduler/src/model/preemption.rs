@@ -6,7 +6,9 @@ use kelson_sched::{ClusterEvents, DisruptionBudget, Pod, PodId, PreemptionFailur
 use kelson_wire::kube::{Delta, Keyed};
 use rustc_hash::FxHashSet;
 
-use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, PREEMPTED_IN_MEMORY, StatusReport, UNSCHEDULABLE};
+use crate::binding::{
+    BindingResult, DEFAULT_SCHEDULER, Eviction, EvictionCause, PREEMPTED_IN_MEMORY, StatusReport, UNSCHEDULABLE,
+};
 use crate::model::{Model, PodStage};
 use crate::view::{BudgetView, NamespaceView};
 
@@ -32,40 +34,56 @@ impl Model {
             self.pods.entry(pod.id).and_modify(|tracked| tracked.awaits_evictions = true);
             return Err(Some(PreemptionFailure::Ineligible(LEAVING)));
         }
-        let preemptor = tracked.view.meta().uid.clone();
-        let named = Some(&tracked.view.scheduler_name).filter(|name| !name.is_empty());
-        let scheduler = named.cloned().unwrap_or_else(|| DEFAULT_SCHEDULER.into());
         self.update_disrupted_pods();
         let found = self.cluster.preempt(pod);
         self.metrics.preempted(found.as_ref().ok().map(|found| found.victims.len()));
         let found = found.map_err(Some)?;
         let node = self.cluster.node_name(found.node).clone();
         self.cluster.nominate(pod, found.node);
-        let victims = found.victims.iter().filter_map(|id| Some((*id, self.pods.get(id)?.view.clone())));
-        let victims: Vec<_> = victims.filter(|(_, victim)| !victim.meta().is_terminating()).collect();
-        if !victims.is_empty() {
+        if found.victims.iter().filter_map(|id| self.pods.get(id)).any(|victim| !victim.view.meta().is_terminating()) {
             // They may not fit any more, and look for another node.
             for id in self.cluster.nominees_below(found.node, pod.priority) {
                 self.revoke_nomination(id);
             }
         }
-        for (id, victim) in victims {
-            if self.evicting.contains_key(&id) || self.displace(id, now) {
+        self.evict(pod.id, &found.victims, EvictionCause::Pod, now);
+        Ok((node, found.victims.len()))
+    }
+
+    /// Queues evictions for a pod, or for the group with this queue entry.
+    pub(super) fn evict(&mut self, preemptor: PodId, victims: &[PodId], cause: EvictionCause, now: u64) {
+        let group = self.pod_groups.get(preemptor);
+        let own = self.pods.get(&preemptor).map(|tracked| &tracked.view);
+        let Some(pod) = own.or_else(|| self.first_member(group?)) else { return };
+        let uid = match group {
+            Some(group) => group.object.as_ref().map_or(&group.key.name, |object| &object.meta().uid).clone(),
+            None => pod.meta().uid.clone(),
+        };
+        let scheduler =
+            if pod.scheduler_name.is_empty() { DEFAULT_SCHEDULER.into() } else { pod.scheduler_name.clone() };
+        let nominated = self.cluster.nominated(preemptor);
+        let node = nominated.map_or_else(|| "cluster".into(), |node| self.cluster.node_name(node).clone());
+
+        for &id in victims {
+            let Some(victim) = self.pods.get(&id).map(|tracked| tracked.view.clone()) else { continue };
+            if victim.meta().is_terminating() || self.evicting.contains_key(&id) || self.displace(id, now) {
                 continue;
             }
-            self.evicting.insert(id, pod.id);
-            if let Some(tracked) = self.pods.get_mut(&pod.id) {
+            self.evicting.insert(id, preemptor);
+            if let Some(tracked) = self.pods.get_mut(&preemptor) {
                 tracked.victims += 1;
+            } else if let Some(group) = self.pod_groups.get_mut(preemptor) {
+                group.victims += 1;
             }
             self.evictions.push_back(Eviction {
                 id,
                 victim,
-                preemptor: preemptor.clone(),
+                cause,
+                preemptor: uid.clone(),
                 scheduler: scheduler.clone(),
                 node: node.clone(),
             });
         }
-        Ok((node, found.victims.len()))
     }
 
     /// Returns the next pod to evict. A pod is evicted for one other pod at a time.
@@ -121,7 +139,7 @@ impl Model {
     }
 
     /// Ends the nomination of a pod outside of its own attempt, and removes it from the API.
-    fn revoke_nomination(&mut self, id: PodId) {
+    pub(super) fn revoke_nomination(&mut self, id: PodId) {
         let nominated = self.withdraw_nomination(id);
         if let Some(unsent) = self.reports.get_mut(&id) {
             unsent.nominated = nominated;
@@ -132,9 +150,13 @@ impl Model {
 
     /// Handles a victim that is deleted or terminating. The pod that preempted it can then preempt again.
     pub(super) fn eviction_ended(&mut self, victim: PodId, now: u64) {
-        if let Some(preemptor) = self.evicting.remove(&victim)
-            && let Some(tracked) = self.pods.get_mut(&preemptor)
-        {
+        let Some(preemptor) = self.evicting.remove(&victim) else { return };
+        if let Some(group) = self.pod_groups.get_mut(preemptor) {
+            group.victims = group.victims.saturating_sub(1);
+            if group.victims == 0 {
+                self.queue.wake_pod(preemptor, now);
+            }
+        } else if let Some(tracked) = self.pods.get_mut(&preemptor) {
             tracked.victims = tracked.victims.saturating_sub(1);
             if tracked.victims == 0 && std::mem::take(&mut tracked.awaits_evictions) {
                 self.queue.wake_pod(preemptor, now);
@@ -171,7 +193,7 @@ impl Model {
     }
 
     /// Passes the pods that budgets list as disrupted to the core. It takes a pass over all pods if there are any.
-    fn update_disrupted_pods(&mut self) {
+    pub(super) fn update_disrupted_pods(&mut self) {
         if !std::mem::take(&mut self.has_changed_budget) {
             return;
         }

@@ -1,0 +1,178 @@
+//! Members of pod groups, and the entries of the groups in the scheduling queue.
+
+use kelson_sched::{GroupId, PodId};
+use kelson_wire::kube::{Delta, Keyed};
+
+use crate::model::{Model, PodStage};
+use crate::pod_groups::Group;
+use crate::pod_groups::status::SCHEDULED;
+use crate::pod_groups::view::{GroupApi, PodGroupView, TopologyView};
+use crate::view::PodView;
+
+impl Model {
+    /// Applies an update of a PodGroup.
+    pub fn group_changed(&mut self, delta: &Delta<PodGroupView>, now: u64) {
+        let is_same = |old: &PodGroupView| delta.new.as_ref().is_some_and(|new| new.meta().uid == old.meta().uid);
+        if let Some(gone) = delta.old.as_ref().filter(|old| !is_same(old)) {
+            self.pod_groups.conditions.forget(&gone.meta().uid);
+        }
+        let new = delta.latest();
+        let Some(entry) = self.pod_groups.set_object(&new.key, delta.new.clone()) else { return };
+        self.update_group_rules(entry);
+
+        // The scheduler's own writes of the status must not cause further attempts.
+        let has_same_spec = |old: &PodGroupView| {
+            old.generation == new.generation && old.minimum == new.minimum && old.constraint == new.constraint
+        };
+        if !delta.old.as_ref().is_some_and(|old| is_same(old) && has_same_spec(old)) {
+            self.queue_group(entry, now);
+        }
+    }
+
+    /// Applies an update of a Topology.
+    pub fn topology_changed(&mut self, delta: &Delta<TopologyView>, now: u64) {
+        let name = &delta.latest().meta().name;
+        match &delta.new {
+            Some(view) => self.pod_groups.topologies.insert(name.clone(), view.clone()),
+            None => self.pod_groups.topologies.remove(name),
+        };
+        let entries: Vec<PodId> = self.pod_groups.iter().map(|(entry, _)| entry).collect();
+        entries.into_iter().for_each(|entry| self.queue_group(entry, now));
+    }
+
+    /// Activates a group that has waiting pods, without a backoff. The rest of a gang that runs in part comes before
+    /// all other pods: they could take the room that an interrupted binding has left for it.
+    pub(super) fn queue_group(&mut self, entry: PodId, now: u64) {
+        let Some(group) = self.pod_groups.get(entry) else { return };
+        let Some(first) = group.waiting.first().and_then(|pod| self.pods.get(pod)) else { return };
+        let priority = if group.is_partial() { i32::MAX } else { group.priority.unwrap_or(0) };
+        let class = self.cluster.class(&first.view.template);
+        self.queue.remove(entry);
+        self.queue.add(entry, class, priority, first.view.created(), now);
+    }
+
+    /// Returns the queue entry and the group of a pod, which the caller adds to one of the group's sets.
+    fn membership(&mut self, pod: &PodView, id: PodId) -> Option<(PodId, &mut Group)> {
+        let reference = pod.group.as_ref()?;
+        if reference.key.api == GroupApi::Kubernetes && !self.features.has_workloads() {
+            return None;
+        }
+        let unused = self.pod_groups.entry_of(id).unwrap_or_else(|| self.new_id());
+        let (entry, group) = self.pod_groups.join(&reference.key, id, unused);
+        group.label_minimum = group.label_minimum.max(reference.minimum);
+        Some((entry, group))
+    }
+
+    /// Adds a waiting pod to its group. Returns false if it has none.
+    pub(super) fn join_group(&mut self, pod: &PodView, id: PodId, now: u64) -> bool {
+        let Some((entry, group)) = self.membership(pod, id) else { return false };
+        group.priority = group.priority.max(Some(pod.priority));
+        group.gated.remove(&id);
+        let is_new = group.waiting.insert(id);
+        let is_refused_again = group.placed.remove(&id) && !group.refused.insert(id);
+        self.pods.entry(id).and_modify(|tracked| tracked.stage = PodStage::Pending);
+        // The pod may have waited alone before it got its label.
+        self.queue.remove(id);
+        self.cluster.set_group(id, None);
+
+        if is_refused_again {
+            self.release_overdue_gang(entry, now);
+            self.queue.retry(entry, now);
+            self.queue.wake_pod(entry, now);
+        } else if is_new {
+            self.queue_group(entry, now);
+        }
+        true
+    }
+
+    /// Handles an unbound pod that is not scheduled: it is gated, terminates, or has another scheduler.
+    pub(super) fn member_idle(&mut self, pod: &PodView, id: PodId, now: u64) {
+        if !self.gated.contains(&id) || pod.meta().is_terminating() {
+            self.leave_group(id, now);
+        } else if let Some((_, group)) = self.membership(pod, id) {
+            group.gated.insert(id);
+        }
+    }
+
+    /// Handles a new version of a pod, before it is queued or counted as bound.
+    pub(super) fn member_updated(&mut self, before: &PodView, pod: &PodView, id: PodId, now: u64) {
+        let Some(entry) = self.pod_groups.entry_of(id) else { return };
+        if before.group != pod.group {
+            self.leave_group(id, now);
+        } else if before.template != pod.template && pod.node_name.is_empty() {
+            self.queue.wake_pod(entry, now);
+        }
+    }
+
+    /// Counts the members that have succeeded, which the model does not track as pods.
+    pub(super) fn count_succeeded(&mut self, delta: &Delta<PodView>) {
+        for (side, exists) in [(&delta.old, false), (&delta.new, true)] {
+            if let Some(pod) = side.as_ref().filter(|pod| pod.has_succeeded)
+                && let Some(reference) = &pod.group
+            {
+                self.pod_groups.set_succeeded(&reference.key, &pod.meta().uid, exists);
+            }
+        }
+    }
+
+    /// Removes a pod from its group.
+    pub(super) fn leave_group(&mut self, id: PodId, now: u64) {
+        let Some(entry) = self.pod_groups.leave(id) else { return };
+        self.cluster.set_group(id, None);
+        match self.pod_groups.get(entry) {
+            None => self.queue.remove(entry),
+            // The pod may have kept the others waiting.
+            Some(_) => self.queue_group(entry, now),
+        }
+    }
+
+    /// Handles a bound pod. Those that an earlier scheduler process has bound count as well.
+    pub(super) fn group_member_bound(&mut self, pod: &PodView, id: PodId, now: u64) {
+        if pod.meta().is_terminating() {
+            return self.leave_group(id, now);
+        }
+        let Some((entry, group)) = self.membership(pod, id) else { return };
+        if !group.bound.insert(id) {
+            return;
+        }
+        group.gated.remove(&id);
+        group.refused.remove(&id);
+        let is_expected = group.placed.contains(&id);
+        let is_settled = is_expected && group.bound.len() == group.placed.len() && group.waiting.is_empty();
+        if group.bound.len() >= group.minimum() {
+            group.reached_minimum = Some(group.minimum());
+            group.partial_since = None;
+            // A process that was killed after the last binding has not written the condition.
+            if !is_expected && self.profile(pod).is_some() {
+                self.set_group_condition(entry, SCHEDULED, "");
+            }
+        }
+        self.member_placed(entry, id);
+        if is_settled {
+            self.queue.remove(entry);
+        } else if !is_expected {
+            self.queue_group(entry, now);
+        }
+    }
+
+    /// Marks a member as having a node.
+    pub(super) fn member_placed(&mut self, entry: PodId, id: PodId) {
+        let Some(group) = self.pod_groups.get_mut(entry) else { return };
+        group.waiting.remove(&id);
+        group.placed.insert(id);
+        self.cluster.set_group(id, Some(GroupId(entry.0)));
+        self.update_group_rules(entry);
+    }
+
+    fn update_group_rules(&mut self, entry: PodId) {
+        let Some(group) = self.pod_groups.get(entry) else { return };
+        let priority = group.object.as_ref().and_then(|object| object.priority);
+        self.cluster.set_group_rules(GroupId(entry.0), priority, group.is_evicted_whole());
+    }
+
+    pub(super) fn set_group_condition(&mut self, entry: PodId, reason: &str, message: &str) {
+        if let Some(object) = self.pod_groups.get(entry).and_then(|group| group.object.clone()) {
+            self.pod_groups.conditions.set(&object, reason, message);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Pod groups of Kubernetes, of the coscheduling plugin and of KAI, with their members.
+//!
+//! A group has one entry in the scheduling queue, and all its waiting pods are placed in one attempt. Placed pods count
+//! towards the minimum, so a pod that is created later or whose binding failed can be placed alone.
+
+pub mod levels;
+pub mod messages;
+pub mod settings;
+pub mod status;
+pub mod view;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kelson_sched::PodId;
+use rustc_hash::FxHashMap;
+
+use crate::pod_groups::status::ConditionQueue;
+use crate::pod_groups::view::{GroupApi, GroupKey, PodGroupView, TopologyView};
+
+/// A group that has pods.
+#[derive(Debug, Default)]
+pub struct Group {
+    pub key: GroupKey,
+    pub object: Option<Arc<PodGroupView>>,
+    pub waiting: BTreeSet<PodId>,
+    /// Members with scheduling gates.
+    pub gated: BTreeSet<PodId>,
+    /// Members that have a node, and do not terminate.
+    pub placed: BTreeSet<PodId>,
+    /// The placed members whose binding the watch has shown.
+    pub bound: BTreeSet<PodId>,
+    /// Unbound members that have lost a node before. Their next loss is followed by a backoff.
+    pub refused: BTreeSet<PodId>,
+    /// Largest minimum in the labels of the members.
+    pub label_minimum: usize,
+    /// Highest priority of the members that have waited.
+    pub priority: Option<i32>,
+    /// The latest minimum that the bound members have reached.
+    pub reached_minimum: Option<usize>,
+    /// Time of the first attempt since the gang has run in part.
+    pub partial_since: Option<u64>,
+    /// Number of pods that are being evicted for the group.
+    pub victims: u32,
+}
+
+impl Group {
+    /// Returns the number of pods without which no pod of the group is placed, at least 1.
+    pub fn minimum(&self) -> usize {
+        self.object.as_ref().map_or(0, |object| object.minimum).max(self.label_minimum).max(1)
+    }
+
+    /// Whether some members hold nodes, but fewer than the minimum.
+    pub fn is_partial(&self) -> bool {
+        (1..self.minimum()).contains(&self.placed.len())
+    }
+
+    /// Whether a preemption takes all members or none. Only Kubernetes' API has a field for this.
+    pub fn is_evicted_whole(&self) -> bool {
+        match self.key.api {
+            GroupApi::Kubernetes => self.object.as_ref().is_some_and(|object| object.is_evicted_whole),
+            GroupApi::Coscheduling | GroupApi::Kai => self.minimum() > 1,
+        }
+    }
+}
+
+/// All groups. The objects and pods of the API bound their size.
+#[derive(Debug, Default)]
+pub struct PodGroups {
+    /// By the id of their entry in the scheduling queue.
+    groups: FxHashMap<PodId, Group>,
+    by_key: FxHashMap<GroupKey, PodId>,
+    by_pod: FxHashMap<PodId, PodId>,
+    objects: FxHashMap<GroupKey, Arc<PodGroupView>>,
+    /// The uids of the members in the phase `Succeeded`.
+    succeeded: FxHashMap<GroupKey, BTreeSet<Arc<str>>>,
+    pub topologies: FxHashMap<Arc<str>, Arc<TopologyView>>,
+    pub conditions: ConditionQueue,
+}
+
+impl PodGroups {
+    /// Returns the group of a queue entry.
+    pub fn get(&self, entry: PodId) -> Option<&Group> {
+        self.groups.get(&entry)
+    }
+
+    pub fn get_mut(&mut self, entry: PodId) -> Option<&mut Group> {
+        self.groups.get_mut(&entry)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (PodId, &Group)> {
+        self.groups.iter().map(|(entry, group)| (*entry, group))
+    }
+
+    /// Whether a queue entry is a group.
+    pub fn is_group(&self, entry: PodId) -> bool {
+        self.groups.contains_key(&entry)
+    }
+
+    /// Returns the queue entry of a member's group.
+    pub fn entry_of(&self, pod: PodId) -> Option<PodId> {
+        self.by_pod.get(&pod).copied()
+    }
+
+    /// Sets or removes a PodGroup. Returns the queue entry of the group if it has pods.
+    pub fn set_object(&mut self, key: &GroupKey, object: Option<Arc<PodGroupView>>) -> Option<PodId> {
+        match &object {
+            Some(object) => self.objects.insert(key.clone(), object.clone()),
+            None => self.objects.remove(key),
+        };
+        let entry = *self.by_key.get(key)?;
+        self.groups.get_mut(&entry)?.object = object;
+        Some(entry)
+    }
+
+    /// Returns the queue entry and the group of a member, which the caller adds to one of the sets. A new group gets
+    /// the entry `unused`.
+    pub fn join(&mut self, key: &GroupKey, pod: PodId, unused: PodId) -> (PodId, &mut Group) {
+        let entry = *self.by_pod.entry(pod).or_insert_with(|| *self.by_key.entry(key.clone()).or_insert(unused));
+        let new = || Group { key: key.clone(), object: self.objects.get(key).cloned(), ..Group::default() };
+        (entry, self.groups.entry(entry).or_insert_with(new))
+    }
+
+    /// Removes a member, and its group after the last one. Returns the queue entry of the group.
+    pub fn leave(&mut self, pod: PodId) -> Option<PodId> {
+        let entry = self.by_pod.remove(&pod)?;
+        let group = self.groups.get_mut(&entry)?;
+        for members in [&mut group.waiting, &mut group.gated, &mut group.placed, &mut group.bound, &mut group.refused] {
+            members.remove(&pod);
+        }
+        if group.bound.is_empty() {
+            group.reached_minimum = None;
+        }
+        if group.bound.is_empty() || group.waiting.is_empty() {
+            group.partial_since = None;
+        }
+        if group.waiting.is_empty() && group.gated.is_empty() && group.placed.is_empty() {
+            self.by_key.remove(&group.key);
+            self.groups.remove(&entry);
+        }
+        Some(entry)
+    }
+
+    /// Records whether a pod of a group exists in the phase `Succeeded`.
+    pub fn set_succeeded(&mut self, key: &GroupKey, uid: &Arc<str>, has_succeeded: bool) {
+        let uids = self.succeeded.entry(key.clone()).or_default();
+        if has_succeeded {
+            uids.insert(uid.clone());
+        } else {
+            uids.remove(uid);
+        }
+        if uids.is_empty() {
+            self.succeeded.remove(key);
+        }
+    }
+
+    /// Returns the number of members in the phase `Succeeded`.
+    pub fn succeeded(&self, key: &GroupKey) -> usize {
+        self.succeeded.get(key).map_or(0, BTreeSet::len)
+    }
+}

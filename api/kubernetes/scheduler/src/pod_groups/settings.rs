@@ -1,0 +1,34 @@
+//! The settings of a profile for pod groups.
+
+/// Default of `partialGangTimeoutSeconds`, in milliseconds. kube-scheduler lets an unbound part wait as long.
+const PARTIAL_TIMEOUT: u64 = 300_000;
+
+/// Settings of the plugins that kube-scheduler has for groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupSettings {
+    /// `GangScheduling`: `minCount` applies.
+    pub has_gangs: bool,
+    /// `TopologyPlacementGenerator`: `schedulingConstraints` apply.
+    pub has_placements: bool,
+    /// `DefaultPreemption` at `podGroupPostFilter`.
+    pub preempts: bool,
+    /// Weight of `PodGroupPodsCount`.
+    pub count_weight: i64,
+    /// Weight of `NodeResourcesFit` at `placementScore`.
+    pub allocation_weight: i64,
+    /// Milliseconds after which a gang that runs in part is evicted. `None` keeps it.
+    pub partial_timeout: Option<u64>,
+}
+
+impl Default for GroupSettings {
+    fn default() -> GroupSettings {
+        GroupSettings {
+            has_gangs: true,
+            has_placements: true,
+            preempts: true,
+            count_weight: 1,
+            allocation_weight: 1,
+            partial_timeout: Some(PARTIAL_TIMEOUT),
+        }
+    }
+}

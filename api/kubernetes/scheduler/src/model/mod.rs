@@ -8,6 +8,7 @@ mod device_waits;
 mod devices;
 mod group_members;
 mod group_requests;
+mod group_summary;
 mod pod_groups;
 mod preemption;
 mod volumes;

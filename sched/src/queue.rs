@@ -138,6 +138,8 @@ pub struct SchedulingQueue {
     active: BTreeMap<Rank, PodId>,
     backoff: BTreeSet<(u64, PodId)>,
     unschedulable: BTreeSet<(u64, PodId)>,
+    /// Events that help none of the unschedulable pods, so that repeating them costs no pass over these.
+    unhelpful: ClusterEvents,
     sequence: u64,
 }
 
@@ -210,6 +212,9 @@ impl SchedulingQueue {
     pub fn reject(&mut self, id: PodId, filters: FilterSet, now: u64) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.part == Part::InFlight) {
             entry.rejected_by = filters;
+            if self.unhelpful.may_help(filters) {
+                self.unhelpful = ClusterEvents::default();
+            }
             entry.part = Part::Unschedulable { since: now };
             self.unschedulable.insert((now, id));
         }
@@ -217,7 +222,8 @@ impl SchedulingQueue {
 
     /// Returns a pod that failed for another reason than a filter, for example in binding. It goes into backoff.
     pub fn retry(&mut self, id: PodId, now: u64) {
-        if self.entries.get(&id).is_some_and(|entry| entry.part == Part::InFlight) {
+        if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.part == Part::InFlight) {
+            entry.rejected_by = FilterSet::default();
             self.wake(id, now);
         }
     }
@@ -232,15 +238,32 @@ impl SchedulingQueue {
 
     /// Activates the pods that the events may make schedulable, after the rest of their backoff.
     pub fn notice(&mut self, events: ClusterEvents, now: u64) {
-        if events.is_empty() || self.unschedulable.is_empty() {
+        if events | self.unhelpful == self.unhelpful || self.unschedulable.is_empty() {
             return;
         }
+        self.unhelpful |= events;
         let entries = &self.entries;
         let helped = |(_, id): &(u64, PodId)| entries.get(id).is_some_and(|entry| events.may_help(entry.rejected_by));
         let woken: Vec<(u64, PodId)> = self.unschedulable.iter().copied().filter(helped).collect();
         for key in woken {
             self.unschedulable.remove(&key);
             self.wake(key.1, now);
+        }
+    }
+
+    /// Lists the pods in backoff that filters have rejected and an event has woken, in the order of the queue.
+    pub fn woken_in_backoff(&self) -> Vec<Pod> {
+        let entries = self.backoff.iter().filter_map(|(_, id)| self.entries.get_key_value(id));
+        let mut woken: Vec<_> = entries.filter(|(_, entry)| entry.rejected_by != FilterSet::default()).collect();
+        woken.sort_unstable_by_key(|(_, entry)| entry.rank);
+        woken.iter().map(|(id, entry)| Pod { id: **id, class: entry.class.clone(), priority: entry.rank.0.0 }).collect()
+    }
+
+    /// Activates a pod that is in backoff.
+    pub fn end_backoff(&mut self, id: PodId) {
+        if let Some(Part::Backoff { until }) = self.entries.get(&id).map(|entry| entry.part) {
+            self.backoff.remove(&(until, id));
+            self.activate(id);
         }
     }
 

@@ -14,8 +14,8 @@ use clap::Args;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::Election;
 use kelson_kube::FeatureGates;
-use kelson_scheduler::Settings;
 use kelson_scheduler::configuration::LeaderElection;
+use kelson_scheduler::{Metrics, Settings};
 use kelson_wire::kube::Client;
 use tokio_util::sync::CancellationToken;
 
@@ -110,7 +110,7 @@ pub fn start(
     gates: impl Future<Output = Result<FeatureGates>> + Send + 'static,
     election: Option<Election>,
     tasks: &mut Tasks,
-) -> status::Metrics {
+) -> Arc<Metrics> {
     let metrics = settings.new_metrics();
     let counted = metrics.clone();
     let token = tasks.token();
@@ -134,7 +134,7 @@ pub fn start(
         }
         refusal.map_or(anyhow::Ok(()), Err)
     });
-    Arc::new(move || metrics.text())
+    metrics
 }
 
 /// Runs until a signal, or until the lease is lost.
@@ -154,7 +154,7 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
     let metrics = start(client, settings, gates, election, &mut tasks);
     if let Some(listener) = listener {
         println!("metrics on http://{}/metrics", listener.local_addr()?);
-        tasks.start("metrics", status::serve(listener, metrics, tasks.token()));
+        tasks.start("metrics", status::serve(listener, Arc::new(move || metrics.text()), tasks.token()));
     }
     shutdown::until_stopped(stop, tasks).await
 }

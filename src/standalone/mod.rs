@@ -7,6 +7,7 @@ mod controller_manager;
 mod embedded;
 mod features;
 mod pages;
+mod readiness;
 mod scheduler;
 mod serving;
 mod shared_flags;

@@ -10,6 +10,7 @@ use kelson_generic::zpages::{Component, NOT_ACCEPTABLE};
 use kelson_kube::{FeatureGates, Gate};
 use serde_json::Value;
 
+use super::readiness::{self, Readiness};
 use crate::flags::values::FlagValues;
 
 const PATHS: &[&str] = &["/configz", "/flagz", "/healthz", "/livez", "/metrics", "/readyz"];
@@ -22,6 +23,8 @@ pub struct Pages {
     gates: FeatureGates,
     flags: BTreeMap<String, String>,
     configuration: Bytes,
+    /// `None` for a program that is always ready.
+    pub readiness: Option<Readiness>,
 }
 
 impl Pages {
@@ -34,6 +37,7 @@ impl Pages {
             gates,
             flags: values.all(),
             configuration: configuration.to_string().into(),
+            readiness: None,
         }
     }
 
@@ -57,6 +61,7 @@ impl Pages {
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
                 Some(response)
             }
+            (&Method::GET, path) => return readiness::answer(path, self.readiness.as_ref()?()),
             _ => return None,
         };
         Some(page.unwrap_or_else(|| {

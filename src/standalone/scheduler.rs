@@ -1,10 +1,11 @@
 //! `kube-scheduler`.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Result;
 use kelson_common::tasks::Tasks;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::connection::{election, kubeconfig};
 use super::features::{self, is_scheduler_gate};
@@ -36,13 +37,24 @@ const FLAGS: &[Flag] = &[
     flag(Authentication, "authentication-tolerate-lookup-failure", Bool, "true", Same, "Starts also if the CA of client certificates cannot be read from the cluster."),
 ];
 
+/// Removes the private keys of extenders from a configuration.
+fn without_keys(mut file: Value) -> Value {
+    for extender in file.get_mut("extenders").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(tls) = extender.get_mut("tlsConfig").and_then(Value::as_object_mut) {
+            tls.remove("keyData");
+        }
+    }
+    file
+}
+
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(values: &FlagValues) -> Result<()> {
     let gates = features::from_flags(values, is_scheduler_gate)?;
     let named = values.text("config");
     let path = Some(Path::new(&named)).filter(|_| !named.is_empty());
     let (file, mut settings) = scheduler::configuration(path)?;
-    let pages = Pages::new(values, gates, &json!({"componentconfig": scheduler::configuration_tree(path)?}));
+    let mut pages =
+        Pages::new(values, gates, &json!({"componentconfig": without_keys(scheduler::configuration_tree(path)?)}));
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
     settings.config.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
     let config = kubeconfig(values, &file.kubeconfig.clone().unwrap_or_else(|| values.text("kubeconfig")))?;
@@ -51,9 +63,12 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let stop = shutdown::token()?;
     let server = SecureServer::open(values).await?;
     let mut tasks = Tasks::default();
+    let is_candidate = election.is_some();
     let metrics = scheduler::start(client, settings, std::future::ready(Ok(gates)), election, &mut tasks);
     if let Some(server) = server {
-        server.start(metrics, pages, &mut tasks);
+        let state = metrics.clone();
+        pages.readiness = Some(Arc::new(move || state.is_ready(is_candidate)));
+        server.start(Arc::new(move || metrics.text()), pages, &mut tasks);
     }
     shutdown::until_stopped(stop, tasks).await
 }

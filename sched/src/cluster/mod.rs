@@ -1,6 +1,7 @@
 //! The scheduler's view of the cluster, and the placement of batches of pods.
 
 pub mod explain;
+mod feasibility;
 pub mod nomination;
 pub mod placed_pods;
 pub mod preemption;

@@ -35,7 +35,7 @@ pub enum TolerationOperator {
     Equal,
     /// Any value matches.
     Exists,
-    /// Operator that this version does not support. It tolerates nothing.
+    /// Any other operator. It tolerates nothing, unless the value is `<` (`Lt`) or `>` (`Gt`) and an integer.
     Unknown,
 }
 
@@ -58,8 +58,18 @@ impl Toleration {
             && match self.operator {
                 TolerationOperator::Equal => self.value == taint.value,
                 TolerationOperator::Exists => true,
-                TolerationOperator::Unknown => false,
+                TolerationOperator::Unknown => self.compares_with(&taint.value).unwrap_or(false),
             }
+    }
+
+    fn compares_with(&self, value: &str) -> Option<bool> {
+        // Plus signs and leading zeros are invalid.
+        let integer = |text: &str| text.parse::<i64>().ok().filter(|number| number.to_string() == text);
+        match self.value.split_at_checked(1)? {
+            ("<", bound) => Some(integer(value)? < integer(bound)?),
+            (">", bound) => Some(integer(value)? > integer(bound)?),
+            _ => None,
+        }
     }
 }
 
@@ -113,6 +123,18 @@ mod tests {
 
     fn toleration(key: &str, operator: TolerationOperator, value: &str, effect: Option<TaintEffect>) -> Toleration {
         Toleration { key: key.into(), operator, value: value.into(), effect }
+    }
+
+    #[test]
+    fn comparisons_need_plain_integers() {
+        let cases =
+            [(">9", "10", true), (">9", "9", false), ("<0", "-1", true), ("<9", "01", false), ("9", "9", false)];
+        for (bound, value, expected) in cases {
+            let operator = TolerationOperator::Unknown;
+            let toleration = Toleration { key: "k".into(), operator, value: bound.into(), effect: None };
+            let taint = Taint { key: "k".into(), value: value.into(), effect: TaintEffect::NoSchedule };
+            assert_eq!(toleration.tolerates(&taint), expected, "{value} {bound}");
+        }
     }
 
     #[test]

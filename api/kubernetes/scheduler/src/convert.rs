@@ -93,12 +93,17 @@ pub fn terms(selector: &core::NodeSelector) -> Option<Vec<NodeSelectorTerm>> {
 /// Returns `None` for an unknown effect, which matches no taint.
 pub fn toleration(key: &str, operator: &str, value: &str, effect: &str) -> Option<Toleration> {
     let effect = if effect.is_empty() { None } else { Some(TaintEffect::parse(effect)?) };
+    let value = match operator {
+        "Lt" => format!("<{value}"),
+        "Gt" => format!(">{value}"),
+        _ => value.to_string(),
+    };
     let operator = match operator {
         "" | "Equal" => TolerationOperator::Equal,
         "Exists" => TolerationOperator::Exists,
         _ => TolerationOperator::Unknown,
     };
-    Some(Toleration { key: key.to_string(), operator, value: value.to_string(), effect })
+    Some(Toleration { key: key.to_string(), operator, value, effect })
 }
 
 /// Converts a string map to pairs, sorted by key.

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kelson_sched::DeviceReservation;
-use kelson_wire::kube::{ApiError, Client, Keyed, Recorder};
+use kelson_sched::{DeviceReservation, PodId};
+use kelson_wire::kube::{ApiError, Client, Keyed};
+use rustc_hash::FxHashMap;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::binding::{BindingCycle, BindingResult, BindingStep, DEFAULT_SCHEDULER, Eviction, PodBinding, StatusReport};
+use crate::binding::{BindingCycle, BindingResult, BindingStep, Eviction, PodBinding, StatusReport};
 use crate::devices::prebind::WrittenClaims;
 use crate::devices::view::ResourceClaimView;
+use crate::events::ProfileRecorders;
 use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
 use crate::quarantine::Quarantine;
@@ -35,6 +37,8 @@ const SMALL_BATCH: usize = 256;
 /// Pause before a binding without a definite answer is repeated. It doubles up to [`MAX_RESEND`].
 const MIN_RESEND: Duration = Duration::from_millis(100);
 const MAX_RESEND: Duration = Duration::from_secs(10);
+/// Pause after a pass over the pods in backoff, as a multiple of its duration.
+const BACKOFF_PASS_PAUSE: u32 = 8;
 /// Time that a shutdown waits for answers to bindings.
 const DRAIN: Duration = Duration::from_secs(5);
 
@@ -52,6 +56,13 @@ enum TaskResult {
     Deallocated(Result<Option<Arc<ResourceClaimView>>, ApiError>),
     /// Current state of a pod whose binding did not appear in the watch.
     Lookup(PodBinding, BindingResult),
+}
+
+/// Writes to a pod that must not overtake its report in flight.
+#[derive(Default)]
+struct AfterReport {
+    report: Option<StatusReport>,
+    cycle: Option<BindingCycle>,
 }
 
 /// What a start of the scheduler knows about earlier panics.
@@ -74,10 +85,14 @@ pub struct Driver {
     /// Bindings without a definite answer, by the time of the next attempt and a sequence number.
     retries: BTreeMap<(u64, u64), BindingCycle>,
     bindings: JoinSet<TaskResult>,
-    reports: JoinSet<Result<(), kelson_sched::PodId>>,
+    reports: JoinSet<(PodId, Result<(), ApiError>)>,
+    /// Pods with a report in flight.
+    reporting: FxHashMap<PodId, AfterReport>,
     evictions: JoinSet<(Eviction, Result<(), ApiError>)>,
-    scheduled_events: Recorder,
-    failed_events: Recorder,
+    scheduled_events: ProfileRecorders,
+    failed_events: ProfileRecorders,
+    /// Earliest time of the next pass over the pods in backoff.
+    next_backoff_pass: Instant,
     sequence: u64,
 }
 
@@ -99,8 +114,10 @@ impl Driver {
             bindings: JoinSet::new(),
             reports: JoinSet::new(),
             evictions: JoinSet::new(),
-            scheduled_events: Recorder::new(client.clone(), DEFAULT_SCHEDULER, SCHEDULED_EVENTS),
-            failed_events: Recorder::new(client.clone(), DEFAULT_SCHEDULER, FAILED_EVENTS),
+            scheduled_events: ProfileRecorders::new(&client, &settings.config.profiles, SCHEDULED_EVENTS),
+            failed_events: ProfileRecorders::new(&client, &settings.config.profiles, FAILED_EVENTS),
+            next_backoff_pass: Instant::now(),
+            reporting: FxHashMap::default(),
             sequence: 0,
             client,
             config: settings.config,
@@ -212,7 +229,12 @@ impl Driver {
         }
         if self.model.has_binding_conditions(binding) {
             let message = format!("waiting for binding conditions for device on node {}", binding.node);
-            self.scheduled_events.event(&binding.view.reference(), "Normal", "BindingConditionsPending", &message);
+            self.scheduled_events.of(&binding.view.scheduler_name).event(
+                &binding.view.reference(),
+                "Normal",
+                "BindingConditionsPending",
+                &message,
+            );
         }
         self.model.wait_for_devices(cycle, now);
     }
@@ -240,6 +262,11 @@ impl Driver {
     async fn schedule_batch(&mut self) -> bool {
         let now = self.now();
         self.model.wake(now);
+        if self.model.ready() == 0 && self.model.may_shorten_backoffs() && self.next_backoff_pass <= Instant::now() {
+            let began = Instant::now();
+            self.model.shorten_backoffs();
+            self.next_backoff_pass = Instant::now() + began.elapsed() * BACKOFF_PASS_PAUSE + Duration::from_millis(1);
+        }
         self.recovery.is_searching &= self.model.ready() > 0;
         if self.model.ready() == 0 || self.binding_queue.len() > self.config.batch / 2 {
             return true;
@@ -312,6 +339,10 @@ impl Driver {
         while self.bindings.len() < self.config.bindings_in_flight.max(1)
             && let Some(mut cycle) = self.binding_queue.pop_front()
         {
+            if let Some(after) = self.reporting.get_mut(&cycle.binding.id) {
+                after.cycle = Some(cycle);
+                continue;
+            }
             let client = self.client.clone();
             let awaited = self.model.is_binding(&cycle.binding);
             if awaited && cycle.next == BindingStep::Volumes {
@@ -376,7 +407,8 @@ impl Driver {
                 TaskResult::Binding(cycle, outcome, took, released)
             });
         }
-        while self.reports.len() < self.config.reports_in_flight.max(1)
+        let max_reports = self.config.reports_in_flight / if self.binding_queue.is_empty() { 1 } else { 8 };
+        while self.reports.len() < max_reports.max(1)
             && let Some(report) = self.model.next_report()
         {
             self.send_report(report);
@@ -396,7 +428,12 @@ impl Driver {
         match answer {
             Ok((eviction, Ok(()))) => {
                 let message = format!("Preempted by pod {} on node {}", eviction.preemptor, eviction.node);
-                self.scheduled_events.event(&eviction.victim.reference(), "Normal", "Preempted", &message);
+                self.scheduled_events.of(&eviction.scheduler).event(
+                    &eviction.victim.reference(),
+                    "Normal",
+                    "Preempted",
+                    &message,
+                );
             }
             Ok((eviction, Err(error))) => {
                 tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
@@ -407,23 +444,41 @@ impl Driver {
         }
     }
 
-    fn send_report(&mut self, report: StatusReport) {
+    fn send_report(&mut self, mut report: StatusReport) {
+        if let Some(after) = self.reporting.get_mut(&report.id) {
+            if let Some(earlier) = after.report.take() {
+                let nominated = report.nominated.take().or(earlier.nominated.clone());
+                report = StatusReport { nominated, ..if report.has_condition() { report } else { earlier } };
+            }
+            after.report = Some(report);
+            return;
+        }
+        self.reporting.insert(report.id, AfterReport::default());
         if report.has_condition() {
-            self.failed_events.event(&report.view.reference(), "Warning", "FailedScheduling", &report.message);
+            self.failed_events.of(&report.view.scheduler_name).event(
+                &report.view.reference(),
+                "Warning",
+                "FailedScheduling",
+                &report.message,
+            );
         }
         let client = self.client.clone();
-        self.reports.spawn(async move {
-            binder::report(&client, &report).await.map_err(|error| {
-                tracing::debug!(%error, "condition not written");
-                report.id
-            })
-        });
+        self.reports.spawn(async move { (report.id, binder::report(&client, &report).await) });
     }
 
-    fn on_report_done(&mut self, answer: Result<Result<(), kelson_sched::PodId>, tokio::task::JoinError>) {
-        if let Ok(Err(id)) = answer {
+    fn on_report_done(&mut self, answer: Result<(PodId, Result<(), ApiError>), tokio::task::JoinError>) {
+        let (id, written) = match answer {
+            Ok(answer) => answer,
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            Err(_) => return,
+        };
+        if let Err(error) = written {
+            tracing::debug!(%error, "condition not written");
             self.model.report_failed(id);
         }
+        let AfterReport { report, cycle } = self.reporting.remove(&id).unwrap_or_default();
+        report.into_iter().for_each(|report| self.send_report(report));
+        cycle.into_iter().for_each(|cycle| self.binding_queue.push_front(cycle));
     }
 
     fn on_task_done(&mut self, answer: Result<TaskResult, tokio::task::JoinError>) {
@@ -505,7 +560,7 @@ impl Driver {
     fn record_scheduled_event(&self, binding: &PodBinding) {
         let reference = binding.view.reference();
         let message = format!("Successfully assigned {}/{} to {}", reference.namespace, reference.name, binding.node);
-        self.scheduled_events.event(&reference, "Normal", "Scheduled", &message);
+        self.scheduled_events.of(&binding.view.scheduler_name).event(&reference, "Normal", "Scheduled", &message);
     }
 
     fn next_wake(&self) -> Option<Instant> {
@@ -514,7 +569,9 @@ impl Driver {
         }
         let resend = self.retries.first_key_value().map(|((at, _), _)| *at);
         let at = self.model.next_wake().into_iter().chain(resend).min()?;
-        Some(self.started + Duration::from_millis(at))
+        let at = self.started + Duration::from_millis(at);
+        let has_pass = self.model.ready() == 0 && self.model.may_shorten_backoffs();
+        Some(if has_pass { at.min(self.next_backoff_pass) } else { at })
     }
 }
 

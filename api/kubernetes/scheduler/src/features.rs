@@ -22,6 +22,7 @@ pub struct Features {
     pub(crate) fractional_ranges: bool,
     pub(crate) declared_features: bool,
     pub(crate) announces_node: bool,
+    pub(crate) shortens_backoff: bool,
     pub(crate) storage_scoring: bool,
     pub(crate) volume_limit_scaling: bool,
 }
@@ -38,6 +39,7 @@ impl Features {
             fractional_ranges: is_on("DRAFractionalCapacityRange"),
             declared_features: is_on("NodeDeclaredFeatures"),
             announces_node: is_on("NominatedNodeNameForExpectation"),
+            shortens_backoff: is_on("SchedulerPopFromBackoffQ"),
             storage_scoring: is_on("StorageCapacityScoring"),
             volume_limit_scaling: is_on("VolumeLimitScaling"),
         }

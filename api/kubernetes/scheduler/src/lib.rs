@@ -13,6 +13,7 @@ mod convert;
 mod default_spread;
 mod devices;
 mod driver;
+mod events;
 mod explain;
 mod features;
 mod kinds;
@@ -112,6 +113,7 @@ async fn run_once(
     shutdown: CancellationToken,
 ) {
     let features = settings.features;
+    metrics.set_syncing(true);
     let inbox = Arc::new(Updates::new());
     let mut sources = Reflectors::new(client.clone());
     let follow = async {
@@ -147,6 +149,7 @@ async fn run_once(
     }
     tracing::info!("scheduler started");
     metrics.set_leading(true);
+    metrics.set_syncing(false);
     Driver::new(client, settings, metrics.clone(), inbox, recovery).run(shutdown).await;
     metrics.set_leading(false);
 }

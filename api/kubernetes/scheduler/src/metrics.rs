@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kelson_common::prometheus::{Kind, Labels, TextWriter};
@@ -112,6 +113,7 @@ pub struct Metrics {
     profiles: Vec<String>,
     counts: Mutex<Counts>,
     leading: watch::Sender<bool>,
+    is_syncing: AtomicBool,
 }
 
 impl Metrics {
@@ -136,6 +138,7 @@ impl Metrics {
                 victims: Histogram::new(&VICTIMS),
                 sizes: Sizes::default(),
             }),
+            is_syncing: AtomicBool::new(false),
             leading: watch::Sender::new(false),
             profiles,
         })
@@ -145,6 +148,15 @@ impl Metrics {
     pub async fn wait_leading(&self) {
         // The sender is a field of `self`, so the channel stays open.
         let _ = self.leading.subscribe().wait_for(|leading| *leading).await;
+    }
+
+    /// Whether the scheduler has read the cluster state. A candidate of an election is also ready before it starts.
+    pub fn is_ready(&self, is_candidate: bool) -> bool {
+        !self.is_syncing.load(Ordering::Relaxed) && (is_candidate || *self.leading.borrow())
+    }
+
+    pub(super) fn set_syncing(&self, is_syncing: bool) {
+        self.is_syncing.store(is_syncing, Ordering::Relaxed);
     }
 
     pub(super) fn set_leading(&self, leading: bool) {

@@ -16,7 +16,6 @@ use crate::features::Features;
 use crate::retry::retry;
 use crate::settings::Settings;
 
-const CONFIG_MAPS: Gvr = Gvr { resource: "configmaps", ..Gvr::PODS };
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kelson-scheduler";
 
@@ -82,7 +81,7 @@ impl Settings {
 }
 
 async fn read(client: &Client) -> Result<Option<String>, ApiError> {
-    match client.get::<ConfigMap>(&CONFIG_MAPS, NAMESPACE, NAME).await {
+    match client.get::<ConfigMap>(&Gvr::CONFIG_MAPS, NAMESPACE, NAME).await {
         Err(error) if error.is_not_found() => Ok(None),
         answer => Ok(Some(answer?.data.settings)),
     }
@@ -93,9 +92,9 @@ async fn write(client: &Client, wanted: Option<&str>) -> Result<(), ApiError> {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}, "data": {"settings": wanted}});
     let written = match (read(client).await?.as_deref(), wanted) {
         (present, wanted) if present == wanted => Ok(()),
-        (_, None) => client.delete(&CONFIG_MAPS, NAMESPACE, NAME, &json!({})).await,
-        (None, _) => client.create::<IgnoredAny>(&CONFIG_MAPS, NAMESPACE, &object).await.map(drop),
-        _ => client.update::<IgnoredAny>(&CONFIG_MAPS, NAMESPACE, NAME, "", &object).await.map(drop),
+        (_, None) => client.delete(&Gvr::CONFIG_MAPS, NAMESPACE, NAME, &json!({})).await,
+        (None, _) => client.create::<IgnoredAny>(&Gvr::CONFIG_MAPS, NAMESPACE, &object).await.map(drop),
+        _ => client.update::<IgnoredAny>(&Gvr::CONFIG_MAPS, NAMESPACE, NAME, "", &object).await.map(drop),
     };
     // Another member of the control plane may have been faster.
     written.or_else(|error| if error.is_already_exists() { Ok(()) } else { Err(error) })

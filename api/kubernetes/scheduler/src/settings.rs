@@ -20,7 +20,7 @@ pub struct Config {
     pub batch: usize,
     /// Maximum number of concurrent binding requests. Further placed pods wait.
     pub bindings_in_flight: usize,
-    /// Maximum number of concurrent status reports of unschedulable pods.
+    /// Maximum number of concurrent status reports of unschedulable pods. An eighth of it applies while bindings wait.
     pub reports_in_flight: usize,
     /// Maximum number of concurrent evictions.
     pub evictions_in_flight: usize,
@@ -39,8 +39,8 @@ impl Default for Config {
             workers: 1,
             batch: 4096,
             bindings_in_flight: 128,
-            reports_in_flight: 16,
-            evictions_in_flight: 32,
+            reports_in_flight: 64,
+            evictions_in_flight: 128,
             waits: QueueConfig::default(),
             confirm_within: Duration::from_secs(30),
             seed: rand::random(),

@@ -351,6 +351,10 @@ mod tests {
         assert!(!read.core.filters.contains(Filter::PodTopologySpread));
         assert_eq!((read.core.weights.topology_spread, read.core.weights.node_affinity), (0, 7));
         assert!(read.preempts);
+        let plugins =
+            json!({"preScore": {"disabled": [{"name": "*"}]}, "score": {"enabled": [{"name": "NodeAffinity"}]}});
+        let weights = profile(json!({"plugins": plugins})).core.weights;
+        assert_eq!((weights.image_locality, weights.node_affinity, weights.pod_affinity), (1, 1, 0));
     }
 
     #[test]

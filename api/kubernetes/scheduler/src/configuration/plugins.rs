@@ -44,6 +44,9 @@ const SCORING: &[&str] = &[
     "VolumeBinding",
 ];
 
+/// Plugins that cannot score without `preScore`.
+const NEED_PRE_SCORE: &[&str] = &["TaintToleration", "PodTopologySpread", "InterPodAffinity"];
+
 /// Extension points of a profile, each with the name of its plugins in error messages.
 const POINTS: &[(&str, &str)] = &[
     ("preEnqueue", "PreEnqueuePlugin"),
@@ -114,10 +117,11 @@ pub fn read(mut fields: Fields<'_>) -> Plugins {
     let weight = |name: &str| -> i64 {
         let default = KNOWN.iter().find(|(known, _)| *known == name).map_or(0, |(_, weight)| *weight);
         let everywhere = sets["multiPoint"].allows(name, true);
-        // A score plugin needs both `score` and `preScore`.
-        let on = sets["score"].allows(name, everywhere) && sets["preScore"].allows(name, true);
-        let multi = sets["multiPoint"].weight(name);
-        if on { sets["score"].weight(name).or(multi).unwrap_or(default.max(1)) } else { 0 }
+        let is_prepared = sets["preScore"].allows(name, true) || !NEED_PRE_SCORE.contains(&name);
+        let on = sets["score"].allows(name, everywhere) && is_prepared;
+        // A plugin that is enabled without a weight has 1, not its default.
+        let named = ["score", "multiPoint"].iter().find_map(|point| sets[point].enabled.get(name).copied());
+        if on { named.unwrap_or(default).max(1) } else { 0 }
     };
     let weights = ScoreWeights {
         fit: weight("NodeResourcesFit"),

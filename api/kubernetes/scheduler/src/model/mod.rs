@@ -4,6 +4,7 @@
 //! A pod holds capacity from the moment it is placed. It is released only after a definite answer that the pod is not
 //! bound there. A missing answer is not one. Therefore no failure can overcommit a node.
 
+mod backoff;
 mod device_waits;
 mod devices;
 mod pod_groups;
@@ -92,6 +93,8 @@ pub struct Model {
     last_attempted: Option<PodId>,
     /// The latest pod of the current batch to whose template the profile has added settings, and its class.
     last_classified: Option<(Arc<PodView>, Arc<PodClass>)>,
+    /// The cluster or a pod has changed since the pods in backoff were tested.
+    has_news_for_backoff: bool,
     /// Pods with scheduling gates.
     gated: FxHashSet<PodId>,
     /// Bound pods that the watch has not shown yet, oldest first, each with the time of the next check.
@@ -161,6 +164,7 @@ impl Model {
             next_id: 0,
             last_attempted: None,
             last_classified: None,
+            has_news_for_backoff: false,
             gated: FxHashSet::default(),
             unconfirmed: VecDeque::new(),
             reports: FxHashMap::default(),
@@ -245,7 +249,9 @@ impl Model {
         });
         let Some(tracked) = self.pods.get_mut(&id) else { return };
         let before = std::mem::replace(&mut tracked.view, view.clone());
-        if before.template != view.template {
+        let has_new_template = before.template != view.template;
+        self.has_news_for_backoff |= has_new_template;
+        if has_new_template {
             tracked.profile_template = None;
         }
         if view.meta().is_terminating() {
@@ -255,6 +261,7 @@ impl Model {
         if !view.node_name.is_empty() {
             tracked.stage = PodStage::Bound;
             let profile_template = tracked.profile_template.clone();
+            self.reports.remove(&id);
             self.volume_binder.cancel(id);
             self.queue.remove(id);
             self.group_member_bound(view, id);
@@ -266,7 +273,8 @@ impl Model {
                 self.cluster.mark_preempted(id);
             }
             let mut events = ClusterEvents::default();
-            if before.is_some_and(|before| before != node) {
+            // New labels or requests count as the removal of the old pod.
+            if before.is_some_and(|before| before != node || has_new_template) {
                 events |= ClusterEvents::POD_REMOVED;
             }
             if before != Some(node) || view.meta().is_terminating() {
@@ -344,6 +352,7 @@ impl Model {
     /// Activates the pods that `events` may help. `what` is kube-scheduler's name for the event, for metrics.
     pub(super) fn wake_pods(&mut self, what: &'static str, events: ClusterEvents, now: u64) {
         let before = self.queue.depths();
+        self.has_news_for_backoff |= !events.is_empty();
         self.queue.notice(events, now);
         self.count_incoming(what, before);
     }
@@ -493,6 +502,10 @@ impl Model {
         let tracked = self.pods.get_mut(&pod.id)?;
         tracked.stage = PodStage::Binding;
         tracked.extended_claim = None;
+        // It would mark a bound pod as unschedulable.
+        if self.reports.remove(&pod.id).is_some() {
+            tracked.reported = None;
+        }
         self.binding(pod.id, node)
     }
 

@@ -97,8 +97,8 @@ fn a_refused_binding_frees_its_place_and_backs_off() {
     assert!(world.end(&sent[0], BindingResult::Refused("no".into()), 10).is_none());
     assert!(world.schedule(999).is_empty());
     assert_eq!(world.model.next_wake(), Some(1_000));
-    assert_eq!(names(&world.schedule(1_000)), ["a"]);
     let report = world.model.next_report().expect("reported");
+    assert_eq!(names(&world.schedule(1_000)), ["a"]);
     assert_eq!((report.reason, &*report.message), ("SchedulerError", "no"));
 }
 
@@ -452,3 +452,49 @@ fn pods_go_to_the_profile_that_they_name() {
 
 #[path = "nomination_tests.rs"]
 mod nominations;
+
+#[test]
+fn a_bound_pod_that_shrinks_wakes_others() {
+    let mut world = World::new(&["n"]);
+    world.see(&pod("a", r#","nodeName":"n","overhead":{"cpu":"100m"}}"#), 0);
+    world.see(&pod("b", r#","resources":{"requests":{"cpu":"400m"}}}"#), 0);
+    assert!(world.schedule(0).is_empty());
+    world.see(&bound("a", "n"), 2_000);
+    assert_eq!(names(&world.schedule(2_000)), ["b"]);
+    assert!(world.model.next_report().is_none(), "the failure is not reported after the binding");
+}
+
+#[test]
+fn a_backoff_ends_early_only_for_a_pod_that_fits_and_had_no_error() {
+    let mut world = World::new(&["n"]);
+    world.see(&bound("a", "n"), 0);
+    world.see(&pending("fits"), 0);
+    world.see(&pod("large", r#","overhead":{"cpu":"9"}}"#), 0);
+    assert!(world.schedule(0).is_empty());
+    world.gone(&bound("a", "n"), 1);
+    assert!(world.model.may_shorten_backoffs());
+    world.model.shorten_backoffs();
+    assert_eq!(world.model.queue.depths(), [1, 1, 0]);
+    assert!(!world.model.may_shorten_backoffs());
+
+    let sent = world.schedule(1);
+    assert_eq!(names(&sent), ["fits"]);
+    world.end(&sent[0], BindingResult::Refused("no".into()), 2);
+    world.model.shorten_backoffs();
+    assert_eq!(world.model.ready(), 0);
+}
+
+#[test]
+fn a_preemptor_is_tried_as_soon_as_its_own_victim_is_gone() {
+    let mut world = World::new(&["n", "m"]);
+    for node in ["n", "m"] {
+        world.see(&bound(node, node), 0);
+        world.see(&pod(&format!("high-{node}"), r#","priority":9}"#), 0);
+    }
+    assert!(world.schedule(0).is_empty());
+    while world.model.next_report().is_some() {}
+    world.gone(&bound("m", "m"), 1);
+    world.model.shorten_backoffs();
+    assert_eq!(world.model.queue.depths(), [1, 1, 0]);
+    assert_eq!(&*world.schedule(1)[0].node, "m");
+}

@@ -1,0 +1,35 @@
+//! Events of the scheduler. Each profile reports under its own name.
+
+use std::collections::BTreeSet;
+
+use kelson_wire::kube::{Client, Recorder};
+use parking_lot::Mutex;
+
+use crate::binding::DEFAULT_SCHEDULER;
+use crate::configuration::ProfileSettings;
+
+/// A recorder for each profile.
+pub struct ProfileRecorders(Vec<(&'static str, Recorder)>);
+
+impl ProfileRecorders {
+    /// `per_second` is the maximum rate of each profile.
+    pub fn new(client: &Client, profiles: &[ProfileSettings], per_second: u32) -> ProfileRecorders {
+        let others = profiles.iter().map(|profile| &*profile.core.name).filter(|name| *name != DEFAULT_SCHEDULER);
+        let names = std::iter::once(DEFAULT_SCHEDULER).chain(others.map(interned));
+        ProfileRecorders(names.map(|name| (name, Recorder::new(client.clone(), name, per_second))).collect())
+    }
+
+    /// Returns the recorder for a `spec.schedulerName`.
+    pub fn of(&self, scheduler: &str) -> &Recorder {
+        &self.0.iter().find(|(name, _)| *name == scheduler).unwrap_or(&self.0[0]).1
+    }
+}
+
+/// Recorders need static names. Each name is kept once, however often the scheduler starts.
+fn interned(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock();
+    let kept = names.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
+    names.insert(kept);
+    kept
+}

@@ -13,6 +13,7 @@ mod convert;
 mod default_spread;
 mod devices;
 mod driver;
+mod events;
 mod explain;
 mod features;
 mod kinds;
@@ -112,6 +113,7 @@ async fn run_once(
     shutdown: CancellationToken,
 ) {
     let features = settings.features;
+    metrics.set_syncing(true);
     let inbox = Arc::new(Updates::new());
     let mut sources = Reflectors::new(client.clone());
     let follow = async {
@@ -124,6 +126,12 @@ async fn run_once(
         sources.follow_if_served(Gvr::REPLICA_SETS, &inbox.replica_sets).await;
         sources.follow_if_served(STATEFUL_SETS, &inbox.stateful_sets).await;
         sources.follow_if_served(POD_GROUPS, &inbox.pod_groups).await;
+        if features.has_workloads() {
+            sources.follow_if_served(kinds::WORKLOAD_GROUPS, &inbox.pod_groups).await;
+        }
+        if settings.extensions.profiles.iter().any(|profile| profile.topology_levels.is_some()) {
+            sources.follow_if_served(kinds::TOPOLOGIES, &inbox.topologies).await;
+        }
         sources.follow_if_served(STORAGE_CLASSES, &inbox.storage_classes).await;
         sources.follow_if_served(CSI_DRIVERS, &inbox.csi_drivers).await;
         sources.follow_if_served(CSI_NODES, &inbox.csi_nodes).await;
@@ -147,6 +155,7 @@ async fn run_once(
     }
     tracing::info!("scheduler started");
     metrics.set_leading(true);
+    metrics.set_syncing(false);
     Driver::new(client, settings, metrics.clone(), inbox, recovery).run(shutdown).await;
     metrics.set_leading(false);
 }

@@ -70,7 +70,7 @@ impl Model {
 
     /// Returns the pods for which an entry of the queue stands.
     pub(super) fn waiting_pods(&self, entry: PodId) -> Vec<PodId> {
-        self.pod_groups.get(entry).map_or_else(|| vec![entry], |(_, group)| group.waiting.iter().copied().collect())
+        self.pod_groups.get(entry).map_or_else(|| vec![entry], |group| group.waiting.iter().copied().collect())
     }
 
     /// Returns a pod with the class that its next attempt would have.

@@ -1,11 +1,13 @@
 //! Schedulers are killed at random moments during a burst of pods that fill all nodes completely. Every pod is bound
-//! once, and no node is overcommitted.
+//! once, and no node is overcommitted. A gang whose scheduler is killed between its
+//! bindings is completed or released.
 
 use std::ops::Range;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kelson_wire::kube::{Cache, Delta, Gvr, Keyed, ObjectMeta, Reflector};
+use kelson_wire::kube::{Cache, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde::Deserialize;
@@ -15,6 +17,7 @@ use tokio::sync::watch;
 
 use super::world::{self, World};
 use crate::audit::{self, Told};
+use crate::cluster::{KELSON, START};
 use crate::poll;
 use crate::program::Program;
 
@@ -162,4 +165,141 @@ fn killing_the_scheduler_loses_and_doubles_nothing() {
     assert_eq!(told, Ok(Told { pods, bound: pods }));
     let met = struck.iter().filter(|bound| **bound < amid).count();
     assert!(2 * met >= kills, "{met} of {kills} kills met a burst that was under way: {struck:?}");
+}
+
+const GATE: &str = "--feature-gates=GenericWorkload=true";
+const GROUPS: Gvr =
+    Gvr { group: "scheduling.k8s.io", version: "v1beta1", resource: "podgroups", kind: "PodGroup", namespaced: true };
+const POLICIES: Gvr = Gvr {
+    group: "admissionregistration.k8s.io",
+    version: "v1",
+    resource: "validatingadmissionpolicies",
+    kind: "ValidatingAdmissionPolicy",
+    namespaced: false,
+};
+const POLICY_BINDINGS: Gvr =
+    Gvr { resource: "validatingadmissionpolicybindings", kind: "ValidatingAdmissionPolicyBinding", ..POLICIES };
+
+/// A gang of the pods `first` and `rest`, which fills two nodes. Its scheduler was killed after the first binding.
+struct HalfBoundGang(World);
+
+impl HalfBoundGang {
+    fn new() -> HalfBoundGang {
+        let gang = HalfBoundGang(World::with_flags(&[GATE, "--runtime-config=scheduling.k8s.io/v1beta1=true"]));
+        gang.0.runtime.block_on(world::create_nodes(&gang.0.client, 2, "100m"));
+        // A policy holds the second binding back until the kill. ConfigMaps show whether it is in force.
+        let rule = json!({
+            "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"],
+            "resources": ["pods/binding", "configmaps"],
+        });
+        let validations = json!([{"expression": "request.name == 'first'"}]);
+        gang.create(
+            &POLICIES,
+            "hold",
+            json!({"matchConstraints": {"resourceRules": [rule]}, "validations": validations}),
+        );
+        gang.create(&POLICY_BINDINGS, "hold", json!({"policyName": "hold", "validationActions": ["Deny"]}));
+        gang.wait_for_policy(true);
+
+        // This pod is older than the gang, and belongs to a profile that only the second scheduler has.
+        gang.create_pod("earlier", json!({"schedulerName": "second"}));
+        gang.create(&GROUPS, "gang", json!({"schedulingPolicy": {"gang": {"minCount": 2}}}));
+        for name in ["first", "rest"] {
+            gang.create_pod(
+                name,
+                json!({"schedulingGroup": {"podGroupName": "gang"}, "terminationGracePeriodSeconds": 0}),
+            );
+        }
+        let scheduler = gang.scheduler(&[]);
+        gang.wait_for_bound(&["first"]);
+        scheduler.kill();
+        gang
+    }
+
+    fn create(&self, gvr: &Gvr, name: &str, spec: Value) {
+        let object =
+            json!({"apiVersion": gvr.api_version(), "kind": gvr.kind, "metadata": {"name": name}, "spec": spec});
+        let namespace = if gvr.namespaced { "default" } else { "" };
+        self.0.runtime.block_on(self.0.client.create::<IgnoredAny>(gvr, namespace, &object)).expect("created");
+    }
+
+    fn create_pod(&self, name: &str, spec: Value) {
+        self.create(&Gvr::PODS, name, world::pod(name, json!({}), spec)["spec"].take());
+    }
+
+    fn delete(&self, gvr: &Gvr, namespace: &str, name: &str) {
+        self.0.runtime.block_on(self.0.client.delete(gvr, namespace, name, &json!({}))).expect("deleted");
+    }
+
+    fn wait_for_policy(&self, is_in_force: bool) {
+        let probe = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "probe-"}});
+        poll::until("the change of the policy", START, || {
+            let answer = self.0.runtime.block_on(self.0.client.create::<Value>(&Gvr::CONFIG_MAPS, "default", &probe));
+            if answer.is_err() == is_in_force { Ok(()) } else { Err(answer) }
+        });
+    }
+
+    /// Waits until exactly these pods are bound. Returns the node of the first.
+    fn wait_for_bound(&self, names: &[&str]) -> String {
+        poll::until("the bound pods", START, || {
+            let all = ListParams::default();
+            let mut pods =
+                self.0.runtime.block_on(self.0.client.list::<Pod>(&Gvr::PODS, "", &all)).expect("pods").items;
+            pods.retain(|pod| !pod.spec.node_name.is_empty());
+            let bound: Vec<String> = pods.iter().map(|pod| pod.metadata.name.to_string()).collect();
+            if bound == names { Ok(pods[0].spec.node_name.clone()) } else { Err(bound) }
+        })
+    }
+
+    fn scheduler(&self, flags: &[&str]) -> Program {
+        let flags = [&[GATE, "--leader-elect=false"][..], flags].concat();
+        world::scheduler(&self.0.server.path("pki/scheduler.kubeconfig"), &flags)
+    }
+
+    /// Lifts the policy, and starts a scheduler that gives a partial gang one second.
+    fn restart(&self) -> Program {
+        self.delete(&POLICY_BINDINGS, "", "hold");
+        self.wait_for_policy(false);
+        let plugin = json!({"name": "GangScheduling", "args": {"partialGangTimeoutSeconds": 1}});
+        let configuration = json!({
+            "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
+            "profiles": [{"schedulerName": "default-scheduler", "pluginConfig": [plugin]}, {"schedulerName": "second"}],
+        });
+        let file = self.0.server.path("scheduler.json");
+        std::fs::write(&file, configuration.to_string()).expect("written");
+        self.scheduler(&[&format!("--config={}", file.display())])
+    }
+}
+
+#[test]
+fn the_rest_of_a_gang_gets_its_room_first_after_a_kill_and_its_group_outlasts_it() {
+    let gang = HalfBoundGang::new();
+    let _scheduler = gang.restart();
+    gang.wait_for_bound(&["first", "rest"]);
+
+    let World { server, runtime, client, .. } = &gang.0;
+    gang.create(&GROUPS, "unused", json!({"schedulingPolicy": {"basic": {}}}));
+    ["gang", "unused"].into_iter().for_each(|name| gang.delete(&GROUPS, "default", name));
+    let program = server.path("kube-controller-manager");
+    std::os::unix::fs::symlink(KELSON, &program).expect("a link");
+    let mut command = Command::new(program);
+    command.args([GATE, "--controllers=podgroup-protection-controller", "--use-service-account-credentials"]);
+    command.args(["--secure-port=0", "--leader-elect=false", "--kubeconfig"]);
+    let _manager = Program::start("kube-controller-manager", command.arg(server.path("pki/controllers.kubeconfig")));
+    let exists = |name| runtime.block_on(client.get::<Value>(&GROUPS, "default", name)).is_ok();
+    poll::until("the unused group is gone", START, || if exists("unused") { Err("it exists") } else { Ok(()) });
+    for pod in ["first", "rest"] {
+        assert!(exists("gang"), "the group is gone before {pod}");
+        gang.delete(&Gvr::PODS, "default", pod);
+    }
+    poll::until("the gang's group is gone", START, || if exists("gang") { Err("it exists") } else { Ok(()) });
+}
+
+#[test]
+fn a_gang_that_cannot_be_completed_after_a_kill_gives_up_its_nodes() {
+    let gang = HalfBoundGang::new();
+    let node = gang.wait_for_bound(&["first"]);
+    gang.delete(&Gvr::NODES, "", if node == "node-0" { "node-1" } else { "node-0" });
+    let _scheduler = gang.restart();
+    assert_eq!(gang.wait_for_bound(&["earlier"]), node);
 }

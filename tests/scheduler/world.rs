@@ -26,9 +26,14 @@ pub struct World {
 
 impl World {
     pub fn start() -> World {
+        World::with_flags(&[])
+    }
+
+    /// Starts the API server with further flags.
+    pub fn with_flags(flags: &[&str]) -> World {
         let server = Server::start(&Kind::Kelson);
         let mut command = Command::new(KELSON);
-        command.args(["apiserver", "--etcd-servers", &server.url(), "--api-listen", "127.0.0.1:0"]);
+        command.args(["apiserver", "--etcd-servers", &server.url(), "--api-listen", "127.0.0.1:0"]).args(flags);
         // There are no controllers.
         command.args(["--disable-admission-plugins", "ServiceAccount,TaintNodesByCondition", "--cert-dir"]);
         let mut api = Program::start("kelson apiserver", command.arg(server.path("pki")));

@@ -19,6 +19,7 @@ pub struct Features {
     pub(crate) device_taints: bool,
     pub(crate) device_taint_rules: bool,
     pub(crate) dynamic_resources: bool,
+    pub(crate) pod_groups: bool,
     pub(crate) autoscaler_generation: bool,
     pub(crate) scale_to_zero: bool,
     pub(crate) job_managed_by: bool,
@@ -44,6 +45,7 @@ impl Features {
             device_taints: is_on("DRADeviceTaints"),
             device_taint_rules: is_on("DRADeviceTaintRules"),
             dynamic_resources: is_on("DynamicResourceAllocation"),
+            pod_groups: is_on("GenericWorkload"),
             autoscaler_generation: is_on("HPAGeneration"),
             scale_to_zero: is_on("HPAScaleToZero"),
             job_managed_by: is_on("JobManagedBy"),
@@ -94,6 +96,6 @@ impl Features {
 
 impl Default for Features {
     fn default() -> Features {
-        Features::new(NEWEST_MINOR, |_| true)
+        Features::new(NEWEST_MINOR, |gate| gate != "GenericWorkload")
     }
 }

@@ -12,6 +12,8 @@ const fn cluster_scoped(group: &'static str, resource: &'static str, kind: &'sta
 
 pub(crate) const STATEFUL_SETS: Gvr = namespaced("apps", "statefulsets", "StatefulSet");
 pub(crate) const REPLICATION_CONTROLLERS: Gvr = namespaced("", "replicationcontrollers", "ReplicationController");
+pub(crate) const POD_GROUPS: Gvr =
+    Gvr { version: "v1beta1", ..namespaced("scheduling.k8s.io", "podgroups", "PodGroup") };
 pub(crate) const CRON_JOBS: Gvr = namespaced("batch", "cronjobs", "CronJob");
 pub(crate) const VOLUME_CLAIMS: Gvr = namespaced("", "persistentvolumeclaims", "PersistentVolumeClaim");
 pub(crate) const DISRUPTION_BUDGETS: Gvr = namespaced("policy", "poddisruptionbudgets", "PodDisruptionBudget");

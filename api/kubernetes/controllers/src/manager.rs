@@ -33,6 +33,7 @@ use crate::legacy_token::LegacyTokenCleaner;
 use crate::namespace::Namespaces;
 use crate::namespace_objects::{DefaultAccounts, RootCaPublisher};
 use crate::node_ipam::NodeIpam;
+use crate::pod_group::PodGroupProtection;
 use crate::replicaset::ReplicaSets;
 use crate::resource_claim::ResourceClaims;
 use crate::resource_quota::ResourceQuotas;
@@ -90,6 +91,9 @@ fn workloads(startup: &mut Startup<'_>) {
     });
     if shared.features.dynamic_resources {
         startup.add("resourceclaim-controller", reads!(shared: pods), ResourceClaims::new);
+    }
+    if shared.features.pod_groups {
+        startup.add("podgroup-protection-controller", reads!(shared: pods), PodGroupProtection::new);
     }
     if shared.features.device_taints {
         startup.add("device-taint-eviction-controller", reads!(shared: pods), DeviceTaintEviction::new);

@@ -89,7 +89,7 @@ pub const CONTROLLERS: &[ControllerName] = &[
     row("persistentvolumeclaim-protection-controller", "pvc-protection", "pvc-protection-controller", Default),
     row("pod-garbage-collector-controller", "podgc", "pod-garbage-collector", Default),
     row("podcertificaterequest-cleaner-controller", "", "podcertificaterequestcleaner", Default),
-    row("podgroup-protection-controller", "", "", GATED),
+    row("podgroup-protection-controller", "", "podgroup-protection-controller", Default),
     row("replicaset-controller", "replicaset", "replicaset-controller", Default),
     row("replicationcontroller-controller", "replicationcontroller", "replication-controller", Default),
     row("resourceclaim-controller", "resource-claim-controller", "resource-claim-controller", Default),

@@ -2,6 +2,8 @@
 
 #[path = "gateway/devices.rs"]
 mod devices;
+#[path = "gateway/groups.rs"]
+mod groups;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

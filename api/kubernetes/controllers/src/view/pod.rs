@@ -102,6 +102,8 @@ pub(crate) struct Pod {
     pub is_evicted: bool,
     /// Set for failed and terminating pods of Jobs.
     pub failure: Option<Box<JobPodFailure>>,
+    /// Name of its PodGroup.
+    pub group: Option<Arc<String>>,
     /// Whether the pod has or needs ResourceClaims.
     pub has_resource_claims: bool,
     /// Names of its ResourceClaims, as far as they are known.

@@ -64,6 +64,7 @@ struct Spec {
     hostname: String,
     subdomain: String,
     restart_policy: String,
+    scheduling_group: Option<SchedulingGroup>,
     #[serde(deserialize_with = "null_default")]
     containers: Vec<Container>,
     #[serde(deserialize_with = "null_default")]
@@ -82,6 +83,12 @@ struct Spec {
 #[serde(rename_all = "camelCase", default)]
 struct ResourceClaimName {
     resource_claim_name: Option<Box<str>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SchedulingGroup {
+    pod_group_name: Option<String>,
 }
 
 /// Volume of a pod, in the part that says whether it is persistent.
@@ -224,6 +231,7 @@ struct SharedFields {
     affinity_node: Arc<String>,
     hostname: Arc<String>,
     subdomain: Arc<String>,
+    group: Option<Arc<String>>,
     /// Names of the init containers that keep running.
     sidecars: Vec<Box<str>>,
     ports: Arc<Vec<NamedPort>>,
@@ -264,6 +272,7 @@ impl SharedFields {
             affinity_node: NAMES.share(spec.affinity.node_name().unwrap_or_default().to_string()),
             hostname: NAMES.share(spec.hostname),
             subdomain: NAMES.share(spec.subdomain),
+            group: spec.scheduling_group.and_then(|group| group.pod_group_name).map(|name| NAMES.share(name)),
             sidecars: sidecar_names,
             ports: PORTS.share(ports),
             tolerations: TOLERATIONS.share(spec.tolerations),
@@ -335,6 +344,7 @@ impl SharedFields {
                 || status.conditions.iter().any(is_resizing),
             is_evicted: status.reason.as_ref().is_some_and(|reason| reason.0 == "Evicted"),
             failure,
+            group: self.group.clone(),
             has_resource_claims: !self.resource_claims.is_empty() || !resource_claims.is_empty(),
             resource_claims,
             volumes: self.volumes.clone(),

@@ -682,4 +682,6 @@ impl Model {
 #[cfg(test)]
 mod feature_tests;
 #[cfg(test)]
+mod group_tests;
+#[cfg(test)]
 mod tests;

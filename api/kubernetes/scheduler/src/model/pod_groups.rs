@@ -57,7 +57,6 @@ impl Model {
         for (pod, node) in request.pods.iter().zip(&placement) {
             if let Some(node) = node {
                 self.member_placed(entry, pod.id);
-                self.reports.remove(&pod.id);
                 batch.bindings.extend(self.bind(pod, *node));
             }
         }

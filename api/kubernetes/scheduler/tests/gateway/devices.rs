@@ -14,7 +14,7 @@ fn resource(plural: &'static str) -> Gvr {
 }
 
 impl World {
-    async fn device_object(&self, plural: &'static str, kind: &str, name: &str, spec: Value) {
+    pub(super) async fn device_object(&self, plural: &'static str, kind: &str, name: &str, spec: Value) {
         let namespace = if kind == "ResourceClaim" { "default" } else { "" };
         let object =
             json!({"apiVersion": "resource.k8s.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
@@ -26,7 +26,7 @@ impl World {
         World::new().await.add_devices(devices).await
     }
 
-    async fn add_devices(self, devices: Value) -> World {
+    pub(super) async fn add_devices(self, devices: Value) -> World {
         self.node("n", 8_000, json!({})).await;
         let pool = json!({"name": "n", "generation": 1, "resourceSliceCount": 1});
         let slice = json!({"driver": DRIVER, "nodeName": "n", "pool": pool, "devices": devices});
@@ -34,7 +34,7 @@ impl World {
         self
     }
 
-    async fn class(&self, spec: Value) {
+    pub(super) async fn class(&self, spec: Value) {
         self.device_object("deviceclasses", "DeviceClass", "gpu", spec).await;
     }
 

@@ -1,0 +1,73 @@
+//! Keeps a deleted PodGroup until its pods have ended. Admission has added the finalizer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kelson_wire::kube::ListParams;
+use kelson_wire::kube::informer::{Index, Informer};
+use kelson_wire::kube::work_queue::{Key, WorkQueue};
+
+use crate::context::ControllerContext;
+use crate::control;
+use crate::controller::Controller;
+use crate::error::Error;
+use crate::kinds::POD_GROUPS;
+use crate::view::{PartialObject, Pod};
+
+const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";
+
+/// Returns the key of the group that a pod keeps.
+fn kept_group(pod: &Pod) -> Option<Key> {
+    let name = pod.group.as_ref().filter(|_| !pod.is_finished())?;
+    Some(format!("{}/{name}", pod.metadata.namespace).into())
+}
+
+/// The controller. Its keys are those of PodGroups.
+pub(crate) struct PodGroupProtection {
+    context: Arc<ControllerContext>,
+    groups: Arc<Informer<PartialObject>>,
+    active_pods: Arc<Index<Key, Pod>>,
+    queue: WorkQueue,
+}
+
+impl PodGroupProtection {
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<PodGroupProtection> {
+        let this = Arc::new(PodGroupProtection {
+            context: context.clone(),
+            groups: context.watch(POD_GROUPS, ListParams::default()),
+            active_pods: context.pods.index(kept_group),
+            queue: WorkQueue::new(Duration::ZERO),
+        });
+        this.on_change(&this.groups, |this, delta| {
+            if let Some(group) = delta.new.as_ref().filter(|group| group.metadata.is_terminating()) {
+                this.queue.add(group.metadata.key().into());
+            }
+        });
+        this.on_change(&context.pods, |this, delta| {
+            if let Some(key) = delta.old.as_deref().and_then(kept_group)
+                && delta.new.as_deref().and_then(kept_group).as_ref() != Some(&key)
+            {
+                this.queue.add(key);
+            }
+        });
+        this
+    }
+}
+
+impl Controller for PodGroupProtection {
+    const NAME: &'static str = "pod group protection";
+
+    fn queue(&self) -> &WorkQueue {
+        &self.queue
+    }
+
+    async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
+        let Some(group) = self.groups.get(key) else { return Ok(None) };
+        let meta = &group.metadata;
+        let is_protected = meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
+        if meta.is_terminating() && is_protected && self.active_pods.count(key) == 0 {
+            control::remove_finalizer(&self.context.client, &POD_GROUPS, meta, FINALIZER).await?;
+        }
+        Ok(None)
+    }
+}

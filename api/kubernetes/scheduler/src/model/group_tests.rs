@@ -1,0 +1,381 @@
+//! Pod groups in the model, against an API whose state outlives the scheduler.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kelson_wire::kube::{Delta, Keyed};
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom;
+use rand::{Rng, SeedableRng};
+use serde_json::{Value, json};
+
+use crate::binding::{BindingResult, EvictionCause, PodBinding};
+use crate::model::Model;
+use crate::{Features, Settings, configuration};
+
+/// Milliseconds of a step, which outlasts each backoff.
+const STEP: u64 = 10_000;
+/// Steps that outlast the default timeout of a partial gang.
+const TIMEOUT_STEPS: usize = 33;
+
+fn delta<T: Keyed>(old: Option<&Value>, new: Option<&Value>) -> Delta<T> {
+    let view = |object: &Value| Arc::new(T::decode(&object.to_string()).unwrap());
+    Delta { old: old.map(view), new: new.map(view) }
+}
+
+/// Nodes have room for one pod. The pods of a group are named `GROUP.NUMBER`.
+struct World {
+    settings: Settings,
+    model: Model,
+    nodes: BTreeMap<String, Value>,
+    groups: BTreeMap<String, Value>,
+    pods: BTreeMap<String, Value>,
+    evicted: Vec<EvictionCause>,
+    created: usize,
+    now: u64,
+}
+
+impl World {
+    fn new(nodes: usize, profile: Value) -> World {
+        let file = json!({
+            "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "profiles": [profile],
+        });
+        let (file, extensions) = configuration::read_extended(file, |_| Ok(Duration::ZERO)).unwrap();
+        let mut settings = Settings::from_file(&file, extensions).with_features(Features::new(37, |_| true));
+        settings.config.seed = 1;
+        let mut world = World {
+            model: Model::configured(&settings, settings.new_metrics()),
+            settings,
+            nodes: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            pods: BTreeMap::new(),
+            evicted: Vec::new(),
+            created: 0,
+            now: 0,
+        };
+        (0..nodes).for_each(|at| world.add_node(at));
+        world
+    }
+
+    fn restart(&mut self) {
+        self.model = Model::configured(&self.settings, self.settings.new_metrics());
+        self.groups.values().for_each(|group| self.model.group_changed(&delta(None, Some(group)), self.now));
+        self.nodes.values().for_each(|node| self.model.node_changed(&delta(None, Some(node)), self.now));
+        self.pods.values().for_each(|pod| self.model.pod_changed(&delta(None, Some(pod)), self.now));
+    }
+
+    fn add_node(&mut self, at: usize) {
+        let labels = json!({"rack": (at / 2).to_string(), "zone": (at / 4).to_string()});
+        let metadata = json!({"name": at.to_string(), "labels": labels});
+        let node = json!({"metadata": metadata, "status": {"allocatable": {"pods": "1"}}});
+        self.model.node_changed(&delta(None, Some(&node)), self.now);
+        self.nodes.insert(at.to_string(), node);
+    }
+
+    /// Deletes a node. Its pod is replaced.
+    fn lose_node(&mut self, name: &str) {
+        self.model.node_changed(&delta(self.nodes.remove(name).as_ref(), None), self.now);
+        let pod = self.pods.iter().find(|(_, pod)| pod["spec"]["nodeName"] == name).map(|(name, _)| name.clone());
+        pod.iter().for_each(|pod| self.replace(pod));
+    }
+
+    fn edit_group(&mut self, name: &str, edit: impl FnOnce(&mut Value)) {
+        let old = self.groups.get(name).cloned();
+        let group = self.groups.entry(name.into()).or_insert(json!({"metadata": {"name": name, "uid": name}}));
+        edit(group);
+        let generation = group["metadata"]["generation"].as_u64().unwrap_or(0);
+        let is_changed = old.as_ref().is_none_or(|old| old["spec"] != group["spec"]);
+        group["metadata"]["generation"] = json!(generation + u64::from(is_changed));
+        self.model.group_changed(&delta(old.as_ref(), Some(group)), self.now);
+    }
+
+    fn edit_pod(&mut self, name: &str, edit: impl FnOnce(&mut Value)) {
+        let old = self.pods.get(name).cloned();
+        let pod = self.pods.entry(name.into()).or_insert(json!({"metadata": {"name": name, "uid": name}}));
+        edit(pod);
+        self.model.pod_changed(&delta(old.as_ref(), Some(pod)), self.now);
+    }
+
+    /// Creates a pod, which is a member if there is a group of this name.
+    fn add_pod(&mut self, group: &str, priority: i64) -> String {
+        self.created += 1;
+        let name = format!("{group}.{}", self.created);
+        let reference = self.groups.contains_key(group).then(|| json!({"podGroupName": group}));
+        self.edit_pod(&name, |pod| pod["spec"] = json!({"priority": priority, "schedulingGroup": reference}));
+        name
+    }
+
+    fn add_gang(&mut self, name: &str, size: usize, priority: i64, mode: &str) -> Vec<String> {
+        let policy = json!({"gang": {"minCount": size}});
+        let spec = json!({"schedulingPolicy": policy, "priority": priority, "disruptionMode": {mode: {}}});
+        self.edit_group(name, |group| group["spec"] = spec);
+        (0..size).map(|_| self.add_pod(name, priority)).collect()
+    }
+
+    /// Deletes a pod and creates another one, as a Job does.
+    fn replace(&mut self, name: &str) {
+        let Some(pod) = self.pods.remove(name) else { return };
+        self.model.pod_changed(&delta(Some(&pod), None), self.now);
+        self.add_pod(name.split('.').next().unwrap(), pod["spec"]["priority"].as_i64().unwrap());
+    }
+
+    fn schedule(&mut self) -> Vec<PodBinding> {
+        self.model.wake(self.now);
+        self.model.schedule(100, self.now).bindings
+    }
+
+    fn bind(&mut self, binding: &PodBinding) {
+        let holds = |pod: &Value| pod["spec"]["nodeName"] == *binding.node && pod["status"]["phase"].is_null();
+        assert!(!self.pods.values().any(holds), "node {} is overcommitted", binding.node);
+        self.edit_pod(&binding.view.meta().name, |pod| pod["spec"]["nodeName"] = json!(&*binding.node));
+    }
+
+    fn refuse(&mut self, binding: &PodBinding) {
+        self.model.binding_ended(binding.clone(), BindingResult::Refused("no".into()), self.now, self.now);
+    }
+
+    /// Carries out all writes but bindings, and advances the time.
+    fn finish_step(&mut self) {
+        while let Some(report) = self.model.next_report() {
+            self.edit_pod(&report.view.meta().name, |pod| {
+                pod["status"]["message"] = json!(&*report.message);
+                report.nominated.iter().for_each(|node| pod["status"]["nominatedNodeName"] = json!(&**node));
+            });
+        }
+        while let Some(write) = self.model.pod_groups.conditions.start() {
+            let new = &write.condition;
+            let condition = json!({
+                "type": new.kind, "status": new.status, "message": new.message,
+                "observedGeneration": new.observed_generation,
+            });
+            self.edit_group(&write.group.meta().name, |group| group["status"]["conditions"] = json!([condition]));
+            self.model.pod_groups.conditions.finish(&write, true);
+        }
+        while let Some(eviction) = self.model.next_eviction() {
+            self.evicted.push(eviction.cause);
+            self.replace(&eviction.victim.meta().name);
+        }
+        self.now += STEP;
+    }
+
+    fn run(&mut self, steps: usize) {
+        for _ in 0..steps {
+            self.schedule().iter().for_each(|binding| self.bind(binding));
+            self.finish_step();
+        }
+    }
+
+    /// Returns the nodes of a group in order.
+    fn nodes_of(&self, group: &str) -> Vec<usize> {
+        let members = self.pods.iter().filter(|(name, _)| name.split('.').next() == Some(group));
+        let mut nodes: Vec<usize> =
+            members.filter_map(|(_, pod)| pod["spec"]["nodeName"].as_str()?.parse().ok()).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    fn message(&self, group: &str) -> &str {
+        self.groups[group]["status"]["conditions"][0]["message"].as_str().unwrap_or("none")
+    }
+
+    fn minimum(&self, group: &str) -> usize {
+        self.groups[group]["spec"]["schedulingPolicy"]["gang"]["minCount"].as_u64().unwrap() as usize
+    }
+}
+
+#[test]
+fn after_refusals_kills_and_lost_nodes_no_gang_runs_in_part_and_each_that_fits_runs() {
+    let mut causes = Vec::new();
+    for seed in 0..std::env::var("KELSON_TEST_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(60) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut world = World::new(10, json!({}));
+        world.settings.config.workers = 1 + seed as usize % 3;
+        world.restart();
+        for step in 0..14 {
+            let priority = rng.random_range(0..4);
+            match rng.random_range(0..7) {
+                0 => world.add_node(10 + step),
+                1 => world.nodes.keys().choose(rng).cloned().iter().for_each(|node| world.lose_node(node)),
+                2 => _ = world.add_pod("alone", priority),
+                kind => {
+                    let mode = if kind < 5 { "all" } else { "single" };
+                    world.add_gang(&format!("g{step}"), rng.random_range(2..6), priority, mode);
+                }
+            }
+            let bindings = world.schedule();
+            for name in world.groups.keys() {
+                let new = bindings.iter().filter(|one| one.view.meta().name.starts_with(&format!("{name}."))).count();
+                let is_whole = new + world.nodes_of(name).len() == world.minimum(name);
+                assert!(new == 0 || is_whole, "seed {seed}: {name} is placed in part");
+            }
+            for binding in &bindings {
+                match rng.random_range(0..10) {
+                    0 => world.refuse(binding),
+                    1 => {
+                        world.restart();
+                        break;
+                    }
+                    _ => world.bind(binding),
+                }
+            }
+            world.finish_step();
+        }
+
+        // The release of one gang can start another, which can preempt a part of a third.
+        world.run(4 * TIMEOUT_STEPS);
+        for (name, group) in &world.groups {
+            let bound = world.nodes_of(name).len();
+            assert!(bound == 0 || bound == world.minimum(name), "seed {seed}: {name} runs in part");
+            let specs = world.pods.values().map(|pod| &pod["spec"]).filter(|spec| spec["nodeName"].is_string());
+            let taken = specs.filter(|spec| spec["priority"].as_i64() >= group["spec"]["priority"].as_i64()).count();
+            assert!(bound > 0 || taken + world.minimum(name) > world.nodes.len(), "seed {seed}: {name} fits");
+        }
+        world.pods.values().for_each(|pod| world.model.pod_changed(&delta(Some(pod), None), world.now));
+        assert_eq!((world.model.pod_groups.iter().count(), world.model.queue.depths()), (0, [0; 3]), "seed {seed}");
+        causes.extend(world.evicted);
+    }
+    for cause in [EvictionCause::Pod, EvictionCause::Group, EvictionCause::PartialGang] {
+        assert!(causes.contains(&cause), "{cause:?} does not occur");
+    }
+}
+
+#[test]
+fn after_a_kill_the_rest_of_a_gang_comes_before_older_pods() {
+    let mut world = World::new(3, json!({}));
+    world.add_gang("g", 3, 0, "single");
+    let bindings = world.schedule();
+    world.bind(&bindings[0]);
+    world.add_pod("alone", 0);
+    world.restart();
+    world.run(1);
+    assert_eq!(world.nodes_of("g"), [0, 1, 2]);
+}
+
+#[test]
+fn a_member_that_is_always_refused_backs_off_and_its_gang_is_released_in_the_end() {
+    let mut world = World::new(2, json!({}));
+    world.add_gang("g", 2, 0, "single");
+    let bindings = world.schedule();
+    world.bind(&bindings[0]);
+    world.refuse(&bindings[1]);
+    while world.evicted.is_empty() {
+        let again = world.schedule();
+        world.refuse(&again[0]);
+        assert!(world.schedule().is_empty() && world.now <= 300_000);
+        world.finish_step();
+    }
+    assert_eq!((world.now, world.evicted), (300_000 + STEP, vec![EvictionCause::PartialGang]));
+}
+
+#[test]
+fn a_gang_keeps_its_pods_if_others_have_succeeded_or_it_grows_or_there_is_no_timeout() {
+    for case in ["succeeded", "grown", "grown before a restart", "no timeout"] {
+        let arguments = json!({"partialGangTimeoutSeconds": if case == "no timeout" { 0 } else { 20 }});
+        let mut world = World::new(2, json!({"pluginConfig": [{"name": "GangScheduling", "args": arguments}]}));
+        let pods = world.add_gang("g", 2, 0, "all");
+        world.run(1);
+        match case {
+            "succeeded" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Succeeded")),
+            "no timeout" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Failed")),
+            _ => world.edit_group("g", |group| group["spec"]["schedulingPolicy"]["gang"]["minCount"] = json!(3)),
+        }
+        world.add_pod("alone", 0);
+        world.run(1);
+        world.add_pod("g", 0);
+        if case == "grown before a restart" {
+            world.restart();
+        }
+        world.run(TIMEOUT_STEPS);
+        assert_eq!((world.evicted.len(), world.message("g")), (0, ""), "{case}");
+    }
+}
+
+#[test]
+fn a_gang_preempts_only_if_it_then_fits_and_takes_other_gangs_as_their_mode_says() {
+    for (mode, victims) in [("all", 3), ("single", 2)] {
+        let mut world = World::new(3, json!({}));
+        world.add_gang("low", 3, 0, mode);
+        world.run(1);
+        world.add_gang("huge", 4, 9, mode);
+        world.run(2);
+        assert!(world.evicted.is_empty());
+        assert!(
+            world.message("huge").ends_with("preemption: minCount (4) cannot be satisfied: 3 scheduled, 0 remaining")
+        );
+
+        let pods = world.add_gang("high", 2, 5, mode);
+        world.run(1);
+        let expected = format!(
+            "minCount (2) cannot be satisfied: 0 scheduled, 1 remaining, pod group preemption: found a placement for \
+             podgroup, preempting {victims} victims"
+        );
+        assert_eq!(world.message("high"), expected);
+        world.run(2);
+        assert_eq!((world.evicted.len(), world.nodes_of("high").len()), (victims, 2));
+        assert_eq!(world.pods[&pods[0]]["status"]["nominatedNodeName"], world.pods[&pods[0]]["spec"]["nodeName"]);
+    }
+}
+
+#[test]
+fn a_group_waits_silently_for_gates_and_reports_members_of_another_priority() {
+    let mut world = World::new(3, json!({}));
+    world.add_gang("g", 1, 0, "single");
+    let gated = json!({"schedulingGroup": {"podGroupName": "g"}, "schedulingGates": [{}], "priority": 1});
+    world.edit_pod("g.gated", |pod| pod["spec"] = gated);
+    world.run(2);
+    assert_eq!((world.nodes_of("g").len(), world.message("g")), (0, "none"));
+    world.edit_pod("g.gated", |pod| pod["spec"]["schedulingGates"] = json!([]));
+    world.run(1);
+    assert!(world.message("g").ends_with("the same priority as the pod group's priority, got 1 and 0"));
+    assert_eq!(world.model.ready(), 0, "reports cause no attempt");
+    world.edit_pod("g.gated", |pod| pod["status"]["phase"] = json!("Failed"));
+    world.run(1);
+    assert_eq!(world.nodes_of("g").len(), 1);
+}
+
+#[test]
+fn a_profile_gives_groups_the_smallest_domain_within_their_constraints() {
+    let profile = json!({
+        "plugins": {"multiPoint": {"enabled": [{"name": "SmallestTopologyDomain"}]}},
+        "pluginConfig": [{"name": "SmallestTopologyDomain", "args": {"levels": ["zone", "rack"]}}],
+    });
+    let mut world = World::new(12, profile);
+    world.lose_node("0");
+    world.add_gang("pair", 2, 0, "all");
+    world.add_gang("four", 4, 0, "all");
+    world.run(1);
+    assert_eq!((world.nodes_of("pair"), world.nodes_of("four")), (vec![2, 3], vec![4, 5, 6, 7]));
+
+    world.add_gang("five", 5, 0, "all");
+    let required = json!({"kai.scheduler/topology": "t", "kai.scheduler/topology-required-placement": "zone"});
+    world.edit_group("five", |group| group["metadata"]["annotations"] = required);
+    world.run(1);
+    assert_eq!(world.message("five"), "waiting for the Topology \"t\" to be created");
+    let topology = json!({"metadata": {"name": "t"}, "spec": {"levels": [{"nodeLabel": "zone"}]}});
+    world.model.topology_changed(&delta(None, Some(&topology)), world.now);
+    world.run(1);
+    assert!(world.message("five").contains("0/3 placements are available"), "{}", world.message("five"));
+    world.edit_group("five", |group| group["metadata"]["annotations"] = json!({}));
+    world.run(1);
+    assert_eq!(world.nodes_of("five"), [1, 8, 9, 10, 11]);
+}
+
+#[test]
+fn gangs_of_the_coscheduling_plugin_preempt_each_other_whole() {
+    let mut world = World::new(3, json!({}));
+    for (group, size, priority) in [("low", 3, 0), ("high", 2, 5)] {
+        for at in 0..size {
+            world.edit_pod(&format!("{group}.m{at}"), |pod| {
+                pod["spec"]["priority"] = json!(priority);
+                pod["metadata"]["labels"] = json!({
+                    "scheduling.x-k8s.io/pod-group": group,
+                    "pod-group.scheduling.sigs.k8s.io/min-available": size.to_string(),
+                });
+            });
+        }
+        world.run(2);
+        assert_eq!(world.nodes_of(group).len(), size);
+    }
+    assert_eq!(world.evicted, [EvictionCause::Group; 3]);
+}

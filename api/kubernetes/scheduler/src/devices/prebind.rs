@@ -162,6 +162,8 @@ async fn reserve(
         if claim.meta().is_terminating() {
             return Err(format!("claim {key} got deleted in the meantime"));
         }
+        // Another member of the pod's group may have written the allocation that they share.
+        let given = given.filter(|given| Some(&given.devices) != has);
         if given.is_some() && has.is_some() {
             return Err(format!("claim {key} got allocated elsewhere in the meantime"));
         }

@@ -15,6 +15,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
@@ -114,7 +115,7 @@ func check(ctx context.Context, s *snapshot) (*answer, error) {
 		Devices:  map[string]map[string]*resourceapi.AllocationResult{},
 	}
 	state := framework.NewCycleState()
-	only, status, _ := scheduler.RunPreFilterPlugins(ctx, state, s.Pod)
+	only, status, narrowing := scheduler.RunPreFilterPlugins(ctx, state, s.Pod)
 	if status.IsRejected() {
 		result.Refused = status.Message()
 		return result, nil
@@ -130,7 +131,7 @@ func check(ctx context.Context, s *snapshot) (*answer, error) {
 	for _, node := range all {
 		name := node.Node().Name
 		if !only.AllNodes() && !only.NodeNames.Has(name) {
-			result.Rejected[name] = []string{"node(s) didn't satisfy plugin(s) [NodeAffinity]"}
+			result.Rejected[name] = []string{fmt.Sprintf("node(s) didn't satisfy plugin(s) %v", sets.List(narrowing))}
 			continue
 		}
 		switch status := scheduler.RunFilterPlugins(ctx, state, s.Pod, node); {

@@ -260,6 +260,16 @@ integration: build ## Kubernetes' integration tests: make integration ARGS="--pa
 	@$(if $(REAL),bash .ci/kubernetes "$(PEERS)" kube-apiserver kube-controller-manager)
 	@tests/suites/integration.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/integration" $(if $(REAL),--real "$(PEERS)") $(ARGS)
 
+.PHONY: scheduler-integration scheduler-perf
+scheduler-integration: build ## Kubernetes' tests of the scheduler: make scheduler-integration ARGS="--packages podgroup"
+	@bash .ci/kubernetes "$(PEERS)" kube-apiserver $(if $(REAL),kube-scheduler)
+	@tests/suites/scheduler_integration.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/scheduler" --peers "$(PEERS)" $(if $(REAL),--real "$(PEERS)") $(ARGS)
+
+scheduler-perf: PROFILE = dist
+scheduler-perf: compile ## scheduler_perf's workloads next to kube-scheduler: make scheduler-perf ARGS="--only Affinity"
+	@bash .ci/kubernetes "$(PEERS)" kube-scheduler
+	@tests/suites/scheduler_perf.py "$(PROGRAM)" "$(CACHE)/scheduler" --peers "$(PEERS)" $(ARGS)
+
 envtest-suites: build ## the envtest suites of four operators: make envtest-suites ARGS="--packages flux"
 	@$(if $(REAL),bash .ci/kubernetes "$(PEERS)" kube-apiserver)
 	@tests/suites/envtest.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/envtest-suites" $(if $(REAL),--real "$(PEERS)") $(ARGS)

@@ -6,7 +6,7 @@ import sys
 from dataclasses import dataclass, field
 
 from go_modules import CONTROLLER_RUNTIME, Workspace, replace_once
-from go_tests import Package, Runner, parse_arguments
+from go_tests import Package, Runner, argument_parser
 
 
 @dataclass(frozen=True)
@@ -73,7 +73,7 @@ def link_trimmed_path(suite: Suite, package: Package) -> None:
 
 
 def main() -> bool:
-    options = parse_arguments(__doc__, seconds=1800)
+    options = argument_parser(__doc__, seconds=1800).parse_args()
     runner = Runner("envtest", options)
     for suite in SUITES:
         workspace = Workspace(options.results / suite.name)

@@ -52,19 +52,17 @@ class Package:
         return sorted(re.findall(r"^func (Test(?![a-z])\w*)\(\w+ \*testing\.T\)", text, re.MULTILINE))
 
 
-def parse_arguments(description: str | None, seconds: int) -> argparse.Namespace:
+def argument_parser(description: str | None, seconds: int) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("kelson", type=Path)
-    parser.add_argument("results", type=Path)
+    parser.add_argument("results", type=lambda text: Path(text).resolve())
     parser.add_argument("--packages", default="", help="pattern of the packages to run")
     parser.add_argument("--only", default="", help="pattern of the top-level tests to run")
     parser.add_argument("--resume", action="store_true", help="keep the outcomes of tests that have run")
     parser.add_argument("--real", type=Path, help="folder with Kubernetes' programs, which run in place of Kelson's")
     parser.add_argument("--jobs", type=int, default=1, help="test programs that run at the same time")
     parser.add_argument("--seconds", type=int, default=seconds, help="time limit of one test program")
-    options = parser.parse_args()
-    options.results = options.results.resolve()
-    return options
+    return parser
 
 
 class Runner:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from control_plane import KNOWN
 from go_modules import Workspace
-from go_tests import Package, Runner, parse_arguments
+from go_tests import Package, Runner, argument_parser
 from integration_sources import COMBINED, EXTENSIONS, KUBERNETES, folders, prepare, tests_in
 from outcomes import PASSED, SKIPPED, KnownFailures
 from releases import UPSTREAM
@@ -74,7 +74,7 @@ def packages(workspace: Workspace) -> list[Package]:
 
 
 def main() -> bool:
-    options = parse_arguments(__doc__, seconds=600)
+    options = argument_parser(__doc__, seconds=600).parse_args()
     runner = IntegrationRunner(options)
     workspace = Workspace(options.results / "workspace", UPSTREAM)
     if options.real and not (options.real / "kube-controller-manager").exists():

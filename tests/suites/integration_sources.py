@@ -227,10 +227,10 @@ def folders(kubernetes: Path, suffix: str = "_suite.go") -> list[str]:
     return sorted(folder for folder in found if not LEFT_OUT.match(folder))
 
 
-def combine(kubernetes: Path) -> None:
+def combine(kubernetes: Path, names: list[str]) -> None:
     """Turns the test packages into libraries of one test program, because each linking takes 15 s and 80 MB."""
     imports, functions = "", defaultdict[str, str](str)
-    for number, name in enumerate(folders(kubernetes, "_test.go")):
+    for number, name in enumerate(names):
         folder = kubernetes / "test/integration" / name
         for file in list(folder.glob("*_test.go")):
             file.rename(file.with_name(file.name.removesuffix("_test.go") + "_suite.go"))
@@ -255,7 +255,7 @@ def prepare(workspace: Workspace) -> None:
     shutil.copytree(UPSTREAM / "external", kubernetes / "test/external")
     redirect_servers(kubernetes)
     redirect_controllers(kubernetes)
-    combine(kubernetes)
+    combine(kubernetes, folders(kubernetes, "_test.go"))
     # Files of Go modules lose their permissions.
     (kubernetes / "test/integration/client/testdata/exec-plugin.sh").chmod(0o755)
     insert(extensions / "test/integration/fixtures/server.go", start_of("startDefaultServer"), EXTENSIONS_SERVER)

@@ -49,7 +49,7 @@ func RunController(ctx context.Context, name string, arguments ...string) {
 func runControllerManager(ctx context.Context, arguments []string) {
 	arguments = slices.DeleteFunc(arguments, func(argument string) bool { return argument == "" })
 	common := []string{"--secure-port=0", "--kube-api-qps=1000", "--kube-api-burst=1000"}
-	ended, err := start(ctx, controllerManager, slices.Concat(common, gateArguments(), arguments))
+	_, ended, err := start(ctx, controllerManager, slices.Concat(common, gateArguments(), arguments))
 	if err == nil {
 		<-ended
 	}

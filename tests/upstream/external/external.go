@@ -1,4 +1,4 @@
-// Package external lets Kubernetes' integration tests use an API server and controllers that are separate processes.
+// Package external lets Kubernetes' integration tests use servers, controllers and schedulers in separate processes.
 // tests/suites/integration.py adds it to a copy of Kubernetes' module. The programs are taken from PATH.
 package external
 
@@ -38,6 +38,7 @@ const (
 
 // Server is a running API server.
 type Server struct {
+	Process *os.Process
 	// Config authenticates as system:apiserver in system:masters, like the loopback client of kube-apiserver.
 	Config *rest.Config
 	// Stop ends the process and removes its files.
@@ -50,21 +51,21 @@ type Server struct {
 var latest atomic.Pointer[Server]
 
 // start runs a program until the context ends. The channel is closed when the process has ended.
-func start(ctx context.Context, program string, arguments []string) (<-chan struct{}, error) {
+func start(ctx context.Context, program string, arguments []string) (*os.Process, <-chan struct{}, error) {
 	fmt.Fprintln(os.Stderr, "starting", program, strings.Join(arguments, " "))
 	command := exec.CommandContext(ctx, program, arguments...)
 	command.Stdout, command.Stderr = os.Stderr, os.Stderr
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.WaitDelay = stopTimeout
 	if err := command.Start(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		fmt.Fprintln(os.Stderr, program, "ended:", command.Wait())
 	}()
-	return ended, nil
+	return command.Process, ended, nil
 }
 
 // StartServer starts kube-apiserver with the flags and the feature gates of the test. It closes `listener`, if there
@@ -89,11 +90,12 @@ func StartServer(flags Flags, listener net.Listener, healthy bool) (_ *Server, e
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended, err := start(ctx, "kube-apiserver", slices.Concat(flags.arguments(), gateArguments()))
+	process, ended, err := start(ctx, "kube-apiserver", slices.Concat(flags.arguments(), gateArguments()))
 	if err != nil {
 		cancel()
 		return nil, err
 	}
+	server.Process = process
 	server.Stop = sync.OnceFunc(func() {
 		cancel()
 		<-ended

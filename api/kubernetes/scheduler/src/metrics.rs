@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kelson_common::prometheus::{Kind, Labels, TextWriter};
@@ -60,6 +61,7 @@ const SLI_SECONDS: [f64; 20] = exponential(0.01, 2.0);
 const POINT_SECONDS: [f64; 12] = exponential(0.0001, 2.0);
 const ATTEMPTS: [f64; 5] = exponential(1.0, 2.0);
 const VICTIMS: [f64; 7] = exponential(1.0, 2.0);
+const GROUP_VICTIMS: [f64; 11] = exponential(1.0, 2.0);
 /// Number of attempts from which on all pods share one label.
 const MANY_ATTEMPTS: u32 = 15;
 
@@ -102,6 +104,9 @@ struct Counts {
     incoming: BTreeMap<(&'static str, &'static str), u64>,
     preemptions: u64,
     victims: Histogram,
+    /// By profile and result.
+    group_attempts: BTreeMap<(usize, &'static str), u64>,
+    group_victims: Histogram,
     sizes: Sizes,
 }
 
@@ -112,6 +117,7 @@ pub struct Metrics {
     profiles: Vec<String>,
     counts: Mutex<Counts>,
     leading: watch::Sender<bool>,
+    is_syncing: AtomicBool,
 }
 
 impl Metrics {
@@ -134,8 +140,11 @@ impl Metrics {
                 incoming: BTreeMap::new(),
                 preemptions: 0,
                 victims: Histogram::new(&VICTIMS),
+                group_attempts: BTreeMap::new(),
+                group_victims: Histogram::new(&GROUP_VICTIMS),
                 sizes: Sizes::default(),
             }),
+            is_syncing: AtomicBool::new(false),
             leading: watch::Sender::new(false),
             profiles,
         })
@@ -145,6 +154,15 @@ impl Metrics {
     pub async fn wait_leading(&self) {
         // The sender is a field of `self`, so the channel stays open.
         let _ = self.leading.subscribe().wait_for(|leading| *leading).await;
+    }
+
+    /// Whether the scheduler has read the cluster state. A candidate of an election is also ready before it starts.
+    pub fn is_ready(&self, is_candidate: bool) -> bool {
+        !self.is_syncing.load(Ordering::Relaxed) && (is_candidate || *self.leading.borrow())
+    }
+
+    pub(super) fn set_syncing(&self, is_syncing: bool) {
+        self.is_syncing.store(is_syncing, Ordering::Relaxed);
     }
 
     pub(super) fn set_leading(&self, leading: bool) {
@@ -200,6 +218,14 @@ impl Metrics {
         if let Some(victims) = victims {
             counts.victims.observe(victims as f64, 1);
         }
+    }
+
+    pub(super) fn group_attempted(&self, profile: usize, result: &'static str) {
+        *self.counts.lock().group_attempts.entry((profile, result)).or_default() += 1;
+    }
+
+    pub(super) fn group_preempted(&self, victims: usize) {
+        self.counts.lock().group_victims.observe(victims as f64, 1);
     }
 
     pub(super) fn set_sizes(&self, sizes: Sizes) {
@@ -265,6 +291,19 @@ impl Metrics {
         page.describe(name, Kind::Histogram, "Pods evicted for another one.");
         counts.victims.write(page, name, &[]);
         self.write_sizes(page, &counts.sizes);
+        self.write_groups(page, &counts);
+    }
+
+    fn write_groups(&self, page: &mut TextWriter, counts: &Counts) {
+        let name = "scheduler_podgroup_schedule_attempts_total";
+        page.describe(name, Kind::Counter, "Attempts to schedule pod groups, by the result.");
+        for ((profile, result), attempts) in &counts.group_attempts {
+            let profile = self.profiles.get(*profile).map_or("", String::as_str);
+            page.sample(name, &[("profile", &profile), ("result", result)], attempts);
+        }
+        let name = "scheduler_workload_preemption_victims";
+        page.describe(name, Kind::Histogram, "Pods evicted for a pod group.");
+        counts.group_victims.write(page, name, &[]);
     }
 
     fn write_sizes(&self, page: &mut TextWriter, sizes: &Sizes) {

@@ -27,6 +27,7 @@ pub struct ClaimConsumer {
     pub namespace: Arc<str>,
     pub name: Arc<str>,
     pub uid: Arc<str>,
+    pub has_group: bool,
 }
 
 /// Devices to allocate to a claim.
@@ -163,7 +164,7 @@ async fn reserve(
             return Err(format!("claim {key} got deleted in the meantime"));
         }
         // Another member of the pod's group may have written the allocation that they share.
-        let given = given.filter(|given| Some(&given.devices) != has);
+        let given = given.filter(|given| !pod.has_group || Some(&given.devices) != has);
         if given.is_some() && has.is_some() {
             return Err(format!("claim {key} got allocated elsewhere in the meantime"));
         }
@@ -302,7 +303,7 @@ mod tests {
         };
         let claims = claims.into_iter().map(|(claim, allocation)| (view_of(&claim), allocation.map(given))).collect();
         let writes = ClaimWrites {
-            pod: ClaimConsumer { namespace: "d".into(), name: "p".into(), uid: "p1".into() },
+            pod: ClaimConsumer { namespace: "d".into(), name: "p".into(), uid: "p1".into(), has_group: false },
             claims,
             extended: None,
             stale: Vec::new(),

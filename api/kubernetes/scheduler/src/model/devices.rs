@@ -212,7 +212,12 @@ impl Model {
         binding: &PodBinding,
     ) -> Option<Result<(ClaimWrites, Option<DeviceReservation>), String>> {
         let meta = binding.view.meta();
-        let pod = ClaimConsumer { namespace: meta.namespace.clone(), name: meta.name.clone(), uid: meta.uid.clone() };
+        let pod = ClaimConsumer {
+            namespace: meta.namespace.clone(),
+            name: meta.name.clone(),
+            uid: meta.uid.clone(),
+            has_group: binding.view.group.is_some(),
+        };
         let plan = self.cluster.device_plan(binding.id).cloned().unwrap_or_default();
         let mut claims = Vec::new();
         for (name, view) in self.claims_of(binding) {

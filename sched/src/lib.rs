@@ -2,8 +2,8 @@
 //!
 //! Decisions are kube-scheduler's: its filters in their order, its scores with their weights, its queue. What differs
 //! is the way there: nodes are columns, equal pods are one class, a class keeps its nodes in score order and reads what
-//! changed instead of looking at all nodes for each pod, and capacity is claimed by compare-and-swap so that several
-//! workers may place pods at once. No I/O, no clock, no encoding: the driver brings those.
+//! changed instead of looking at all nodes for each pod, and several workers evaluate the next pods while decisions
+//! keep the order of the batch. No I/O, no clock, no encoding: the driver brings those.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -21,6 +21,7 @@ mod deprecated;
 mod devices;
 mod interner;
 mod nodes;
+mod parallel;
 mod pipeline;
 mod pods;
 mod profile;
@@ -51,6 +52,7 @@ pub use devices::objects::{
 pub use nodes::ledger::NodeId;
 pub use nodes::selector::{NodeSelectorTerm, Operator, Requirement};
 pub use nodes::taint::{Taint, TaintEffect, Toleration, TolerationOperator};
+pub use parallel::pool::MAX_WORKERS;
 pub use pods::class::{Pod, PodClass};
 pub use pods::resources::{ContainerRequests, DEFAULT_MEMORY, DEFAULT_MILLI_CPU, PodRequests, Resources};
 pub use pods::template::{HostPort, PodId, PodTemplate, Protocol};

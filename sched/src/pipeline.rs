@@ -10,6 +10,14 @@ use crate::state::ClusterState;
 use crate::topology::domains::TopologyCounts;
 use crate::volumes::filter::VolumeFilter;
 
+/// Result of the first filter that rejects a node. The frequent cases allocate no memory.
+pub(crate) enum Rejection {
+    /// Some resources are insufficient.
+    Resources,
+    Volumes(Vec<Reason>),
+    Other(Reason),
+}
+
 /// Outdated after a change of any node's labels or taints, or of volumes, devices or claims.
 #[derive(Debug)]
 pub(crate) struct FilterPipeline {
@@ -21,14 +29,14 @@ pub(crate) struct FilterPipeline {
 
 impl FilterPipeline {
     pub fn new(state: &ClusterState, class: &PodClass) -> FilterPipeline {
+        FilterPipeline::with_devices(state, class, DeviceFilter::new(state, class))
+    }
+
+    /// Like [`FilterPipeline::new`], with the result of [`DeviceFilter::new`].
+    pub fn with_devices(state: &ClusterState, class: &PodClass, device_filter: Option<DeviceFilter>) -> FilterPipeline {
         let mut node_filter = NodeFilter::new(state, class);
         let topology = TopologyCounts::new(state, class, &mut node_filter);
-        FilterPipeline {
-            node_filter,
-            topology,
-            volume_filter: VolumeFilter::new(state, class),
-            device_filter: DeviceFilter::new(state, class),
-        }
+        FilterPipeline { node_filter, topology, volume_filter: VolumeFilter::new(state, class), device_filter }
     }
 
     /// Returns the reason that rejects the pod on all nodes.
@@ -50,32 +58,44 @@ impl FilterPipeline {
 
     /// Returns the reasons of the first filter that rejects a node. Empty if the node is feasible or absent.
     pub fn reasons(&mut self, state: &ClusterState, class: &PodClass, id: NodeId) -> Vec<Reason> {
+        match self.rejection(state, class, id) {
+            None => Vec::new(),
+            Some(Rejection::Resources) => filter::insufficient_resources(state, class, id),
+            Some(Rejection::Volumes(reasons)) => reasons,
+            Some(Rejection::Other(reason)) => vec![reason],
+        }
+    }
+
+    /// Runs the filters until one rejects a node. `None` if the node is feasible or absent.
+    pub fn rejection(&mut self, state: &ClusterState, class: &PodClass, id: NodeId) -> Option<Rejection> {
         let looked = self.node_filter.check(state, class, state.node(id));
         match looked {
             // `NodeDeclaredFeatures` is the last filter, so the other filters run first.
             Ok(_) | Err(NodeRejection::Features) => {}
-            Err(NodeRejection::Taint) => return vec![filter::taint_reason(state, class, state.node(id))],
-            Err(barred) => return filter::reason(barred).into_iter().collect(),
+            Err(NodeRejection::Taint) => {
+                return Some(Rejection::Other(filter::taint_reason(state, class, state.node(id))));
+            }
+            Err(barred) => return filter::reason(barred).map(Rejection::Other),
         }
-        let shortages = filter::missing_resources(state, class, id);
-        if !shortages.is_empty() {
-            return shortages;
+        if filter::has_port_conflict(state, class, id) {
+            return Some(Rejection::Other(Reason::Ports));
         }
-        let volumes =
-            self.volume_filter.as_ref().map_or(Ok(Default::default()), |volume_filter| volume_filter.check(state, id));
-        if let Err(reasons) = volumes {
-            return reasons;
+        if !filter::amounts_on(state, class, id).all(|take| state.ledger.has_room(id, take)) {
+            return Some(Rejection::Resources);
+        }
+        if let Some(Err(reasons)) = self.volume_filter.as_ref().map(|volume_filter| volume_filter.check(state, id)) {
+            return Some(Rejection::Volumes(reasons));
         }
         if !self.topology.is_empty() {
             let mut cells = Vec::with_capacity(self.topology.width());
             self.topology.cells(id, &mut cells);
             if let Err(reason) = self.topology.check(class, &cells) {
-                return vec![reason];
+                return Some(Rejection::Other(reason));
             }
         }
         if let Some(Err(reason)) = self.device_filter.as_ref().map(|device_filter| device_filter.score(state, id)) {
-            return vec![reason];
+            return Some(Rejection::Other(reason));
         }
-        looked.err().and_then(filter::reason).into_iter().collect()
+        looked.err().and_then(filter::reason).map(Rejection::Other)
     }
 }

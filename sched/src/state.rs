@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub features: Box<[Arc<str>]>,
 }
 
-/// Data that all workers share. During a batch they write only to the ledger and the journal.
+/// Data that all workers share. Only the thread that commits changes it, and no other worker runs meanwhile.
 #[derive(Debug)]
 pub(crate) struct ClusterState {
     pub rules: ReleaseRules,
@@ -196,6 +196,7 @@ impl ClusterState {
             self.image_epoch += 1;
         }
         if filters_affected || capacity_changed {
+            self.devices.table.versions.node_changed(&spec.name, id);
             self.record_change(id, filters_affected);
         }
         events
@@ -294,6 +295,7 @@ impl ClusterState {
         node.present = false;
         node.unschedulable = false;
         self.present -= 1;
+        self.devices.table.versions.node_removed(name);
         self.record_change(id, true);
         self.free_row(id);
         true

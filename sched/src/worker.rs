@@ -1,34 +1,28 @@
-//! Worker that places pods on the shared state, with its own node rankings.
-
-use std::sync::atomic::Ordering;
-
-use rustc_hash::{FxHashMap, FxHashSet};
+//! The choice of a node for one pod: from a ranking, or by a scan of all nodes.
 
 use crate::nodes::filter::amounts_on;
 use crate::nodes::ledger::NodeId;
 use crate::pipeline::FilterPipeline;
 use crate::pods::class::PodClass;
+use crate::scoring::claim_filters::ClaimFilters;
 use crate::scoring::normalizer::{CELLS, Key, ScoreNormalizer};
 use crate::scoring::plugins::{self, NodeScores};
-use crate::scoring::ranking::{MAX_BUCKETS, NodeRanking};
+use crate::scoring::ranking::MAX_BUCKETS;
+use crate::scoring::ranking_cache::RankingCache;
 use crate::state::ClusterState;
 use crate::topology::domains;
 
-/// Maximum number of entries in all rankings of a worker, 12 bytes each. The least recently used rankings are dropped.
-const MAX_RANKED_NODES: usize = 4 << 20;
-/// Fixed cost of taking over a ranking, in moved nodes.
-const TAKEOVER_COST: usize = 16;
-/// Total cost of takeovers that a class can spend in a small cluster, in moved nodes.
-const MIN_TAKEOVER_BUDGET: usize = 256;
+/// Whether a ranking can serve a class. Classes that are restricted to nodes by name have few nodes to scan, unless
+/// they need the counts for pod constraints.
+pub(crate) fn is_rankable(state: &ClusterState, class: &PodClass) -> bool {
+    (class.node_names.is_none() || domains::has_pod_constraints(state, class))
+        && plugins::max_node_local(class) < MAX_BUCKETS
+}
 
-/// State that a worker keeps between batches.
+/// State that the thread that commits keeps between batches.
 #[derive(Debug)]
 pub(crate) struct PlacementWorker {
-    rankings: FxHashMap<u64, NodeRanking>,
-    /// The class whose ranking others can take over, by `PodClass::ranking_hash`.
-    lenders: FxHashMap<u64, u64>,
-    ranked_nodes: usize,
-    clock: u64,
+    pub rankings: RankingCache,
     random: RandomNumbers,
     scan: NodeScan,
     normalizer: ScoreNormalizer,
@@ -48,10 +42,7 @@ impl PlacementWorker {
     /// Creates a worker. `seed` decides the choice among nodes with equal scores.
     pub fn new(seed: u64) -> PlacementWorker {
         PlacementWorker {
-            rankings: FxHashMap::default(),
-            lenders: FxHashMap::default(),
-            ranked_nodes: 0,
-            clock: 0,
+            rankings: RankingCache::default(),
             random: RandomNumbers::new(seed),
             scan: NodeScan::default(),
             normalizer: ScoreNormalizer::default(),
@@ -60,94 +51,39 @@ impl PlacementWorker {
 
     /// Chooses the node with the best score and claims it. Returns `None` if no node is feasible.
     pub fn place(&mut self, state: &ClusterState, class: &PodClass) -> Option<NodeId> {
-        let asked_before = class.mark_requested();
-        let bound = domains::has_pod_constraints(state, class);
-        // Classes with pod constraints need a ranking for their counts. Classes that are restricted to nodes by name
-        // have few nodes to scan.
-        let has_ranking = || self.rankings.contains_key(&class.id) || self.lenders.contains_key(&class.ranking_hash);
-        let ranked = !class.needs_reservation
-            && (bound || class.node_names.is_none() && (asked_before || has_ranking()))
-            && plugins::max_node_local(class) < MAX_BUCKETS;
-        loop {
-            let id = if ranked { self.choose_ranked(state, class) } else { self.choose_scanned(state, class) }?;
-            if state.claim(id, class) {
-                return Some(id);
-            }
-            // Another worker claimed the node first, and its journal entry may not be visible yet.
-            if let Some(ranking) = self.rankings.get_mut(&class.id) {
-                ranking.rank(state, class, id);
-            }
+        self.choose(state, class).filter(|id| state.claim(*id, class))
+    }
+
+    /// Returns a node with the best score. `None` if no node is feasible.
+    pub fn choose(&mut self, state: &ClusterState, class: &PodClass) -> Option<NodeId> {
+        if !is_rankable(state, class) {
+            return self.choose_scanned(state, class);
         }
+        // A scan would have to count pods or to allocate devices on all nodes.
+        let is_costly = || class.needs_reservation || domains::has_pod_constraints(state, class);
+        if class.mark_requested() || is_costly() || self.rankings.note_similar(class) {
+            return self.choose_ranked(state, class);
+        }
+
+        // The first pod of its kind may be the only one, so no ranking is kept for it.
+        if self.rankings.get(class).is_none() {
+            return self.choose_scanned(state, class);
+        }
+        let best = self.choose_ranked(state, class);
+        self.rankings.remove(class);
+        best
     }
 
     fn choose_ranked(&mut self, state: &ClusterState, class: &PodClass) -> Option<NodeId> {
         let random = self.random.next();
-        self.clock += 1;
-        if !self.rankings.contains_key(&class.id) {
-            self.take_over(state, class);
+        let ranking = self.rankings.current(state, class);
+        if class.needs_reservation {
+            return ranking.best_passing(state, class, &ClaimFilters::new(state, class), random);
         }
-        if let Some(ranking) = self.rankings.get_mut(&class.id) {
-            let before = ranking.size();
-            if ranking.update(state, class) {
-                self.ranked_nodes = self.ranked_nodes + ranking.size() - before;
-                ranking.last_used = self.clock;
-                if self.random.is_new() {
-                    ranking.prefetch(state, class, self.random.ahead());
-                }
-                return ranking.best(class, random);
-            }
-            self.ranked_nodes -= before;
-            self.rankings.remove(&class.id);
+        if self.random.is_new() {
+            ranking.prefetch(state, class, self.random.ahead());
         }
-        let mut ranking = NodeRanking::new(state, class);
-        ranking.last_used = self.clock;
-        let best = ranking.best(class, random);
-        self.evict_rankings(ranking.size());
-        self.ranked_nodes += ranking.size();
-        self.rankings.insert(class.id, ranking);
-        best
-    }
-
-    /// Moves the ranking of a similar class to this one. Classes that alternate would do so for each pod, so a class
-    /// gets a ranking of its own when its takeovers have cost about as much as creating one.
-    fn take_over(&mut self, state: &ClusterState, class: &PodClass) {
-        let spent = class.takeover_cost.load(Ordering::Relaxed);
-        let budget = (2 * state.nodes.len()).max(MIN_TAKEOVER_BUDGET);
-        let Some(max_nodes) = budget.checked_sub(spent + TAKEOVER_COST) else { return };
-        let Some(lender) = self.lenders.insert(class.ranking_hash, class.id) else { return };
-        let Some(ranking) = self.rankings.get_mut(&lender) else { return };
-        let before = ranking.size();
-        let Some(moved) = ranking.retarget(state, class, max_nodes) else { return };
-        self.ranked_nodes = self.ranked_nodes + ranking.size() - before;
-        class.takeover_cost.fetch_add(moved + TAKEOVER_COST, Ordering::Relaxed);
-        if let Some(ranking) = self.rankings.remove(&lender) {
-            self.rankings.insert(class.id, ranking);
-        }
-    }
-
-    fn evict_rankings(&mut self, more: usize) {
-        if self.ranked_nodes + more <= MAX_RANKED_NODES {
-            return;
-        }
-        // Dropping half of the rankings at once keeps this rare.
-        let mut by_age: Vec<(u64, u64)> =
-            self.rankings.iter().map(|(class, ranking)| (ranking.last_used, *class)).collect();
-        by_age.sort_unstable();
-        for (_, class) in by_age {
-            if self.ranked_nodes + more <= MAX_RANKED_NODES / 2 {
-                break;
-            }
-            if let Some(ranking) = self.rankings.remove(&class) {
-                self.ranked_nodes -= ranking.size();
-            }
-        }
-    }
-
-    /// Drops the rankings of removed classes.
-    pub fn retain_classes(&mut self, alive: &FxHashSet<u64>) {
-        self.rankings.retain(|class, _| alive.contains(class));
-        self.lenders.retain(|_, class| alive.contains(class));
-        self.ranked_nodes = self.rankings.values().map(NodeRanking::size).sum();
+        ranking.best(class, random)
     }
 
     /// Examines all nodes once, without a ranking.
@@ -325,31 +261,4 @@ pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, 
     let mut scored: Vec<_> = scan.nodes.iter().zip(scan.keys()).enumerate().map(scores).collect();
     scored.sort_unstable_by_key(|(id, ..)| *id);
     scored
-}
-
-#[cfg(all(test, not(loom)))]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::{Cluster, NodeSpec, PodTemplate};
-
-    #[test]
-    fn similar_classes_share_one_ranking_until_they_alternate_for_long() {
-        let mut cluster = Cluster::default();
-        let mut worker = PlacementWorker::new(1);
-        cluster.upsert_node(&NodeSpec { name: "node".into(), pods: 1000, ..NodeSpec::default() });
-        cluster.state.reserve_journal(1000);
-        let template = |at: usize| PodTemplate { namespace: at.to_string().into(), ..PodTemplate::default() };
-        let classes: Vec<_> = (0..20).map(|at| cluster.class(&Arc::new(template(at)))).collect();
-        for class in classes.iter().flat_map(|class| [class; 2]) {
-            assert!(worker.place(&cluster.state, class).is_some());
-        }
-        assert_eq!(worker.rankings.len(), 1);
-        for class in classes[..2].iter().cycle().take(100) {
-            assert!(worker.place(&cluster.state, class).is_some());
-        }
-        assert_eq!(worker.rankings.len(), 2);
-        assert_eq!(worker.ranked_nodes, worker.rankings.values().map(NodeRanking::size).sum::<usize>());
-    }
 }

@@ -265,7 +265,9 @@ fn run(seed: u64, steps: usize) {
     let templates = (0..6).map(|_| next_template(&mut rng)).collect();
     let mut profiles = vec![Profile::default()];
     profiles.extend((0..2).map(|_| random::profile::profile(&mut rng)));
-    let core = Cluster::with_profiles(1, seed, profiles.clone());
+    // Several workers must make the decisions of one. They share all work here, although the clusters are small.
+    let workers = [1, 2, 4][(seed % 3) as usize];
+    let core = Cluster::with_profiles(workers, seed, profiles.clone()).with_work_per_worker(0);
     let mut naive = Naive::default();
     naive.profiles = profiles;
     let mut pair = Pair { core, naive, templates, next_pod: 0, roomy };

@@ -39,7 +39,7 @@ fn check(cluster: &Cluster, nodes: &[NodeId], held: &HashMap<NodeId, (i64, i64, 
 #[test]
 fn workers_together_fill_the_cluster_and_no_more() {
     let mut rng = StdRng::seed_from_u64(7);
-    let mut cluster = Cluster::new(WORKERS, 1);
+    let mut cluster = Cluster::new(WORKERS, 1).with_work_per_worker(0);
     // Small capacity, so that the workers compete for the last free nodes.
     for at in 0..300 {
         cluster.upsert_node(&node(
@@ -136,7 +136,7 @@ fn claim(count: usize) -> ResourceClaim {
 #[test]
 fn a_device_is_never_given_twice() {
     let mut rng = StdRng::seed_from_u64(11);
-    let mut cluster = Cluster::new(WORKERS, 1);
+    let mut cluster = Cluster::new(WORKERS, 1).with_work_per_worker(0);
     cluster.set_device_class(&"gpu".into(), Some(DeviceClass::default()));
     let names: Vec<Arc<str>> = (0..50).map(|at| format!("node-{at}").into()).collect();
     for name in &names {
@@ -150,7 +150,6 @@ fn a_device_is_never_given_twice() {
     let mut holds: Vec<(DeviceReservation, Vec<Key>)> = Vec::new();
     let mut next = 0;
     for round in 0..20 {
-        // Enough pods of both kinds that the workers would run in parallel if this were allowed.
         let pods: Vec<Pod> = (0..4500)
             .map(|at| {
                 next += 1;

@@ -1,5 +1,6 @@
 //! The scheduler's view of the cluster, and the placement of batches of pods.
 
+mod diagnosis;
 pub mod explain;
 pub mod nomination;
 pub mod placed_pods;
@@ -7,7 +8,6 @@ pub mod preemption;
 pub mod reserve;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -16,6 +16,8 @@ use crate::cluster::placed_pods::{PlacedPod, PlacedPods, PodState};
 use crate::cluster::preemption::{DisruptionBudget, PreemptionRanking};
 use crate::nodes::columns::{EPHEMERAL_STORAGE, MEMORY, MILLI_CPU, PODS};
 use crate::nodes::ledger::NodeId;
+use crate::parallel::lookahead;
+use crate::parallel::pool::WorkerPool;
 use crate::pipeline::FilterPipeline;
 use crate::pods::class::{ClassParts, Pod, PodClass, PodClasses};
 use crate::pods::resources::Resources;
@@ -30,14 +32,6 @@ use crate::topology::constraints::Labels;
 use crate::topology::domains;
 use crate::topology::pod_terms::PodTerms;
 use crate::worker::{PlacementWorker, score_all};
-
-/// Smallest batch that several workers place in parallel. Starting threads costs more than it saves for smaller ones.
-const MIN_PARALLEL_BATCH: usize = 4096;
-/// Number of pods that a worker takes from the batch at a time.
-const PODS_PER_TURN: usize = 64;
-/// Number of nominated pods per batch that get a diagnosis of their own, which examines all nodes. The others share
-/// that of their class, in which their own reservation counts.
-const MAX_NOMINEE_DIAGNOSES: usize = 64;
 
 /// Scheduling result of one pod.
 #[derive(Clone, Debug)]
@@ -74,7 +68,8 @@ pub struct Cluster {
     classes: PodClasses,
     profiles: Vec<Arc<Profile>>,
     pub(crate) pods: PlacedPods,
-    workers: Vec<PlacementWorker>,
+    pub(crate) worker: PlacementWorker,
+    pool: WorkerPool,
     pub(crate) nominees: FxHashMap<PodId, NominatedPod>,
     pub(crate) nominees_by_node: FxHashMap<NodeId, Vec<PodId>>,
     pub(crate) has_released_nomination: bool,
@@ -96,8 +91,8 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// Creates an empty cluster. `workers` is the number of threads for large batches, at least 1. `seed` decides the
-    /// choice among nodes with equal scores.
+    /// Creates an empty cluster. `workers` is the number of threads that evaluate pods, including the caller. `seed`
+    /// decides the choice among nodes with equal scores.
     pub fn new(workers: usize, seed: u64) -> Cluster {
         Cluster::with_profiles(workers, seed, vec![Profile::default()])
     }
@@ -111,7 +106,8 @@ impl Cluster {
             state: ClusterState::new(),
             classes: PodClasses::default(),
             pods: PlacedPods::default(),
-            workers: (0..workers.max(1) as u64).map(|at| PlacementWorker::new(seed.wrapping_add(at + 1))).collect(),
+            worker: PlacementWorker::new(seed.wrapping_add(1)),
+            pool: WorkerPool::new(workers),
             nominees: FxHashMap::default(),
             nominees_by_node: FxHashMap::default(),
             has_released_nomination: false,
@@ -129,6 +125,18 @@ impl Cluster {
     pub fn with_rules(mut self, rules: ReleaseRules) -> Cluster {
         self.state.rules = rules;
         self
+    }
+
+    /// Sets the estimated work, in examined nodes, for which one more worker is woken. With 0 all work is shared.
+    #[must_use]
+    pub fn with_work_per_worker(mut self, nodes: usize) -> Cluster {
+        self.pool.work_per_helper = nodes;
+        self
+    }
+
+    /// Number of evaluations of a pod class that were offered to several workers.
+    pub fn parallel_evaluations(&self) -> u64 {
+        self.pool.shared_items
     }
 
     /// Adds or updates a node. Returns the events that may make pending pods schedulable. Most updates return none.
@@ -211,7 +219,7 @@ impl Cluster {
         let state = &mut self.state;
         let release = |class: &PodClass| class.pod_terms.release(&mut state.pod_counts, &mut state.labels);
         self.classes.remove_unused(|id| _ = alive.insert(id), release);
-        self.workers.iter_mut().for_each(|worker| worker.retain_classes(&alive));
+        self.worker.rankings.retain_classes(&alive);
     }
 
     /// Adds a pod that is bound to a node, even if the node is full or not known yet. Confirms a pod that was assumed
@@ -274,43 +282,42 @@ impl Cluster {
         self.pods.get(id).map(|placed| placed.node)
     }
 
-    /// Places pods in the given order, highest priority first. With several workers the order can differ by a few dozen
-    /// pods, and each worker chooses the best node that it knows of. A pod that is placed already keeps its node.
+    /// Places pods in the given order, which should have the highest priority first. Each pod gets a best node of the
+    /// state after all earlier pods, with any number of workers. A pod that is placed already keeps its node.
     pub fn schedule(&mut self, pods: &[Pod]) -> Vec<Decision> {
-        self.state.reserve_journal(pods.len());
-        for pair in pods.windows(2).filter(|pair| Arc::ptr_eq(&pair[0].class, &pair[1].class)) {
-            pair[0].class.mark_requested();
+        let chosen = self.place_batch(pods);
+
+        let failed = pods.iter().zip(&chosen).filter(|(_, node)| node.is_none()).map(|(pod, _)| pod);
+        let mut diagnoses = self.diagnose_all(failed).into_iter();
+        let mut refuse = || Decision::Unschedulable(diagnoses.next().expect("each failed pod has a diagnosis"));
+        chosen.into_iter().map(|node| node.map_or_else(&mut refuse, Decision::Bound)).collect()
+    }
+
+    /// Like [`Cluster::schedule`], without diagnoses.
+    pub(crate) fn place_batch(&mut self, pods: &[Pod]) -> Vec<Option<NodeId>> {
+        let is_same_class = |one: &Pod, other: &Pod| Arc::ptr_eq(&one.class, &other.class);
+        for run in pods.chunk_by(is_same_class).filter(|run| run.len() > 1) {
+            run[0].class.mark_requested();
         }
-        let mut chosen = vec![None; pods.len()];
-        // Constraints between pods make the result depend on the order of placement.
-        let dependent =
-            |pod: &Pod| pod.class.needs_reservation || domains::has_pod_constraints(&self.state, &pod.class);
-        let independent = || self.nominees.is_empty() && !pods.iter().any(dependent);
-        if self.workers.len() > 1 && pods.len() >= MIN_PARALLEL_BATCH && independent() {
-            self.place_in_parallel(pods, &mut chosen);
-        }
+
+        let mut chosen = Vec::with_capacity(pods.len());
         let mut failed = FailedClasses::default();
-        for (pod, chosen) in pods.iter().zip(&mut chosen) {
-            if chosen.is_none() {
-                // A worker can fail because of a concurrent claim that is rolled back later, so the pod is tried again
-                // here.
-                *chosen = self.place_one(pod, &mut failed);
+        for window in pods.chunks(lookahead::window(&self.state, &self.pool)) {
+            if self.pool.workers() > 1 && window.len() > 1 {
+                // A nominated pod mostly gets its node without a look at the others.
+                let needs_choice =
+                    |pod: &&Pod| !failed.contains_key(&pod.class.id) && !self.nominees.contains_key(&pod.id);
+                let firsts = window.chunk_by(is_same_class).filter_map(|run| run.iter().find(needs_choice));
+                lookahead::evaluate(
+                    &self.state,
+                    &mut self.worker.rankings,
+                    &mut self.pool,
+                    firsts.map(|pod| &*pod.class),
+                );
             }
+            chosen.extend(window.iter().map(|pod| self.place_one(pod, &mut failed)));
         }
-        let mut diagnoses: FxHashMap<_, Arc<Diagnosis>> = FxHashMap::default();
-        let mut nominees = 0;
-        let decide = |(pod, chosen): (&Pod, Option<NodeId>)| match chosen {
-            Some(node) => Decision::Bound(node),
-            None => {
-                // The nominated pods that a pod sees depend on its priority.
-                let priority = (!self.nominees.is_empty()).then_some(pod.priority);
-                let own = Some(pod.id).filter(|id| nominees < MAX_NOMINEE_DIAGNOSES && self.nominees.contains_key(id));
-                nominees += usize::from(own.is_some());
-                let diagnosis = diagnoses.entry((pod.class.id, priority, own));
-                Decision::Unschedulable(diagnosis.or_insert_with(|| Arc::new(self.diagnose_pod(pod, own))).clone())
-            }
-        };
-        pods.iter().zip(chosen).map(decide).collect()
+        chosen
     }
 
     /// Places one pod. A class without a feasible node is not tried again in the batch, because free capacity only
@@ -326,11 +333,10 @@ impl Cluster {
             return None;
         }
         let hidden = self.hide_nominees(pod.priority, Some(pod.id));
-        // Hiding nominated pods used journal entries that were reserved for claims.
         self.state.reserve_journal(1);
         let node = self.place_nominee(pod).or_else(|| match self.may_conflict_with_nominees(&pod.class) {
             true => self.place_beside_nominees(&pod.class),
-            false => self.workers[0].place(&self.state, &pod.class),
+            false => self.worker.place(&self.state, &pod.class),
         });
         if is_nominated && node.is_some() {
             // The end of the reservation may free capacity.
@@ -432,93 +438,6 @@ impl Cluster {
         self.index_pod(pod.id, node);
         self.pods.insert(pod.id, PlacedPod { node, class: pod.class.clone(), pod_state, reservations });
         self.end_nomination(pod.id, Some(node));
-    }
-
-    fn place_in_parallel(&mut self, pods: &[Pod], chosen: &mut [Option<NodeId>]) {
-        let state = &self.state;
-        let placed = &self.pods;
-        let next = &AtomicUsize::new(0);
-        let work = |worker: &mut PlacementWorker| {
-            let mut done = Vec::new();
-            loop {
-                let from = next.fetch_add(PODS_PER_TURN, Ordering::Relaxed);
-                let Some(rest) = pods.get(from..) else { return done };
-                for (at, pod) in rest.iter().take(PODS_PER_TURN).enumerate() {
-                    if !placed.contains(pod.id) {
-                        done.extend(worker.place(state, &pod.class).map(|node| (from + at, node)));
-                    }
-                }
-            }
-        };
-        let done: Vec<(usize, NodeId)> = std::thread::scope(|scope| {
-            let (first, others) = self.workers.split_first_mut().map_or((None, &mut [][..]), |(a, b)| (Some(a), b));
-            let threads: Vec<_> = others.iter_mut().map(|worker| scope.spawn(move || work(worker))).collect();
-            let mut done = first.map(work).unwrap_or_default();
-            for thread in threads {
-                done.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-            }
-            done
-        });
-        for (at, node) in done {
-            let pod = &pods[at];
-            if let Some(placed) = self.pods.get(pod.id) {
-                // The batch contains the pod twice.
-                chosen[at] = Some(placed.node);
-                self.state.count_pod(node, &pod.class, true, 1);
-                self.state.remove_pod(node, &pod.class, true);
-                continue;
-            }
-            self.assume(pod, node);
-            chosen[at] = Some(node);
-        }
-    }
-
-    /// Explains why no node is feasible for a pod, with the nominated pods that it has to respect.
-    fn diagnose_pod(&mut self, pod: &Pod, own: Option<PodId>) -> Diagnosis {
-        let hidden = self.hide_nominees(pod.priority, own);
-        let mut diagnosis = self.diagnose(&pod.class);
-        if diagnosis.refusal.is_none() && self.may_conflict_with_nominees(&pod.class) {
-            let mut pipeline = FilterPipeline::new(&self.state, &pod.class);
-            let nodes: Vec<NodeId> = self.nominees_by_node.keys().copied().collect();
-            for node in nodes {
-                if self.state.node(node).present && pipeline.reasons(&self.state, &pod.class, node).is_empty() {
-                    for reason in self.rejections(&mut pipeline, &pod.class, node) {
-                        *diagnosis.reasons.entry(reason).or_default() += 1;
-                    }
-                }
-            }
-        }
-        self.restore_nominees(hidden);
-        diagnosis
-    }
-
-    /// Explains why no node is feasible for a class. Feasible nodes are not included.
-    pub fn diagnose(&self, class: &PodClass) -> Diagnosis {
-        let mut diagnosis = Diagnosis { nodes: self.state.present, ..Diagnosis::default() };
-        let mut pipeline = FilterPipeline::new(&self.state, class);
-        diagnosis.refusal = pipeline.refusal(class);
-        if diagnosis.refusal.is_some() {
-            return diagnosis;
-        }
-        let mut looked_at = 0;
-        let mut look = |id: NodeId| {
-            let node = self.state.node(id);
-            if !node.present {
-                return;
-            }
-            looked_at += 1;
-            for reason in pipeline.reasons(&self.state, class, id) {
-                *diagnosis.reasons.entry(reason).or_default() += 1;
-            }
-        };
-        match &class.node_names {
-            Some(names) => names.iter().filter_map(|name| self.state.find(name)).for_each(&mut look),
-            None => self.state.ids().for_each(&mut look),
-        }
-        if looked_at < self.state.present {
-            diagnosis.reasons.insert(Reason::NotNamed, self.state.present - looked_at);
-        }
-        diagnosis
     }
 
     /// Evaluates all present nodes for a class, in no particular order.

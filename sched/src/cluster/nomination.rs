@@ -150,8 +150,14 @@ impl Cluster {
             || self.nominees.values().any(|nominee| repels(&nominee.class))
     }
 
-    /// Claims the best node that stays feasible with its nominated pods. All nodes are examined.
+    /// Claims the best node that stays feasible with its nominated pods. All nodes are examined only if the best
+    /// one has such pods.
     pub(crate) fn place_beside_nominees(&mut self, class: &PodClass) -> Option<NodeId> {
+        let best = self.worker.choose(&self.state, class)?;
+        if !self.nominees_by_node.contains_key(&best) {
+            return self.state.claim(best, class).then_some(best);
+        }
+
         let mut feasible = score_all(&self.state, class);
         feasible
             .sort_by_key(|(_, scores, raw)| Reverse(scores.total(&class.profile.weights) + raw.storage.unwrap_or(0)));

@@ -15,7 +15,7 @@ use crate::nodes::columns::PODS;
 use crate::nodes::filter;
 use crate::nodes::journal::NodeChange;
 use crate::nodes::ledger::{ColumnAmount, NodeId};
-use crate::pipeline::FilterPipeline;
+use crate::pipeline::{FilterPipeline, Rejection};
 use crate::pods::class::{Pod, PodClass};
 use crate::pods::template::PodId;
 use crate::reason::{PreemptionFailure, PreemptionObstacle, Reason};
@@ -181,6 +181,10 @@ impl Cluster {
             let mut best = None;
             let mut hindrances = BTreeMap::new();
             for node in self.state.ids() {
+                if let Some(obstacle) = self.evident_obstacle(&mut pipeline, pod, node) {
+                    *hindrances.entry(obstacle).or_default() += 1;
+                    continue;
+                }
                 match self.evaluate(&mut pipeline, &pod.class, pod.priority, node) {
                     Ok((cost, _)) => best = Some((cost, node)).into_iter().chain(best).min(),
                     Err(found) => count(&mut hindrances, &Err(found)),
@@ -263,6 +267,16 @@ impl Cluster {
         candidates
     }
 
+    /// Returns the result of [`Cluster::evaluate`] in the frequent cases that need no trial.
+    fn evident_obstacle(&self, pipeline: &mut FilterPipeline, pod: &Pod, node: NodeId) -> Option<PreemptionObstacle> {
+        match pipeline.rejection(&self.state, &pod.class, node)? {
+            Rejection::Volumes(_) => None,
+            Rejection::Other(reason) if !reason.is_resolvable() => Some(PreemptionObstacle::Unhelpful),
+            _ if self.exceeds_capacity(&pod.class, node) => Some(PreemptionObstacle::Unhelpful),
+            _ => self.candidates(node, pod.priority).is_empty().then_some(PreemptionObstacle::NoVictims),
+        }
+    }
+
     /// Checks whether evictions can make a node feasible, based on the first filter that rejects it.
     fn may_help(
         &mut self,
@@ -299,7 +313,7 @@ impl Cluster {
             |take: &ColumnAmount| take.column != PODS && take.amount > state.ledger.capacity(take.column, node);
         state.rules.skips_small_nodes
             && filter::amounts_on(state, class, node).any(beyond)
-            && !filter::missing_resources(state, class, node).contains(&Reason::Ports)
+            && !filter::has_port_conflict(state, class, node)
     }
 
     /// Evaluates preemption on one node. Returns the cost and the victims. The cluster is unchanged afterwards.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 /// Amount of a named capacity.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct CapacityAmount {
     pub name: Arc<str>,
     pub amount: i64,

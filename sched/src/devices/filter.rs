@@ -8,11 +8,16 @@ use crate::devices::objects::{
     AllocationMode, DeviceBackedResource, DevicePlan, DeviceRequest, DeviceSubRequest, EXTENDED_RESOURCE_CLAIM,
     PodResourceClaim, ResourceClaim,
 };
+use crate::devices::result_cache::{SearchResult, ShapeResults};
 use crate::nodes::ledger::NodeId;
 use crate::nodes::selector::CompiledTerm;
 use crate::pods::class::PodClass;
 use crate::reason::{Filter, Reason};
 use crate::state::ClusterState;
+
+/// Expected work for a node with changed devices, in examined nodes. A run of the allocator costs about ten times as
+/// much, but most pods stop at one of their best nodes.
+const CHANGED_NODE_COST: usize = 4;
 
 /// Claims of one pod class. Outdated after any change of devices, claims or node labels.
 #[derive(Debug, Default)]
@@ -26,6 +31,8 @@ pub(crate) struct DeviceFilter {
     namespace: Arc<str>,
     /// Extended resources that devices can provide, each with its column in the ledger.
     device_backed: Vec<(Option<u32>, DeviceBackedResource)>,
+    /// `None` if the pod is refused.
+    results: Option<Arc<ShapeResults>>,
 }
 
 /// Returns a request for any devices of a class.
@@ -54,7 +61,23 @@ impl DeviceFilter {
             ..DeviceFilter::default()
         };
         filter.refusal = filter.collect_claims(state, class).err();
+        if filter.refusal.is_none() {
+            let claims = filter.unallocated.iter().map(|(_, claim)| claim);
+            filter.results = Some(state.devices.results.of(claims, &class.template.device_backed, state.nodes.len()));
+        }
         Some(filter)
+    }
+
+    /// Whether feasible nodes can differ in their score.
+    pub fn scores_vary(&self) -> bool {
+        let mut requests = self.unallocated.iter().flat_map(|(_, claim)| &claim.requests);
+        requests.any(|request| request.choices.len() > 1) || self.score > 0 && !self.device_backed.is_empty()
+    }
+
+    /// Estimates the work of the allocator for one pod, in examined nodes.
+    pub fn expected_work(&self, state: &ClusterState) -> usize {
+        let changes = self.results.as_ref().map_or(0, |results| results.age(&state.devices.table.versions));
+        CHANGED_NODE_COST * state.nodes.len().min(changes as usize)
     }
 
     /// Reason that rejects the pod on all nodes.
@@ -126,9 +149,29 @@ impl DeviceFilter {
     ///
     /// # Errors
     /// Returns the reason if the node is not feasible.
+    #[inline]
     pub fn score(&self, state: &ClusterState, id: NodeId) -> Result<i64, Reason> {
+        let cached = self.results.as_ref().and_then(|results| results.get(&state.devices.table.versions, id));
+        let score = match cached.map_or_else(|| self.search(state, id), Ok)? {
+            SearchResult::NothingToAllocate => 0,
+            SearchResult::NoDevices => return Err(Reason::Devices),
+            SearchResult::Found { score } => self.score + score,
+        };
+        self.check_allocated(state, id).map(|()| score)
+    }
+
+    /// Runs the allocator on a node, and caches the result.
+    #[inline(never)]
+    fn search(&self, state: &ClusterState, id: NodeId) -> Result<SearchResult, Reason> {
         let claims = self.claims_on(state, id);
-        self.allocate(state, id, &claims).map(|found| found.map_or(0, |allocator| self.score + allocator.score()))
+        let result = match self.allocate(state, id, &claims) {
+            Ok(None) => SearchResult::NothingToAllocate,
+            Ok(Some(allocator)) => SearchResult::Found { score: allocator.score() },
+            Err(Reason::Devices) => SearchResult::NoDevices,
+            Err(reason) => return Err(reason),
+        };
+        self.results.iter().for_each(|results| results.put(&state.devices.table.versions, id, result));
+        Ok(result)
     }
 
     /// Returns the allocation of all unallocated claims on a node.
@@ -137,7 +180,9 @@ impl DeviceFilter {
     /// Returns the reason if the node is not feasible.
     pub fn plan(&self, state: &ClusterState, id: NodeId) -> Result<DevicePlan, Reason> {
         let claims = self.claims_on(state, id);
-        self.allocate(state, id, &claims).map(|found| found.map_or(DevicePlan::default(), |allocator| allocator.plan()))
+        let found = self.allocate(state, id, &claims)?;
+        self.check_allocated(state, id)?;
+        Ok(found.map_or(DevicePlan::default(), |allocator| allocator.plan()))
     }
 
     /// Returns the claims to allocate on a node. The last one is for the extended resources that the node does not
@@ -169,12 +214,17 @@ impl DeviceFilter {
             [] => None,
             unallocated => Some(Allocator::run(state, id, unallocated)?),
         };
+        Ok(found)
+    }
+
+    /// Checks that the allocated claims are available on a node.
+    fn check_allocated(&self, state: &ClusterState, id: NodeId) -> Result<(), Reason> {
         let node = state.node(id);
         let here = |term: &CompiledTerm| term.matches(&node.name, &node.labels, &state.labels);
         if self.allocated_nodes.iter().any(|terms| !terms.iter().any(here)) {
             Err(Reason::ClaimElsewhere)
         } else {
-            Ok(found)
+            Ok(())
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::devices::objects::{
     Allocation, DeviceClass, DevicePlan, DeviceSubRequest, ResourceClaim, ResourceSlice, SelectorLanguage,
 };
 use crate::devices::pool::{DeviceTable, Pool, PoolIndex, PoolKey, Slice};
+use crate::devices::result_cache::ResultCache;
 use crate::devices::selector_cache::SelectorCache;
 use crate::queue::ClusterEvents;
 use crate::volumes::state::Key;
@@ -40,6 +41,7 @@ pub(crate) struct DeviceInventory {
     invalid_pools: BTreeSet<PoolKey>,
     pub table: DeviceTable,
     pub selectors: SelectorCache,
+    pub results: ResultCache,
     pending: FxHashMap<Key, PendingAllocation>,
     /// Number of the latest pending allocation.
     last_number: u64,
@@ -73,9 +75,18 @@ impl DeviceInventory {
         for choice in before.as_deref().iter().copied().filter(unallocated).flat_map(choices) {
             choice.selectors.iter().for_each(|selector| self.selectors.release(selector));
         }
-        claim.iter().flat_map(|claim| &claim.allocation).for_each(|allocation| self.table.add(allocation));
-        before.iter().flat_map(|claim| &claim.allocation).for_each(|allocation| self.table.remove(allocation));
-        confirmed.iter().for_each(|in_flight| self.table.remove(&in_flight.allocation));
+        let added = claim.iter().flat_map(|claim| &claim.allocation);
+        let removed = before.iter().flat_map(|claim| &claim.allocation);
+        let removed = removed.chain(confirmed.iter().map(|in_flight| &in_flight.allocation));
+        // Most updates keep the devices, and so the cached results of their node.
+        if !added
+            .clone()
+            .map(|one| (&one.devices, &one.shares))
+            .eq(removed.clone().map(|one| (&one.devices, &one.shares)))
+        {
+            added.for_each(|allocation| self.table.add(allocation));
+            removed.for_each(|allocation| self.table.remove(allocation));
+        }
         self.selectors.grow(self.table.len());
         let devices = claim.as_ref().and_then(|claim| claim.allocation.as_ref()).map(|allocation| &allocation.devices);
         let as_promised = confirmed.is_some_and(|in_flight| {
@@ -96,6 +107,7 @@ impl DeviceInventory {
         }
         class.iter().flat_map(|class| &class.selectors).for_each(|selector| self.selectors.acquire(selector));
         before.iter().flat_map(|class| &class.selectors).for_each(|selector| self.selectors.release(selector));
+        self.table.versions.all_changed();
         match class {
             Some(class) => self.classes.insert(name.clone(), Arc::new(class)),
             None => self.classes.remove(name),
@@ -119,6 +131,7 @@ impl DeviceInventory {
             self.selectors.grow(self.table.len());
             rows.iter().for_each(|row| self.selectors.invalidate(*row));
             self.pools_by_node.count(&key, &spec.reach, 1);
+            self.table.versions.slice_added(&spec);
             self.pools.entry(key.clone()).or_default().put(name, Some(Slice { spec, rows }));
             self.track_validity(&key);
             self.slices.insert(name.clone(), key);
@@ -130,6 +143,7 @@ impl DeviceInventory {
         let Some(pool) = self.pools.get_mut(key) else { return };
         if let Some(slice) = pool.put(name, None) {
             self.pools_by_node.count(key, &slice.spec.reach, -1);
+            self.table.versions.slice_removed(&slice.spec);
             for row in slice.rows {
                 // Slices of two generations can contain devices of the same name.
                 self.selectors.invalidate(row);
@@ -146,8 +160,9 @@ impl DeviceInventory {
     fn track_validity(&mut self, key: &PoolKey) {
         if self.pools.get(key).is_some_and(Pool::affects_all_nodes) {
             self.invalid_pools.insert(key.clone());
-        } else {
-            self.invalid_pools.remove(key);
+            self.table.versions.all_changed();
+        } else if self.invalid_pools.remove(key) {
+            self.table.versions.all_changed();
         }
     }
 

@@ -7,4 +7,6 @@ pub mod inventory;
 pub mod node_selection;
 pub mod objects;
 pub mod pool;
+pub mod result_cache;
 pub mod selector_cache;
+pub mod versions;

@@ -116,7 +116,7 @@ pub struct DeviceClass {
 }
 
 /// Number of devices that a request allocates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AllocationMode {
     Exactly(usize),
     /// All matching devices on the node, at least one.
@@ -124,7 +124,7 @@ pub enum AllocationMode {
 }
 
 /// Alternative of a request: the API's `exactly`, or one entry of `firstAvailable`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeviceSubRequest {
     /// Name of the subrequest. Empty for `exactly`.
     pub name: Arc<str>,
@@ -139,7 +139,7 @@ pub struct DeviceSubRequest {
 }
 
 /// A request of a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeviceRequest {
     pub name: Arc<str>,
     /// Subrequests in order of preference. Empty if the API object has a kind of request that this version does not
@@ -155,7 +155,7 @@ impl DeviceRequest {
 }
 
 /// Condition on an attribute, given by its full name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DeviceRule {
     /// All devices have the same value.
     Match(Arc<str>),
@@ -166,7 +166,7 @@ pub enum DeviceRule {
 }
 
 /// Constraint on the devices of a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeviceConstraint {
     /// Names of requests or subrequests. Empty for all requests of the claim.
     pub requests: Vec<Arc<str>>,

@@ -7,6 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::devices::capacity::CapacityAmount;
 use crate::devices::objects::{Allocation, NodeSelection, ResourceSlice};
+use crate::devices::versions::DeviceVersions;
 
 /// Driver name and pool name.
 pub(crate) type PoolKey = (Arc<str>, Arc<str>);
@@ -27,6 +28,7 @@ pub(crate) struct DeviceTable {
     /// Consumed capacities of each allocation of a shared device, by row.
     shares: FxHashMap<u32, Vec<Vec<CapacityAmount>>>,
     vacant: Vec<u32>,
+    pub versions: DeviceVersions,
 }
 
 impl DeviceTable {
@@ -79,6 +81,7 @@ impl DeviceTable {
     /// Adds the devices of an allocation. Devices with admin access do not count.
     pub fn add(&mut self, allocation: &Allocation) {
         for (key, share) in used_devices(allocation) {
+            self.versions.pool_changed(&key.0, &key.1);
             match share {
                 None => self.allocate(key),
                 Some(share) => {
@@ -92,6 +95,7 @@ impl DeviceTable {
     /// Reverts [`DeviceTable::add`].
     pub fn remove(&mut self, allocation: &Allocation) {
         for (key, share) in used_devices(allocation) {
+            self.versions.pool_changed(&key.0, &key.1);
             let Some(share) = share else {
                 self.deallocate(&key);
                 continue;

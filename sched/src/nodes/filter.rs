@@ -171,14 +171,6 @@ pub(crate) fn reason(barred: NodeRejection) -> Option<Reason> {
     }
 }
 
-/// Returns the missing ports, or else the insufficient resources. Empty if the pod fits.
-pub(crate) fn missing_resources(state: &ClusterState, class: &PodClass, id: NodeId) -> Vec<Reason> {
-    if has_port_conflict(state, class, id) {
-        return vec![Reason::Ports];
-    }
-    insufficient_resources(state, class, id)
-}
-
 fn short<'a>(state: &'a ClusterState, class: &'a PodClass, id: NodeId) -> impl Iterator<Item = (u32, &'a ColumnKind)> {
     let short = move |take: &&ColumnAmount| !state.ledger.has_room(id, take);
     amounts_on(state, class, id).filter(short).map(|take| (take.column, state.columns.kind(take.column)))
@@ -196,18 +188,24 @@ pub(crate) fn amounts_on<'a>(
 
 /// Whether another pod uses a host port of the class.
 pub(crate) fn has_port_conflict(state: &ClusterState, class: &PodClass, id: NodeId) -> bool {
-    short(state, class, id).any(|(_, kind)| matches!(kind, ColumnKind::Port(..) | ColumnKind::PortAt(..)))
+    !class.template.host_ports.is_empty()
+        && short(state, class, id).any(|(_, kind)| matches!(kind, ColumnKind::Port(..) | ColumnKind::PortAt(..)))
 }
 
 /// Returns the resources of which the node has too little left.
 pub(crate) fn insufficient_resources(state: &ClusterState, class: &PodClass, id: NodeId) -> Vec<Reason> {
-    let reason = |(column, kind): (u32, &ColumnKind)| match kind {
-        ColumnKind::Port(..) | ColumnKind::PortAt(..) => None,
-        ColumnKind::Extended(name) => Some(Reason::Insufficient(name.clone())),
-        ColumnKind::Fixed | ColumnKind::Vacant if column == PODS => Some(Reason::TooManyPods),
-        ColumnKind::Fixed | ColumnKind::Vacant => Some(Reason::Insufficient(fixed_name(column))),
-    };
-    short(state, class, id).filter_map(reason).collect()
+    let reasons = short(state, class, id).map(|(column, _)| shortage_reason(state, column));
+    reasons.filter(|reason| *reason != Reason::Ports).collect()
+}
+
+/// Returns the reason for a node with too little left in a column.
+pub(crate) fn shortage_reason(state: &ClusterState, column: u32) -> Reason {
+    match state.columns.kind(column) {
+        ColumnKind::Port(..) | ColumnKind::PortAt(..) => Reason::Ports,
+        ColumnKind::Extended(name) => Reason::Insufficient(name.clone()),
+        ColumnKind::Fixed | ColumnKind::Vacant if column == PODS => Reason::TooManyPods,
+        ColumnKind::Fixed | ColumnKind::Vacant => Reason::Insufficient(fixed_name(column)),
+    }
 }
 
 fn fixed_name(column: u32) -> Arc<str> {

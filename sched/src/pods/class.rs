@@ -35,7 +35,7 @@ pub struct PodClass {
     pub(crate) device_backed: Box<[ColumnAmount]>,
     /// Scoring of a profile that differs from the default.
     pub(crate) custom_scoring: Option<Box<CustomScoring>>,
-    /// The class uses volumes or claims. Its pods are placed one at a time, and all nodes are examined.
+    /// The class uses volumes or claims.
     pub(crate) needs_reservation: bool,
     pub(crate) tolerates_cordon: bool,
     /// Whether more than one pod of the class was scheduled.

@@ -92,6 +92,7 @@ impl PodTemplate {
             spread_defaulted,
             profile,
             features,
+            device_backed,
             // These decide which pods are counted. `TopologyCounts::retarget` compares the counts that result.
             namespace: _,
             labels: _,
@@ -99,17 +100,16 @@ impl PodTemplate {
             anti_affinity: _,
             preferred_affinity: _,
             preferred_anti_affinity: _,
-            // Classes with volumes or devices have no ranking.
+            // `ClaimFilters` checks these on the ranked nodes.
             volumes: _,
             claims: _,
             uid: _,
             migrated_volumes: _,
-            device_backed: _,
         } = self;
         let spread: Vec<_> =
             spread.iter().map(|one| (&one.topology_key, one.hard, one.honor_affinity, one.honor_taints)).collect();
         let nodes = (node_name, node_selector, required, preferred, tolerations, features);
-        (requests, host_ports, images, profile, nodes, spread, spread_defaulted)
+        (requests, device_backed, host_ports, images, profile, nodes, spread, spread_defaulted)
     }
 
     pub(crate) fn has_volumes(&self) -> bool {

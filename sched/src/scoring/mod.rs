@@ -1,5 +1,7 @@
 //! Scores of the plugins, their normalization, and the ranking of nodes for a class of pods.
 
+pub mod claim_filters;
 pub mod normalizer;
 pub mod plugins;
 pub mod ranking;
+pub mod ranking_cache;

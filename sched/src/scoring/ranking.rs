@@ -17,6 +17,7 @@ use crate::nodes::journal::NodeChange;
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::PodClass;
 use crate::pods::template::PodTemplate;
+use crate::scoring::claim_filters::{ClaimFilters, ClaimScores};
 use crate::scoring::normalizer::{CELLS, ScoreNormalizer};
 use crate::scoring::plugins;
 use crate::state::ClusterState;
@@ -53,6 +54,26 @@ impl NodeGroup {
         let word = self.filled.iter().rposition(|word| *word != 0)?;
         Some(word * 64 + 63 - self.filled[word].leading_zeros() as usize)
     }
+
+    /// Returns the nodes with their node-local scores, best first. `random` selects the first of each bucket.
+    fn descending(&self, random: u64) -> impl Iterator<Item = (i64, NodeId)> {
+        let buckets = self.buckets[..self.highest_bucket().map_or(0, |top| top + 1)].iter().enumerate().rev();
+        buckets.filter(|(_, nodes)| !nodes.is_empty()).flat_map(move |(score, nodes)| {
+            let (last, first) = nodes.split_at((random % nodes.len() as u64) as usize);
+            first.iter().chain(last).map(move |id| (score as i64, *id))
+        })
+    }
+}
+
+/// The best of the nodes that pass the filters for claims and have the same raw values for all normalized scores.
+struct Finalist<'a> {
+    key: &'a [i64],
+    devices: i64,
+    /// Number of such nodes that were examined.
+    nodes: usize,
+    id: NodeId,
+    /// Sum of the scores that are not normalized.
+    score: i64,
 }
 
 /// Group and bucket of a node, and its index in the bucket.
@@ -85,7 +106,7 @@ pub(crate) struct NodeRanking {
     raw_scores: Vec<RawNodeScores>,
     /// Image score of each node. Empty if no node has an image of the class.
     images: Vec<u8>,
-    /// Time of the last use, in the worker's logical clock.
+    /// Time of the last use, in the logical clock of the cache.
     pub last_used: u64,
     normalizer: ScoreNormalizer,
     key: Vec<i64>,
@@ -96,7 +117,6 @@ impl NodeRanking {
     /// Creates a ranking by examining all nodes.
     pub fn new(state: &ClusterState, class: &PodClass) -> NodeRanking {
         let mut node_filter = NodeFilter::new(state, class);
-        // The position is read first, so that concurrent changes are processed again.
         let position = state.journal.end();
         let topology = TopologyCounts::new(state, class, &mut node_filter);
         let mut ranking = NodeRanking {
@@ -131,6 +151,14 @@ impl NodeRanking {
     /// Memory use, in units of one node entry.
     pub fn size(&self) -> usize {
         self.positions.len() * (1 + 2 * self.topology.width()) + self.groups.len() * self.buckets
+    }
+
+    /// Estimates the number of nodes that an update examines.
+    pub fn outdated_nodes(&self, state: &ClusterState) -> usize {
+        if self.image_epoch != state.image_epoch || !self.topology.is_current(state) {
+            return state.nodes.len();
+        }
+        state.nodes.len().min((state.journal.end() - self.position) as usize)
     }
 
     /// Adds entries for new nodes.
@@ -254,7 +282,7 @@ impl NodeRanking {
     }
 
     /// Moves a node to the group and bucket of its current capacity and scores.
-    pub fn rank(&mut self, state: &ClusterState, class: &PodClass, id: NodeId) {
+    fn rank(&mut self, state: &ClusterState, class: &PodClass, id: NodeId) {
         let bucket = if state.ledger.fits(id, class.checked_amounts()) {
             let image = self.images.get(id.index()).copied().map_or(0, i64::from);
             plugins::node_local(&state.ledger, id, class, image) as u16
@@ -302,6 +330,49 @@ impl NodeRanking {
         nodes.get((random % nodes.len() as u64) as usize).copied()
     }
 
+    /// Like [`NodeRanking::best`], among the nodes that pass the filters for claims.
+    pub fn best_passing(
+        &mut self,
+        state: &ClusterState,
+        class: &PodClass,
+        filters: &ClaimFilters,
+        random: u64,
+    ) -> Option<NodeId> {
+        if filters.refuses() {
+            return None;
+        }
+        self.find_feasible_groups(class);
+        // The first node that passes is the best of its group, unless claims add scores. The weights of soft spread
+        // constraints depend on the number of all nodes that pass.
+        let needs_all = filters.scores_vary() || self.topology.has_soft_spread() && self.feasible.len() > 1;
+
+        let mut finalists: Vec<Finalist<'_>> = Vec::new();
+        for group in self.feasible.iter().map(|at| &self.groups[*at as usize]) {
+            let first = finalists.len();
+            let passing =
+                group.descending(random).filter_map(|(score, id)| Some((score, id, filters.scores(state, class, id)?)));
+            for (node_local, id, ClaimScores { devices, storage }) in
+                passing.take(if needs_all { usize::MAX } else { 1 })
+            {
+                let new = Finalist { key: &group.key, devices, nodes: 1, id, score: node_local + storage };
+                match finalists[first..].iter_mut().find(|known| known.devices == devices) {
+                    Some(known) if new.score > known.score => *known = Finalist { nodes: known.nodes + 1, ..new },
+                    Some(known) => known.nodes += 1,
+                    None => finalists.push(new),
+                }
+            }
+        }
+
+        self.normalizer.prepare(class, &self.topology, finalists.iter().map(|one| (one.key, one.nodes)));
+        let max_devices = finalists.iter().map(|one| one.devices).max()?;
+        let weights = &class.profile.weights;
+        let total = |(at, one): &(usize, &Finalist<'_>)| {
+            let devices = weights.dynamic_resources * plugins::normalized_devices(one.devices, max_devices);
+            one.score + devices + self.normalizer.normalized(*at, one.key).total(weights)
+        };
+        finalists.iter().enumerate().max_by_key(total).map(|(_, one)| one.id)
+    }
+
     /// Reads the memory that the next choices will need, for the given random numbers. In large clusters this memory is
     /// not in the CPU caches, and independent reads overlap.
     pub fn prefetch(&mut self, state: &ClusterState, class: &PodClass, random: &[u64]) {
@@ -321,15 +392,21 @@ impl NodeRanking {
         std::hint::black_box(read);
     }
 
-    /// Returns the nodes with the best total score, in no particular order, and the positions of all nodes.
-    fn best_bucket(&mut self, class: &PodClass) -> Option<(&[NodeId], &[RankPosition])> {
-        let NodeRanking { topology, groups, normalizer, feasible, positions, .. } = self;
+    /// Lists the groups that have nodes and pass the constraints between pods.
+    fn find_feasible_groups(&mut self, class: &PodClass) {
+        let NodeRanking { topology, groups, feasible, .. } = self;
         feasible.clear();
         for (at, group) in groups.iter().enumerate() {
             if group.nodes > 0 && (topology.is_empty() || topology.check(class, &group.key[CELLS..]).is_ok()) {
                 feasible.push(at as u32);
             }
         }
+    }
+
+    /// Returns the nodes with the best total score, in no particular order, and the positions of all nodes.
+    fn best_bucket(&mut self, class: &PodClass) -> Option<(&[NodeId], &[RankPosition])> {
+        self.find_feasible_groups(class);
+        let NodeRanking { topology, groups, normalizer, feasible, positions, .. } = self;
         let candidates = feasible.iter().map(|at| &groups[*at as usize]).map(|group| (&*group.key, group.nodes));
         normalizer.prepare(class, topology, candidates);
         let mut best: Option<(i64, &[NodeId])> = None;

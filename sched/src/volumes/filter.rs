@@ -129,6 +129,15 @@ impl VolumeFilter {
         self.refusal.as_ref()
     }
 
+    /// Whether feasible nodes can differ in their score. Without volumes to choose and without capacities it is 0.
+    pub fn scores_vary(&self) -> bool {
+        let has_sizes = |claim: &UnboundClaim| {
+            let has_capacities = claim.provision.as_ref().is_some_and(|provision| provision.capacities.is_some());
+            has_capacities || claim.prebound.is_some() || !claim.candidates.is_empty()
+        };
+        self.is_scored && self.unbound.iter().any(has_sizes)
+    }
+
     fn collect_restrictions(&mut self, state: &ClusterState, class: &PodClass, on: bool) -> Result<(), Reason> {
         let storage = &state.volumes;
         for volume in &class.template.volumes {

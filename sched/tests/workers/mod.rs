@@ -40,7 +40,7 @@ struct World {
     claims: u64,
 }
 
-/// Returns a template without constraints on other pods. Only such pods are placed in parallel.
+/// Returns a template without constraints on other pods.
 fn apart(random: &mut StdRng) -> Arc<PodTemplate> {
     let own = PodTemplate { volumes: Vec::new(), profile: 0, ..template(random, false) };
     Arc::new(PodTemplate {
@@ -220,7 +220,7 @@ fn workers_never_over_commit_and_leave_nothing_pending_that_fits() {
     );
     let mut random = StdRng::seed_from_u64(seed);
     let templates = (0..TEMPLATES).map(|_| apart(&mut random)).collect();
-    let core = Cluster::new(WORKERS, seed);
+    let core = Cluster::new(WORKERS, seed).with_work_per_worker(0);
     let nodes = BTreeMap::new();
     let held = HashMap::new();
     let mut world = World { random, core, nodes, templates, held, next: 0, claims: 0 };

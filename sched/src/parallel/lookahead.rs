@@ -1,0 +1,109 @@
+//! Evaluates the nodes for the next pods of a batch on all workers.
+//!
+//! The results are rankings and cached results of the device allocator. Both know when they are outdated, so a wrong
+//! guess here costs time and changes no decision.
+
+use std::cmp::Reverse;
+
+use crate::devices::filter::DeviceFilter;
+use crate::parallel::pool::WorkerPool;
+use crate::pods::class::PodClass;
+use crate::scoring::claim_filters::ClaimFilters;
+use crate::scoring::ranking::NodeRanking;
+use crate::scoring::ranking_cache::{MAX_RANKED_NODES, RankingCache};
+use crate::state::ClusterState;
+use crate::topology::domains;
+use crate::worker::is_rankable;
+
+/// Pods of a window for each worker. A longer window wakes the helpers less often, but each of its commits has to
+/// examine the nodes of all earlier ones.
+const PODS_PER_WORKER: usize = 32;
+const MAX_WINDOW: usize = 128;
+/// Cost of a node for a class with spread or affinity, relative to a class without.
+const CONSTRAINED_NODE_COST: usize = 4;
+/// Work below which a ranking is left to its commit, as a share of the work for a helper. Moving it to the cache of
+/// another core would cost more.
+const SMALL_SHARE: usize = 64;
+
+/// The evaluation for one class.
+struct Evaluation<'a> {
+    class: &'a PodClass,
+    ranking: Option<NodeRanking>,
+    devices: Option<DeviceFilter>,
+    /// Estimate in examined nodes.
+    work: usize,
+}
+
+impl<'a> Evaluation<'a> {
+    fn new(state: &ClusterState, rankings: &RankingCache, class: &'a PodClass) -> Evaluation<'a> {
+        let nodes = rankings.get(class).map_or(state.nodes.len(), |ranking| ranking.outdated_nodes(state));
+        let node_cost = if domains::has_pod_constraints(state, class) { CONSTRAINED_NODE_COST } else { 1 };
+        let devices = DeviceFilter::new(state, class);
+        let work = nodes * node_cost + devices.as_ref().map_or(0, |devices| devices.expected_work(state));
+        Evaluation { class, ranking: None, devices, work }
+    }
+
+    fn run(&mut self, state: &ClusterState) {
+        self.ranking.take_if(|ranking| !ranking.update(state, self.class));
+        let ranking = self.ranking.get_or_insert_with(|| NodeRanking::new(state, self.class));
+        if let Some(devices) = self.devices.take() {
+            // The choice is dropped. The allocator's results on the way to it stay in their cache.
+            ranking.best_passing(state, self.class, &ClaimFilters::of_devices(devices), 0);
+        }
+    }
+}
+
+/// Returns the number of pods to evaluate together. Their rankings must fit into the cache.
+pub(crate) fn window(state: &ClusterState, pool: &WorkerPool) -> usize {
+    let fitting = MAX_RANKED_NODES / 2 / (CONSTRAINED_NODE_COST * state.nodes.len()).max(1);
+    (PODS_PER_WORKER * pool.workers()).min(fitting).clamp(2, MAX_WINDOW)
+}
+
+/// Evaluates the nodes for the classes of a window, if that is enough work to share.
+pub(crate) fn evaluate<'a>(
+    state: &ClusterState,
+    rankings: &mut RankingCache,
+    pool: &mut WorkerPool,
+    classes: impl Iterator<Item = &'a PodClass>,
+) {
+    let mut evaluations = plan(state, rankings, classes);
+    evaluations.retain(|one| one.work >= pool.work_per_helper / SMALL_SHARE);
+    let helpers = pool.helpers_for(evaluations.iter().map(|one| one.work));
+    if helpers == 0 {
+        return;
+    }
+
+    evaluations.iter_mut().for_each(|one| one.ranking = rankings.remove(one.class));
+    // With the largest first, the workers finish at about the same time.
+    let mut by_work: Vec<&mut Evaluation<'_>> = evaluations.iter_mut().collect();
+    by_work.sort_unstable_by_key(|one| Reverse(one.work));
+    pool.for_each(helpers, &mut by_work, |one| one.run(state));
+    for Evaluation { class, ranking, .. } in evaluations {
+        ranking.into_iter().for_each(|ranking| rankings.insert(class, ranking));
+    }
+}
+
+/// Returns one evaluation for each ranking that the classes will use.
+fn plan<'a>(
+    state: &ClusterState,
+    rankings: &mut RankingCache,
+    classes: impl Iterator<Item = &'a PodClass>,
+) -> Vec<Evaluation<'a>> {
+    let mut planned: Vec<&PodClass> = Vec::new();
+    for class in classes.filter(|class| is_rankable(state, class)) {
+        if planned.iter().any(|earlier| earlier.id == class.id) {
+            class.mark_requested();
+            continue;
+        }
+        if rankings.get(class).is_none() && RankingCache::may_take_over(state, class) {
+            if let Some(similar) = planned.iter().find(|earlier| earlier.ranking_hash == class.ranking_hash) {
+                // This class will take over that ranking, which must therefore be kept.
+                similar.mark_requested();
+                continue;
+            }
+            rankings.take_over(state, class);
+        }
+        planned.push(class);
+    }
+    planned.into_iter().map(|class| Evaluation::new(state, rankings, class)).collect()
+}

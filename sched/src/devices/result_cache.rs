@@ -106,7 +106,7 @@ impl ResultCache {
         if let Some(known) = shapes.get(&hash)
             && known.by_node.len() >= rows
             && known.device_backed == device_backed
-            && known.claims.iter().map(shape).eq(claims.clone().map(|claim| shape(claim)))
+            && known.claims.iter().map(shape).eq(claims.clone().map(shape))
         {
             return known.clone();
         }

@@ -2,6 +2,7 @@
 
 mod diagnosis;
 pub mod explain;
+mod feasibility;
 pub mod nomination;
 pub mod placed_pods;
 pub mod preemption;

@@ -62,8 +62,8 @@ impl DeviceFilter {
         };
         filter.refusal = filter.collect_claims(state, class).err();
         if filter.refusal.is_none() {
-            let claims = filter.unallocated.iter().map(|(_, claim)| claim);
-            filter.results = Some(state.devices.results.of(claims, &class.template.device_backed, state.nodes.len()));
+            filter.results =
+                Some(state.devices.results.of(&filter.unallocated, &class.template.device_backed, state.nodes.len()));
         }
         Some(filter)
     }

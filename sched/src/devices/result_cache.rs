@@ -13,6 +13,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 use crate::devices::objects::{DeviceBackedResource, ResourceClaim};
 use crate::devices::versions::DeviceVersions;
 use crate::nodes::ledger::NodeId;
+use crate::volumes::state::Key;
 
 /// Maximum number of results, 8 bytes each. A full cache is emptied.
 const MAX_RESULTS: usize = 4 << 20;
@@ -91,12 +92,13 @@ fn shape(claim: &Arc<ResourceClaim>) -> impl Hash + Eq + '_ {
 
 impl ResultCache {
     /// Returns the results for the shape of a pod's unallocated claims, with room for `rows` nodes.
-    pub fn of<'a>(
+    pub fn of(
         &self,
-        claims: impl Iterator<Item = &'a Arc<ResourceClaim>> + Clone,
+        claims: &[(Key, Arc<ResourceClaim>)],
         device_backed: &[DeviceBackedResource],
         rows: usize,
     ) -> Arc<ShapeResults> {
+        let claims = claims.iter().map(|(_, claim)| claim);
         let mut hasher = FxHasher::default();
         claims.clone().for_each(|claim| shape(claim).hash(&mut hasher));
         device_backed.hash(&mut hasher);

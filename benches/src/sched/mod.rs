@@ -2,10 +2,11 @@
 //!
 //! Nodes and pods are those of kube-scheduler's `scheduler_perf`: 4 CPUs, 32 GiB and 110 pods a node, 100m and 500 MiB
 //! a pod, the same constraints, the same share of pods that are there already. What is measured is deciding: from pods
-//! that are ready to the nodes that they are claimed on.
+//! that are ready to the nodes that they are claimed on. The workloads in `varied` are our own.
 
 mod plot;
 mod report;
+mod varied;
 mod workload;
 
 use std::time::Instant;
@@ -34,8 +35,8 @@ pub struct SchedBench {
     /// Pods to place [default: as many for the number of nodes as kube-scheduler's benchmark has].
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pods: Option<u32>,
-    /// Numbers of worker threads, separated by commas.
-    #[arg(long, value_delimiter = ',', default_value = "1", value_name = "T", value_parser = clap::value_parser!(u16).range(1..=64))]
+    /// Numbers of worker threads, separated by commas. The others are compared with the first.
+    #[arg(long, visible_alias = "workers", value_delimiter = ',', default_value = "1", value_name = "T", value_parser = clap::value_parser!(u16).range(1..=64))]
     threads: Vec<u16>,
     /// Runs of each, after one that is not measured; the median is reported.
     #[arg(long, default_value_t = 1, value_name = "R", value_parser = clap::value_parser!(u16).range(1..=99))]
@@ -64,15 +65,7 @@ pub fn run(options: &SchedBench) -> Result<()> {
     for workload in workload::chosen(&options.workload) {
         for &nodes in &options.nodes {
             let pods = options.pods.map_or_else(|| workload.pods(nodes as usize), |pods| pods as usize);
-            for &threads in &options.threads {
-                let mut rows = Vec::new();
-                Scene::new(workload, nodes as usize, pods, usize::from(threads), 0)?.act();
-                for run in 0..options.runs {
-                    rows.push(measure(workload, nodes as usize, pods, usize::from(threads), u64::from(run))?);
-                }
-                rows.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
-                report.rows.push(rows.swap_remove(rows.len() / 2));
-            }
+            report.rows.extend(compare_threads(options, workload, nodes as usize, pods)?);
         }
     }
     match options.output {
@@ -81,6 +74,29 @@ pub fn run(options: &SchedBench) -> Result<()> {
         Format::Svg => print!("{}", plot::svg(&report)),
     }
     Ok(())
+}
+
+/// Returns the median run for each number of threads. They take turns, so that other load affects all alike.
+fn compare_threads(options: &SchedBench, workload: Workload, nodes: usize, pods: usize) -> Result<Vec<Row>> {
+    let mut runs: Vec<Vec<Row>> = Vec::new();
+    for &threads in &options.threads {
+        Scene::new(workload, nodes, pods, usize::from(threads), 0)?.act();
+        runs.push(Vec::new());
+    }
+    for run in 0..options.runs {
+        for (rows, &threads) in runs.iter_mut().zip(&options.threads) {
+            rows.push(measure(workload, nodes, pods, usize::from(threads), u64::from(run))?);
+        }
+    }
+
+    let mut medians: Vec<Row> = Vec::new();
+    for mut rows in runs {
+        rows.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
+        let mut median = rows.swap_remove(rows.len() / 2);
+        median.speedup = medians.first().map(|first| first.seconds / median.seconds);
+        medians.push(median);
+    }
+    Ok(medians)
 }
 
 fn measure(workload: Workload, nodes: usize, pods: usize, threads: usize, seed: u64) -> Result<Row> {
@@ -109,6 +125,7 @@ fn measure(workload: Workload, nodes: usize, pods: usize, threads: usize, seed: 
         setup_seconds,
         pods_per_second: pods as f64 / seconds,
         us_per_pod: seconds * 1e6 / pods as f64,
+        speedup: None,
         single_p50_us: at(0.5),
         single_p99_us: at(0.99),
         single_max_us: latency.max() as f64 / 1e3,

@@ -14,11 +14,14 @@ pub struct Row {
     pub setup_seconds: f64,
     pub pods_per_second: f64,
     pub us_per_pod: f64,
+    /// Rate relative to that with the first number of threads.
+    pub speedup: Option<f64>,
     /// One pod alone, of a class that is known, through a scheduler that does nothing else.
     pub single_p50_us: f64,
     pub single_p99_us: f64,
     pub single_max_us: f64,
-    /// By what its own benchmark demands of kube-scheduler at 5,000 nodes.
+    /// By what its own benchmark demands of kube-scheduler at 5,000 nodes. That rate includes an API server, so the
+    /// table does not show it.
     pub times_kube_scheduler_floor: Option<f64>,
     /// Of the process since it started: larger runs before this one count.
     pub peak_rss_bytes: u64,
@@ -42,7 +45,7 @@ impl Report {
             "threads",
             "pods/s",
             "us per pod",
-            "x floor",
+            "speedup",
             "one pod p50",
             "p99",
             "max",
@@ -56,7 +59,7 @@ impl Report {
                 row.threads.to_string(),
                 format!("{:.0}", row.pods_per_second),
                 format!("{:.2}", row.us_per_pod),
-                row.times_kube_scheduler_floor.map_or(String::new(), |times| format!("{times:.0}")),
+                row.speedup.map_or(String::new(), |times| format!("{times:.2}")),
                 format!("{:.1} us", row.single_p50_us),
                 format!("{:.1} us", row.single_p99_us),
                 format!("{:.0} us", row.single_max_us),

@@ -9,15 +9,15 @@ use kelson_sched::{
     PodId, PodRequests, PodTemplate, Requirement, Resources, SpreadConstraint,
 };
 
+use super::varied::{HOSTNAME, Variety, ZONE};
+
 const MIB: i64 = 1 << 20;
 /// Pods that are placed in one batch.
 const BATCH: usize = 4096;
-/// Pods that preempt, or come and go, between two looks at the queue.
+/// Pods that preempt, come and go, or differ from each other, between two looks at the queue.
 const ROUND: usize = 256;
 /// Members of a gang.
 const GANG: usize = 16;
-const HOSTNAME: &str = "kubernetes.io/hostname";
-const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// What is placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -41,11 +41,21 @@ pub enum Workload {
     Gang,
     /// Pods and nodes that come and go all the time.
     Churn,
+    /// Applications of about 5 pods, each with its own requests, in random order.
+    Varied,
+    /// Each pod has its own requests.
+    Unique,
+    /// Like `varied`, with spread, anti-affinity and device claims.
+    Mixed,
+    /// Pods of 150 sizes, each with a claim for a share of a GPU.
+    Devices,
+    /// Equal pods, each with its own CSI volume.
+    Volumes,
     /// Each of them.
     All,
 }
 
-const EACH: [Workload; 9] = [
+const EACH: [Workload; 14] = [
     Workload::Basic,
     Workload::NodeAffinity,
     Workload::Spread,
@@ -55,6 +65,11 @@ const EACH: [Workload; 9] = [
     Workload::Preemption,
     Workload::Gang,
     Workload::Churn,
+    Workload::Varied,
+    Workload::Unique,
+    Workload::Mixed,
+    Workload::Devices,
+    Workload::Volumes,
 ];
 
 /// The workloads that were asked for.
@@ -74,6 +89,11 @@ impl Workload {
             Workload::Preemption => "preemption",
             Workload::Gang => "gang",
             Workload::Churn => "churn",
+            Workload::Varied => "varied",
+            Workload::Unique => "unique",
+            Workload::Mixed => "mixed",
+            Workload::Devices => "devices",
+            Workload::Volumes => "volumes",
             Workload::All => "all",
         }
     }
@@ -89,7 +109,7 @@ impl Workload {
             Workload::PodAffinity => Some(35.0),
             Workload::Preemption => Some(160.0),
             Workload::Churn => Some(265.0),
-            Workload::Gang | Workload::All => None,
+            _ => None,
         }
     }
 
@@ -118,6 +138,17 @@ impl Workload {
         }
     }
 
+    fn variety(self) -> Option<Variety> {
+        match self {
+            Workload::Varied => Some(Variety::Requests),
+            Workload::Unique => Some(Variety::Unique),
+            Workload::Mixed => Some(Variety::Mixed),
+            Workload::Devices => Some(Variety::Devices),
+            Workload::Volumes => Some(Variety::Volumes),
+            _ => None,
+        }
+    }
+
     fn zones(self) -> usize {
         match self {
             Workload::Spread => 3,
@@ -133,13 +164,20 @@ pub struct Scene {
     cluster: Cluster,
     nodes: usize,
     pods: Vec<Pod>,
-    next: u64,
+    /// The next pod to place alone.
+    single: Pod,
 }
 
 impl Scene {
     /// Builds the cluster and places the pods that are there before.
     pub fn new(workload: Workload, nodes: usize, pods: usize, threads: usize, seed: u64) -> Result<Scene> {
         let mut cluster = Cluster::new(threads, seed);
+        if let Some(variety) = workload.variety() {
+            // The last pod is the one that is placed alone. It needs claims of its own.
+            let mut all = variety.build(&mut cluster, nodes, pods + 1);
+            let single = all.remove(pods);
+            return Ok(Scene { workload, cluster, nodes, pods: all, single });
+        }
         for at in 0..nodes {
             cluster.upsert_node(&node(at, workload.zones()));
         }
@@ -157,7 +195,7 @@ impl Scene {
         let measured = cluster.class(&Arc::new(measured(workload)));
         let priority = if workload == Workload::Preemption { 10 } else { 0 };
         let pod = |at: usize| Pod { id: PodId((initial + at) as u64), class: measured.clone(), priority };
-        Ok(Scene { workload, cluster, nodes, pods: (0..pods).map(pod).collect(), next: (initial + pods) as u64 })
+        Ok(Scene { workload, cluster, nodes, pods: (0..pods).map(pod).collect(), single: pod(pods) })
     }
 
     /// Places the pods. Returns how many found a node.
@@ -166,6 +204,9 @@ impl Scene {
             Workload::Preemption => self.pods.chunks(ROUND).map(|pods| preempt(&mut self.cluster, pods)).sum(),
             Workload::Gang => self.pods.chunks(GANG).map(|pods| gang(&mut self.cluster, pods)).sum(),
             Workload::Churn => self.churn(),
+            varied if varied.variety().is_some() => {
+                self.pods.chunks(ROUND).map(|pods| pods.len() - place(&mut self.cluster, pods)).sum()
+            }
             _ => self.pods.len() - place(&mut self.cluster, &self.pods),
         }
     }
@@ -190,8 +231,7 @@ impl Scene {
 
     /// Places one more pod alone, making room for it where that is the workload.
     pub fn place_one(&mut self) -> Result<()> {
-        let Some(last) = self.pods.last() else { bail!("there are no pods") };
-        let pod = Pod { id: PodId(self.next), class: last.class.clone(), priority: last.priority };
+        let pod = self.single.clone();
         let placed = match self.workload {
             Workload::Preemption => preempt(&mut self.cluster, std::slice::from_ref(&pod)) == 1,
             _ => matches!(self.cluster.schedule(std::slice::from_ref(&pod))[0], Decision::Bound(_)),
@@ -204,17 +244,16 @@ impl Scene {
     pub fn take_one_back(&mut self) {
         // Where room was made for it, it would leave room for the next one.
         if self.workload != Workload::Preemption {
-            self.cluster.remove_pod(PodId(self.next));
+            self.cluster.remove_pod(self.single.id);
         }
-        self.next += 1;
+        self.single.id.0 += 1;
     }
 }
 
 /// Returns how many found no node.
 fn place(cluster: &mut Cluster, pods: &[Pod]) -> usize {
     let refused = |decision: &Decision| matches!(decision, Decision::Unschedulable(_));
-    // Where threads place together, they want a batch that is worth their start.
-    pods.chunks(BATCH * 4).map(|batch| cluster.schedule(batch).iter().filter(|one| refused(one)).count()).sum()
+    pods.chunks(BATCH).map(|batch| cluster.schedule(batch).iter().filter(|one| refused(one)).count()).sum()
 }
 
 /// Each pod's victims are gone by the next look. Returns how many found a node.

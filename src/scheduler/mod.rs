@@ -41,6 +41,9 @@ pub struct Scheduler {
     /// Feature gates that differ from the defaults of the API server's version.
     #[arg(long, value_name = "NAME=BOOL,...")]
     feature_gates: Vec<String>,
+    /// Threads that evaluate pods; 0: one for each core, up to `parallelism` of the configuration.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    workers: i64,
     /// Where to serve /metrics, /healthz, /livez and /readyz over HTTP; nowhere without it.
     #[arg(long, value_name = "ADDR")]
     metrics_listen: Option<SocketAddr>,
@@ -140,7 +143,8 @@ pub fn start(
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(mut options: Scheduler) -> Result<()> {
     parse_gates(&options.feature_gates)?;
-    let (file, settings) = configuration(options.config.as_deref())?;
+    let (file, mut settings) = configuration(options.config.as_deref())?;
+    settings.set_workers(options.workers).map_err(anyhow::Error::msg)?;
     let lead = options.election.over(file.leader_election.clone())?;
     options.client.kubeconfig = options.client.kubeconfig.or(file.kubeconfig.as_ref().map(PathBuf::from));
     let stop = shutdown::token()?;

@@ -52,6 +52,7 @@ pub fn scheduler_config(flags: &[String]) -> Result<kelson_scheduler::Settings> 
     check(&values)?;
     let named = values.text("config");
     let (_, mut settings) = crate::scheduler::configuration(Some(Path::new(&named)).filter(|_| !named.is_empty()))?;
+    settings.set_workers(values.number("workers")).map_err(anyhow::Error::msg)?;
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
     settings.config.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
     Ok(settings)

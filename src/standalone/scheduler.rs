@@ -13,7 +13,7 @@ use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
 use crate::flags::table::FlagEffect::{Refused, Same};
-use crate::flags::table::Section::{Authentication, Election, Generic, Serving};
+use crate::flags::table::Section::{Authentication, Election, Generic, Kelson, Serving};
 use crate::flags::table::{Flag, Program, flag};
 use crate::flags::value::FlagKind::{Bool, Duration, Int, Text};
 use crate::flags::values::FlagValues;
@@ -29,6 +29,7 @@ pub const PROGRAM: Program = Program {
 /// The flags that kube-controller-manager does not have, or has with another default.
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
+    flag(Kelson, "workers", Int, "0", Same, "Threads that evaluate pods; 0: one for each core, up to parallelism of the configuration."),
     flag(Generic, "config", Text, "", Same, "File with a KubeSchedulerConfiguration. Its kubeconfig has priority over the flag; its leader election has not."),
     flag(Generic, "pod-max-in-unschedulable-pods-duration", Duration, "5m0s", Same, "Time after which an unschedulable pod is tried again without a change of the cluster."),
     flag(Generic, "write-config-to", Text, "", Refused, "Writes the configuration to a file and ends."),
@@ -55,6 +56,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let (file, mut settings) = scheduler::configuration(path)?;
     let mut pages =
         Pages::new(values, gates, &json!({"componentconfig": without_keys(scheduler::configuration_tree(path)?)}));
+    settings.set_workers(values.number("workers")).map_err(anyhow::Error::msg)?;
     let longest = values.duration("pod-max-in-unschedulable-pods-duration").as_millis();
     settings.config.waits.max_unschedulable = u64::try_from(longest).unwrap_or(u64::MAX);
     let config = kubeconfig(values, &file.kubeconfig.clone().unwrap_or_else(|| values.text("kubeconfig")))?;

@@ -37,7 +37,7 @@ fn both_programs_work_with_kubernetes_flags_and_guard_their_metrics() {
     api.wait_for("Serving securely on", START);
     let flags = "--use-service-account-credentials --controllers=deployment,replicaset,serviceaccount";
     let (_manager, manager) = component(folder, "kube-controller-manager", "pki/controllers.kubeconfig", flags);
-    let flags = "--client-ca-file=pki/ca.crt --leader-elect=false";
+    let flags = "--client-ca-file=pki/ca.crt --leader-elect=false --workers=3";
     let (_scheduler, scheduler) = component(folder, "kube-scheduler", "pki/scheduler.kubeconfig", flags);
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

@@ -36,6 +36,15 @@ impl Cluster {
         count_rejections(&self.state, class, FilterPipeline::new(&self.state, class))
     }
 
+    /// Like [`Cluster::diagnose`], with the nominated pods that a pod has to respect.
+    pub(crate) fn diagnose_pod(&mut self, pod: &Pod, own: Option<PodId>) -> Diagnosis {
+        let hidden = self.hide_nominees(pod.priority, own);
+        let mut diagnosis = self.diagnose(&pod.class);
+        self.count_conflicts_with_nominees(&pod.class, &mut diagnosis);
+        self.restore_nominees(hidden);
+        diagnosis
+    }
+
     /// Returns a diagnosis for each pod, with the nominated pods that it has to respect.
     pub(crate) fn diagnose_all<'a>(&mut self, pods: impl Iterator<Item = &'a Pod>) -> Vec<Arc<Diagnosis>> {
         let mut distinct = Vec::new();

@@ -8,6 +8,7 @@ pub mod placed_pods;
 pub mod preemption;
 pub mod reserve;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -15,6 +16,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::cluster::nomination::NominatedPod;
 use crate::cluster::placed_pods::{PlacedPod, PlacedPods, PodState};
 use crate::cluster::preemption::{DisruptionBudget, PreemptionRanking};
+use crate::groups::membership::GroupState;
 use crate::nodes::columns::{EPHEMERAL_STORAGE, MEMORY, MILLI_CPU, PODS};
 use crate::nodes::ledger::NodeId;
 use crate::parallel::lookahead;
@@ -73,6 +75,9 @@ pub struct Cluster {
     pool: WorkerPool,
     pub(crate) nominees: FxHashMap<PodId, NominatedPod>,
     pub(crate) nominees_by_node: FxHashMap<NodeId, Vec<PodId>>,
+    /// The nominated pods that are not hidden, by priority.
+    pub(crate) visible_nominees: BTreeSet<(i32, PodId)>,
+    pub(crate) groups: GroupState,
     pub(crate) has_released_nomination: bool,
     /// Placed pods that terminate because a scheduler has preempted them.
     pub(crate) preempted: FxHashSet<PodId>,
@@ -111,6 +116,8 @@ impl Cluster {
             pool: WorkerPool::new(workers),
             nominees: FxHashMap::default(),
             nominees_by_node: FxHashMap::default(),
+            visible_nominees: BTreeSet::new(),
+            groups: GroupState::default(),
             has_released_nomination: false,
             preempted: FxHashSet::default(),
             budgets: Vec::new(),
@@ -413,25 +420,8 @@ impl Cluster {
         }
     }
 
-    /// Places a gang: pods that only run together, in order. If fewer than `least` of them find a node, none is placed.
-    pub fn schedule_gang(&mut self, pods: &[Pod], least: usize) -> Vec<Decision> {
-        let had: Vec<bool> = pods.iter().map(|pod| self.pods.contains(pod.id)).collect();
-        let mut decisions = self.schedule(pods);
-        let placed = decisions.iter().filter(|decision| matches!(decision, Decision::Bound(_))).count();
-        if placed >= least {
-            return decisions;
-        }
-        for ((pod, decision), had) in pods.iter().zip(&mut decisions).zip(had).rev() {
-            if matches!(decision, Decision::Bound(_)) && !had {
-                self.remove_pod(pod.id);
-                *decision = Decision::Unschedulable(Arc::new(self.diagnose(&pod.class)));
-            }
-        }
-        decisions
-    }
-
     /// Records a pod that was placed but is not bound yet.
-    fn assume(&mut self, pod: &Pod, node: NodeId) {
+    pub(crate) fn assume(&mut self, pod: &Pod, node: NodeId) {
         // Reservations are made before the pod counts as a user of its own claims.
         let reservations = pod.class.needs_reservation.then(|| self.reserve(pod, node));
         self.state.count_pod(node, &pod.class, true, 1);

@@ -20,6 +20,7 @@ use crate::devices::view::ResourceClaimView;
 use crate::events::ProfileRecorders;
 use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
+use crate::pod_groups::status::ConditionWrite;
 use crate::quarantine::Quarantine;
 use crate::retry::error_message;
 use crate::settings::{Config, Settings};
@@ -89,6 +90,7 @@ pub struct Driver {
     /// Pods with a report in flight.
     reporting: FxHashMap<PodId, AfterReport>,
     evictions: JoinSet<(Eviction, Result<(), ApiError>)>,
+    group_conditions: JoinSet<(ConditionWrite, bool)>,
     scheduled_events: ProfileRecorders,
     failed_events: ProfileRecorders,
     /// Earliest time of the next pass over the pods in backoff.
@@ -114,6 +116,7 @@ impl Driver {
             bindings: JoinSet::new(),
             reports: JoinSet::new(),
             evictions: JoinSet::new(),
+            group_conditions: JoinSet::new(),
             scheduled_events: ProfileRecorders::new(&client, &settings.config.profiles, SCHEDULED_EVENTS),
             failed_events: ProfileRecorders::new(&client, &settings.config.profiles, FAILED_EVENTS),
             next_backoff_pass: Instant::now(),
@@ -148,6 +151,7 @@ impl Driver {
                 Some(answer) = self.bindings.join_next() => self.on_task_done(answer),
                 Some(answer) = self.reports.join_next() => self.on_report_done(answer),
                 Some(answer) = self.evictions.join_next() => self.on_eviction_done(answer),
+                Some(answer) = self.group_conditions.join_next() => self.on_condition_done(answer),
                 () = sleep_until(wake) => {}
             }
         }
@@ -169,6 +173,9 @@ impl Driver {
         while let Some(answer) = self.evictions.try_join_next() {
             self.on_eviction_done(answer);
         }
+        while let Some(answer) = self.group_conditions.try_join_next() {
+            self.on_condition_done(answer);
+        }
         let inbox = &self.inbox;
         let model = &mut self.model;
         let quarantine = &self.recovery.quarantine;
@@ -184,6 +191,7 @@ impl Driver {
             quarantine.apply(slot, |delta| model.default_spread.selector_owner_changed(kind, delta));
         }
         quarantine.apply(&inbox.pod_groups, |delta| model.group_changed(delta, now));
+        quarantine.apply(&inbox.topologies, |delta| model.topology_changed(delta, now));
         quarantine.apply(&inbox.nodes, |delta| model.node_changed(delta, now));
         quarantine.apply(&inbox.storage_classes, |delta| model.class_changed(delta, now));
         quarantine.apply(&inbox.csi_drivers, |delta| model.driver_changed(delta, now));
@@ -413,6 +421,11 @@ impl Driver {
         {
             self.send_report(report);
         }
+        while self.group_conditions.len() < self.config.reports_in_flight.max(1)
+            && let Some(write) = self.model.pod_groups.conditions.start()
+        {
+            self.group_conditions.spawn(write.send(self.client.clone()));
+        }
         while self.evictions.len() < self.config.evictions_in_flight.max(1)
             && let Some(eviction) = self.model.next_eviction()
         {
@@ -427,7 +440,7 @@ impl Driver {
     fn on_eviction_done(&mut self, answer: Result<(Eviction, Result<(), ApiError>), tokio::task::JoinError>) {
         match answer {
             Ok((eviction, Ok(()))) => {
-                let message = format!("Preempted by pod {} on node {}", eviction.preemptor, eviction.node);
+                let message = eviction.event_message();
                 self.scheduled_events.of(&eviction.scheduler).event(
                     &eviction.victim.reference(),
                     "Normal",
@@ -439,6 +452,14 @@ impl Driver {
                 tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
                 self.model.eviction_failed(eviction.id, self.now());
             }
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            Err(_) => {}
+        }
+    }
+
+    fn on_condition_done(&mut self, answer: Result<(ConditionWrite, bool), tokio::task::JoinError>) {
+        match answer {
+            Ok((write, is_written)) => self.model.pod_groups.conditions.finish(&write, is_written),
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             Err(_) => {}
         }

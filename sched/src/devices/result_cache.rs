@@ -98,9 +98,8 @@ impl ResultCache {
         device_backed: &[DeviceBackedResource],
         rows: usize,
     ) -> Arc<ShapeResults> {
-        let claims = claims.iter().map(|(_, claim)| claim);
         let mut hasher = FxHasher::default();
-        claims.clone().for_each(|claim| shape(claim).hash(&mut hasher));
+        claims.iter().for_each(|(_, claim)| shape(claim).hash(&mut hasher));
         device_backed.hash(&mut hasher);
         let hash = hasher.finish();
 
@@ -108,7 +107,7 @@ impl ResultCache {
         if let Some(known) = shapes.get(&hash)
             && known.by_node.len() >= rows
             && known.device_backed == device_backed
-            && known.claims.iter().map(shape).eq(claims.clone().map(shape))
+            && known.claims.iter().map(shape).eq(claims.iter().map(|(_, claim)| shape(claim)))
         {
             return known.clone();
         }
@@ -118,7 +117,7 @@ impl ResultCache {
             shapes.clear();
         }
         let results = Arc::new(ShapeResults {
-            claims: claims.cloned().collect(),
+            claims: claims.iter().map(|(_, claim)| claim.clone()).collect(),
             device_backed: device_backed.to_vec(),
             by_node: (0..rows).map(|_| AtomicU64::default()).collect(),
             newest: AtomicU64::default(),

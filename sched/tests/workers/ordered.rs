@@ -241,8 +241,8 @@ fn run(seed: u64, workers: usize) {
     };
     let applications: Vec<TestPod> = (0..16).map(application).collect();
 
-    for round in 0..3 {
-        let pod = |at| TestPod { id: PodId(round * 1000 + at), ..pick(&mut world.random, &applications) };
+    for round in 0..3_u64 {
+        let pod = |at: u64| TestPod { id: PodId(round * 1000 + at), ..pick(&mut world.random, &applications) };
         let mut batch: Vec<TestPod> = (0..150).map(pod).collect();
         batch.sort_by_key(|pod| Reverse(pod.priority));
         world.schedule(&batch);

@@ -25,6 +25,7 @@ mod pipeline;
 mod pods;
 mod profile;
 mod queue;
+pub mod queues;
 mod reason;
 mod release;
 mod scoring;

@@ -1,0 +1,355 @@
+//! Jobs and their pods, indexed by queue. Each change of a pod also changes the usage of its queue.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+use crate::groups::request::GroupRequest;
+use crate::nodes::ledger::NodeId;
+use crate::pods::class::Pod;
+use crate::pods::template::PodId;
+use crate::queues::amounts::Amounts;
+use crate::queues::tree::{Defect, Tree};
+
+/// The id of a single pod, or one that the caller gives to a gang.
+pub type JobId = PodId;
+/// Order of jobs in a queue: priority, time of creation, id.
+pub(super) type Rank = (Reverse<i32>, u64, JobId);
+
+/// Settings of a single pod or a gang.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct JobSpec {
+    pub queue: Arc<str>,
+    pub priority: i32,
+    pub is_preemptible: bool,
+    /// No pod is evicted for this job.
+    pub never_evicts: bool,
+    /// Number of pods that only run together. Further pods start and are evicted one by one.
+    pub minimum: usize,
+    /// Further pods also start and are evicted together.
+    pub is_indivisible: bool,
+    /// As in [`GroupRequest`].
+    pub levels: Vec<Arc<str>>,
+    pub outer_levels: Vec<Arc<str>>,
+    pub is_confined: bool,
+}
+
+/// Stage of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stage {
+    Waiting,
+    /// The pod is charged to its queue, and starts on this node when the victims have left.
+    Nominated(NodeId),
+    Running(NodeId),
+    Terminating(NodeId),
+}
+
+impl Stage {
+    pub(super) fn node(self) -> Option<NodeId> {
+        match self {
+            Stage::Waiting => None,
+            Stage::Nominated(node) | Stage::Running(node) | Stage::Terminating(node) => Some(node),
+        }
+    }
+}
+
+/// A pod of a job. Times are in milliseconds.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Member {
+    pub pod: Pod,
+    pub job: JobId,
+    pub request: Amounts,
+    pub stage: Stage,
+    /// Equal for pods that fit on the same nodes.
+    pub shape: u64,
+    pub created: u64,
+    pub started: u64,
+    /// Time after its start at which the pod is stopped.
+    pub deadline: Option<u64>,
+    /// The first pod of the unit in whose reservation this pod runs, and which may evict it.
+    pub(super) lender: Option<PodId>,
+    /// Number of reservations that timed out while they waited for this pod.
+    pub(super) outlasted: u32,
+}
+
+impl Member {
+    /// Creates a waiting pod.
+    pub fn new(pod: Pod, job: JobId, request: Amounts) -> Member {
+        let shape = pod.class.id;
+        Member { pod, job, request, stage: Stage::Waiting, shape, created: 0, started: 0, deadline: None, lender: None, outlasted: 0 }
+    }
+
+    /// Returns the latest end, or `u64::MAX`.
+    pub(super) fn end(&self) -> u64 {
+        self.deadline.map_or(u64::MAX, |deadline| self.started.saturating_add(deadline))
+    }
+}
+
+/// Reason why a job waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wait {
+    Defect(Defect),
+    /// The gang has fewer pods than its minimum.
+    Incomplete,
+    /// The job would pass the limit of a queue, for the resource with this index.
+    Limit(Arc<str>, usize),
+    /// The job is not preemptible, and would pass the quota of a queue.
+    Quota(Arc<str>, usize),
+    /// No nodes are free, and the job would exceed the fair share.
+    OverShare,
+    /// No nodes are free, and the pods that the job may evict do not make room.
+    NoRoom,
+    /// Evicted pods are terminating.
+    Evicting,
+    /// The job holds the reservation.
+    Reserved,
+    /// The job would delay the one that holds the reservation.
+    Behind,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Job {
+    pub spec: JobSpec,
+    pub queue: usize,
+    pub members: BTreeSet<PodId>,
+    pub waiting: BTreeSet<PodId>,
+    pub running: BTreeSet<PodId>,
+    pub nominated: BTreeSet<PodId>,
+    pub wait: Option<Wait>,
+    /// The key of its backlog and its rank there, while it waits.
+    pub listed: Option<(u64, Rank)>,
+    /// The job got more than the fair share through a reservation. Only a guarantee takes that back.
+    pub is_protected: bool,
+    /// Number of its reservations that timed out.
+    pub timeouts: u32,
+    /// Time before which the job gets no reservation.
+    pub reserves_from: u64,
+}
+
+/// The pods of a job that start next, all or none.
+#[derive(Clone, Debug)]
+pub(super) struct Unit {
+    pub job: JobId,
+    pub queue: usize,
+    pub pods: Vec<Pod>,
+    pub request: Amounts,
+    /// Longest deadline of the pods, or `u64::MAX`.
+    pub runtime: u64,
+    pub is_complete: bool,
+    pub is_preemptible: bool,
+}
+
+/// Waiting jobs of one queue that differ only in age. If the first cannot start, none can.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    pub jobs: BTreeSet<Rank>,
+    /// Jobs whose reason to wait is not reported yet.
+    pub unreported: BTreeSet<JobId>,
+    /// The reason that was last reported for all jobs, and the time.
+    pub reported: Option<(Wait, u64)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Jobs {
+    pub tree: Tree,
+    pub jobs: FxHashMap<JobId, Job>,
+    pub members: FxHashMap<PodId, Member>,
+    pub backlogs: FxHashMap<u64, Backlog>,
+    /// Running pods by queue and priority.
+    pub running: BTreeSet<(usize, i32, PodId)>,
+    pub by_node: BTreeSet<(NodeId, PodId)>,
+    /// Terminating and nominated pods.
+    pub in_transit: BTreeMap<PodId, NodeId>,
+    pub waiting_pods: usize,
+    /// Jobs whose place in the backlogs may be out of date.
+    changed: BTreeSet<JobId>,
+}
+
+fn set<T: Ord>(set: &mut BTreeSet<T>, item: T, is_member: bool) {
+    if is_member {
+        set.insert(item);
+    } else {
+        set.remove(&item);
+    }
+}
+
+impl Jobs {
+    /// Adds a pod to the indexes and the usage, or takes it out.
+    fn count(&mut self, id: PodId, is_added: bool) {
+        let member = &self.members[&id];
+        let Some(job) = self.jobs.get_mut(&member.job) else { return };
+        match member.stage {
+            Stage::Waiting => {
+                set(&mut job.waiting, id, is_added);
+                self.waiting_pods = if is_added { self.waiting_pods + 1 } else { self.waiting_pods - 1 };
+            }
+            Stage::Running(_) => {
+                set(&mut job.running, id, is_added);
+                set(&mut self.running, (job.queue, job.spec.priority, id), is_added);
+            }
+            Stage::Nominated(node) | Stage::Terminating(node) if is_added => _ = self.in_transit.insert(id, node),
+            Stage::Nominated(_) | Stage::Terminating(_) => _ = self.in_transit.remove(&id),
+        }
+        set(&mut job.nominated, id, is_added && matches!(member.stage, Stage::Nominated(_)));
+        if let Some(node) = member.stage.node() {
+            set(&mut self.by_node, (node, id), is_added);
+        }
+
+        let amounts = if is_added { member.request } else { Amounts::default() - member.request };
+        self.tree.charge(job.queue, |usage| {
+            match member.stage {
+                Stage::Waiting => usage.waiting += amounts,
+                Stage::Nominated(_) => usage.nominated += amounts,
+                Stage::Running(_) => usage.running += amounts,
+                Stage::Terminating(_) => usage.terminating += amounts,
+            }
+            if !job.spec.is_preemptible && matches!(member.stage, Stage::Nominated(_) | Stage::Running(_)) {
+                usage.non_preemptible += amounts;
+            }
+        });
+        self.changed.insert(member.job);
+    }
+
+    /// Charges a request that is only being considered. A negative one takes the charge back.
+    pub fn charge(&mut self, queue: usize, request: Amounts, is_preemptible: bool) {
+        self.tree.charge(queue, |usage| {
+            usage.running += request;
+            if !is_preemptible {
+                usage.non_preemptible += request;
+            }
+        });
+    }
+
+    pub fn set_spec(&mut self, id: JobId, spec: &JobSpec) {
+        let members = self.jobs.get(&id).map(|job| job.members.clone()).unwrap_or_default();
+        members.iter().for_each(|pod| self.count(*pod, false));
+        if let Some(job) = self.jobs.get(&id) {
+            self.tree.queues[job.queue].jobs -= 1;
+        }
+        let job = self.jobs.entry(id).or_default();
+        job.queue = self.tree.index(&spec.queue);
+        job.spec = spec.clone();
+        job.wait = None;
+        self.tree.queues[job.queue].jobs += 1;
+        members.iter().for_each(|pod| self.count(*pod, true));
+    }
+
+    /// Adds or replaces a pod of a known job.
+    pub fn insert(&mut self, member: Member) {
+        let id = member.pod.id;
+        if self.members.contains_key(&id) {
+            self.count(id, false);
+        }
+        if let Some(job) = self.jobs.get_mut(&member.job) {
+            job.members.insert(id);
+            job.wait.take_if(|_| member.stage == Stage::Waiting);
+        }
+        self.members.insert(id, member);
+        self.count(id, true);
+    }
+
+    pub fn update(&mut self, id: PodId, change: impl FnOnce(&mut Member)) {
+        self.count(id, false);
+        self.members.entry(id).and_modify(change);
+        self.count(id, true);
+    }
+
+    /// Removes a known pod, and its job with the last one.
+    pub fn remove(&mut self, id: PodId) {
+        self.count(id, false);
+        let Some(member) = self.members.remove(&id) else { return };
+        let Some(job) = self.jobs.get_mut(&member.job) else { return };
+        job.members.remove(&id);
+        if job.members.is_empty() {
+            self.tree.queues[job.queue].jobs -= 1;
+            self.list(member.job, None);
+            self.jobs.remove(&member.job);
+            self.changed.remove(&member.job);
+        }
+    }
+
+    pub fn on_node(&self, node: NodeId) -> impl Iterator<Item = &Member> {
+        self.by_node.range((node, PodId(0))..=(node, PodId(u64::MAX))).map(|(_, id)| &self.members[id])
+    }
+
+    /// Returns the running pods of a queue, lowest priority first.
+    pub fn running_in(&self, queue: usize) -> impl Iterator<Item = &Member> {
+        let all = (queue, i32::MIN, PodId(0))..(queue + 1, i32::MIN, PodId(0));
+        self.running.range(all).map(|(_, _, id)| &self.members[id])
+    }
+
+    /// Returns the request for the placement of a unit.
+    pub fn request(&self, unit: &Unit) -> GroupRequest {
+        let job = &self.jobs[&unit.job];
+        let mut request = GroupRequest::new(unit.pods.clone(), unit.pods.len());
+        if !job.spec.levels.is_empty() {
+            request.placed = job.running.iter().copied().collect();
+            request.levels = job.spec.levels.clone();
+            request.outer_levels = job.spec.outer_levels.clone();
+            request.is_confined = job.spec.is_confined;
+        }
+        request
+    }
+
+    /// Returns the pods that start next. `None` if no pod waits, or if the gang waits for its victims.
+    pub fn unit(&self, id: JobId) -> Option<Unit> {
+        let job = self.jobs.get(&id).filter(|job| !job.waiting.is_empty())?;
+        if !job.nominated.is_empty() && job.running.len() < job.spec.minimum {
+            return None;
+        }
+        let needed = job.spec.minimum.saturating_sub(job.running.len()).max(1);
+        let taken = job.waiting.iter().take(if job.spec.is_indivisible { usize::MAX } else { needed });
+        let mut members: Vec<&Member> = taken.map(|pod| &self.members[pod]).collect();
+        members.sort_by_key(|member| Reverse(member.request.0));
+        Some(Unit {
+            job: id,
+            queue: job.queue,
+            pods: members.iter().map(|member| member.pod.clone()).collect(),
+            request: members.iter().fold(Amounts::default(), |sum, member| sum + member.request),
+            runtime: members.iter().map(|member| member.deadline.unwrap_or(u64::MAX)).max()?,
+            is_complete: members.len() >= needed,
+            is_preemptible: job.spec.is_preemptible,
+        })
+    }
+
+    /// Moves the changed jobs to their backlogs.
+    pub fn update_backlogs(&mut self) {
+        while let Some(id) = self.changed.pop_first() {
+            let place = self.unit(id).map(|unit| {
+                let job = &self.jobs[&id];
+                let mut hasher = DefaultHasher::new();
+                // A job with further pods has a backlog of its own, because these affect where it fits.
+                let own = (job.members.len() > unit.pods.len()).then_some(id);
+                (&job.spec, unit.request, unit.runtime, own).hash(&mut hasher);
+                unit.pods.iter().for_each(|pod| self.members[&pod.id].shape.hash(&mut hasher));
+                (hasher.finish(), (Reverse(job.spec.priority), self.members[&unit.pods[0].id].created, id))
+            });
+            self.list(id, place);
+        }
+    }
+
+    fn list(&mut self, id: JobId, place: Option<(u64, Rank)>) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        if let Some((key, rank)) = std::mem::replace(&mut job.listed, place)
+            && let Some(backlog) = self.backlogs.get_mut(&key)
+        {
+            backlog.jobs.remove(&rank);
+            backlog.unreported.remove(&id);
+            if backlog.jobs.is_empty() {
+                self.backlogs.remove(&key);
+            }
+        }
+        if let Some((key, rank)) = place {
+            let backlog = self.backlogs.entry(key).or_default();
+            backlog.jobs.insert(rank);
+            backlog.unreported.insert(id);
+        }
+    }
+}

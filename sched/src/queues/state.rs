@@ -1,0 +1,176 @@
+//! The state of all queues, its updates, and the pace of the rounds.
+
+use std::sync::Arc;
+
+use crate::cluster::Cluster;
+use crate::nodes::ledger::NodeId;
+use crate::pods::template::PodId;
+use crate::queues::amounts::Amounts;
+use crate::queues::jobs::{JobId, JobSpec, Jobs, Member, Stage, Wait};
+use crate::queues::order::Round;
+use crate::queues::pass::{Nomination, Outcome, Pass};
+use crate::queues::reservation::Reservations;
+use crate::queues::tree::{Queue, QueueSpec};
+
+/// Milliseconds after which waiting jobs are tried again without a change. Minimum runtimes and timeouts end unnoticed.
+const IDLE_PERIOD: u64 = 10_000;
+/// Longest pause between two rounds, in milliseconds. A pause is twice the estimated work of the failed attempts.
+const MAX_PAUSE: u64 = 2_000;
+
+/// Queues and their jobs. The caller keeps running pods in the [`Cluster`] too.
+#[derive(Debug, Default)]
+pub struct Queues {
+    jobs: Jobs,
+    reservations: Reservations,
+    nominations: Vec<Nomination>,
+    reservation_timeout: u64,
+    capacity: Amounts,
+    round: Option<Round>,
+    /// Estimated work of the current round, in microseconds.
+    work: usize,
+    paused_until: u64,
+    has_changed: bool,
+}
+
+impl Queues {
+    /// Creates an empty state. A reservation without progress for `reservation_timeout` goes to the next job.
+    pub fn new(reservation_timeout: u64) -> Queues {
+        Queues { reservation_timeout, ..Queues::default() }
+    }
+
+    /// Sets a queue. `None` removes it.
+    pub fn set_queue(&mut self, name: &Arc<str>, spec: Option<QueueSpec>) {
+        self.jobs.tree.set(name, spec);
+        self.has_changed |= self.jobs.tree.is_stale;
+    }
+
+    /// Sets what the top queues share.
+    pub fn set_capacity(&mut self, capacity: Amounts) {
+        self.has_changed |= std::mem::replace(&mut self.capacity, capacity) != capacity;
+    }
+
+    /// Notes a change of the cluster after which a waiting job may fit.
+    pub fn wake(&mut self) {
+        self.has_changed = true;
+    }
+
+    /// Notes that a node is removed, or may reject pods that it accepted.
+    pub fn node_changed(&mut self, node: NodeId) {
+        self.has_changed |= self.reservations.current.take_if(|held| held.nodes.contains(&node)).is_some();
+    }
+
+    /// Adds or updates a pod, and sets the spec of its job. A pod that stays on its node keeps its time of start.
+    pub fn set_pod(&mut self, mut member: Member, spec: &JobSpec) {
+        let id = member.pod.id;
+        if self.member(id).is_some_and(|known| known.job != member.job) {
+            self.remove_pod(id);
+        }
+        let is_new_spec = self.spec(member.job) != Some(spec);
+        if is_new_spec {
+            self.jobs.set_spec(member.job, spec);
+        }
+        if let Some(known) = self.member(id) {
+            let stage = if matches!(known.stage, Stage::Nominated(_)) { Stage::Waiting } else { known.stage };
+            let is_same = (stage, known.request, known.deadline) == (member.stage, member.request, member.deadline);
+            let has_same_class = known.shape == member.shape && Arc::ptr_eq(&known.pod.class, &member.pod.class);
+            if is_same && !is_new_spec && (stage != Stage::Waiting || has_same_class) {
+                return;
+            }
+            if stage.node().is_some() && stage.node() == member.stage.node() {
+                member = Member { started: known.started, lender: known.lender, outlasted: known.outlasted, ..member };
+            }
+        }
+        self.jobs.insert(member);
+        self.has_changed = true;
+    }
+
+    /// Removes a pod, if it is known.
+    pub fn remove_pod(&mut self, id: PodId) {
+        if self.member(id).is_some() {
+            self.jobs.remove(id);
+            self.has_changed = true;
+        }
+    }
+
+    /// Returns the time from which [`Queues::schedule`] has something to do.
+    pub fn next_wake(&self) -> Option<u64> {
+        if self.jobs.waiting_pods == 0 && self.nominations.is_empty() && self.reservations.current.is_none() {
+            return None;
+        }
+        Some(self.paused_until + if self.has_changed || self.round.is_some() { 0 } else { IDLE_PERIOD })
+    }
+
+    /// Brings the hierarchy and the shares up to date.
+    pub fn update_shares(&mut self) {
+        self.has_changed |= self.round.take_if(|_| self.jobs.tree.is_stale).is_some();
+        self.jobs.tree.divide(self.capacity);
+    }
+
+    /// Begins or continues a round. It stops after about `limit` pods, or after a bounded amount of work.
+    pub fn schedule(&mut self, cluster: &mut Cluster, limit: usize, now: u64) -> Outcome {
+        self.update_shares();
+        self.jobs.update_backlogs();
+        let is_new = self.round.is_none();
+        if is_new {
+            self.has_changed = false;
+            self.work = self.jobs.tree.order.len();
+        }
+        let round = self.round.get_or_insert_with(|| Round::new(&self.jobs));
+        let mut pass = Pass::new(&mut self.jobs, cluster, round, &mut self.reservations, &mut self.nominations, now);
+        pass.resume(self.reservation_timeout);
+        let is_done = pass.run(limit);
+        self.work += pass.work;
+        let outcome = pass.outcome;
+
+        // A start or an eviction can give a job that has failed a right to evict.
+        self.has_changed |= pass.has_acted;
+        if is_done {
+            self.round = None;
+            self.paused_until = now + (self.work as u64 / 500).min(MAX_PAUSE);
+        }
+        outcome
+    }
+
+    /// Number of pods that wait and are not nominated.
+    pub fn waiting_pods(&self) -> usize {
+        self.jobs.waiting_pods
+    }
+
+    /// Returns a pod.
+    pub fn member(&self, id: PodId) -> Option<&Member> {
+        self.jobs.members.get(&id)
+    }
+
+    /// Returns the spec of a job with pods.
+    pub fn spec(&self, job: JobId) -> Option<&JobSpec> {
+        Some(&self.jobs.jobs.get(&job)?.spec)
+    }
+
+    /// Returns the pods of a job that have not started.
+    pub fn pending(&self, job: JobId) -> impl Iterator<Item = PodId> {
+        self.jobs.jobs.get(&job).into_iter().flat_map(|job| job.nominated.iter().chain(&job.waiting)).copied()
+    }
+
+    /// Returns a queue, with the shares of the last [`Queues::update_shares`].
+    pub fn queue(&self, name: &str) -> Option<&Queue> {
+        Some(&self.jobs.tree.queues[*self.jobs.tree.by_name.get(name)?])
+    }
+
+    /// Returns for the queues with waiting jobs the first of them, and its reason.
+    pub fn first_waiting(&self) -> impl Iterator<Item = (&Arc<str>, JobId, &Wait)> {
+        let mut first = std::collections::BTreeMap::new();
+        for rank in self.jobs.backlogs.values().filter_map(|backlog| backlog.jobs.first()) {
+            let best = first.entry(self.jobs.jobs[&rank.2].queue).or_insert(rank);
+            *best = rank.min(best);
+        }
+        first.into_values().filter_map(|(_, _, id)| {
+            let job = &self.jobs.jobs[id];
+            Some((&job.spec.queue, *id, job.wait.as_ref()?))
+        })
+    }
+
+    /// Returns the job that holds the reservation, and the time by which it starts if deadlines determine one.
+    pub fn reservation(&self) -> Option<(JobId, Option<u64>)> {
+        self.reservations.current.as_ref().map(|held| (held.unit.job, held.start_by))
+    }
+}

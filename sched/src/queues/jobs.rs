@@ -76,13 +76,15 @@ pub struct Member {
     pub(super) lender: Option<PodId>,
     /// Number of reservations that timed out while they waited for this pod.
     pub(super) outlasted: u32,
+    /// The current pass has placed the pod, and can still take that back.
+    pub(super) is_starting: bool,
 }
 
 impl Member {
     /// Creates a waiting pod.
     pub fn new(pod: Pod, job: JobId, request: Amounts) -> Member {
         let shape = pod.class.id;
-        Member { pod, job, request, stage: Stage::Waiting, shape, created: 0, started: 0, deadline: None, lender: None, outlasted: 0 }
+        Member { pod, job, request, stage: Stage::Waiting, shape, created: 0, started: 0, deadline: None, lender: None, outlasted: 0, is_starting: false }
     }
 
     /// Returns the latest end, or `u64::MAX`.
@@ -210,7 +212,10 @@ impl Jobs {
                 Stage::Running(_) => usage.running += amounts,
                 Stage::Terminating(_) => usage.terminating += amounts,
             }
-            if !job.spec.is_preemptible && matches!(member.stage, Stage::Nominated(_) | Stage::Running(_)) {
+            if member.is_starting {
+usage.starting += amounts;
+}
+if !job.spec.is_preemptible && matches!(member.stage, Stage::Nominated(_) | Stage::Running(_)) {
                 usage.non_preemptible += amounts;
             }
         });
@@ -259,6 +264,14 @@ impl Jobs {
         self.count(id, false);
         self.members.entry(id).and_modify(change);
         self.count(id, true);
+    }
+
+    /// Makes the start of a pod final.
+    pub fn confirm(&mut self, id: PodId) {
+        if let Some(member) = self.members.get_mut(&id) {
+            member.is_starting = false;
+            self.tree.charge(self.jobs[&member.job].queue, |usage| usage.starting -= member.request);
+        }
     }
 
     /// Removes a known pod, and its job with the last one.

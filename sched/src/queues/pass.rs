@@ -43,6 +43,8 @@ pub struct Outcome {
     pub evictions: Vec<Eviction>,
     /// Jobs with a new reason to wait.
     pub waits: BTreeMap<JobId, Wait>,
+/// Jobs that were placed, and lost their nodes to a stronger job in the same call.
+pub displaced: BTreeSet<JobId>,
 }
 
 /// A unit that starts when its victims have left. Its nodes take other pods only through a search.
@@ -124,6 +126,7 @@ impl<'a> Pass<'a> {
         self.jobs.update(id, |member| {
             member.stage = Stage::Waiting;
             member.lender = None;
+member.is_starting = false;
         });
     }
 
@@ -264,7 +267,9 @@ impl<'a> Pass<'a> {
     }
 
     fn start_free(&mut self, unit: &Unit, avoids_reserved: bool) -> bool {
-        admission::excess(self.jobs, unit).is_none() && self.place(unit, avoids_reserved).map(|nodes| self.start(unit, &nodes)).is_some()
+        // An equal job has needed victims in this pass.
+let is_full = self.jobs.jobs[&unit.job].listed.is_some_and(|(key, _)| self.hints.contains_key(&key));
+!is_full && admission::excess(self.jobs, unit).is_none() && self.place(unit, avoids_reserved).map(|nodes| self.start(unit, &nodes)).is_some()
     }
 
     /// Records that the pods of a unit are placed.
@@ -273,6 +278,7 @@ impl<'a> Pass<'a> {
             self.jobs.update(pod.id, |member| {
                 member.stage = Stage::Running(*node);
                 member.started = self.now;
+member.is_starting = true;
             });
             self.outcome.started.insert(pod.id, *node);
         }
@@ -326,6 +332,7 @@ impl<'a> Pass<'a> {
     fn stop(&mut self, id: PodId) -> bool {
         if self.outcome.started.remove(&id).is_some() {
             self.cluster.remove_pod(id);
+self.outcome.displaced.insert(self.jobs.members[&id].job);
             self.reset(id);
             return false;
         }

@@ -253,7 +253,7 @@ impl<'a> Search<'a> {
         let is_alone = self.is_reservation || !job.spec.is_indivisible && rest.clone().nth(job.spec.minimum).is_some();
         let pods = if is_alone { vec![id] } else { rest.collect() };
         // A pod without GPUs, such as a launcher, neither exposes nor protects the GPUs of its gang.
-        let largest = pods.iter().map(|id| &self.jobs.members[id]).max_by_key(|one| (one.request.0, one.lender.is_none()));
+        let largest = pods.iter().map(|id| &self.jobs.members[id]).max_by_key(|one| (one.request.0, !one.is_starting, one.lender.is_none()));
         if largest.is_none_or(|one| self.cost(one).is_none()) {
             return false;
         }
@@ -265,10 +265,13 @@ impl<'a> Search<'a> {
     fn set_lifted(&mut self, trial: &mut Trial<'_>, pods: &[PodId], is_lifted: bool) {
         self.work += STEP_WORK * pods.len();
         for id in pods {
-            let Member { job, request, .. } = self.jobs.members[id];
+            let Member { job, request, is_starting, .. } = self.jobs.members[id];
             let job = &self.jobs.jobs[&job];
             let change = if is_lifted { Amounts::default() - request } else { request };
-            self.jobs.charge(job.queue, change, job.spec.is_preemptible);
+            if is_starting {
+self.jobs.tree.charge(job.queue, |usage| usage.starting += change);
+}
+self.jobs.charge(job.queue, change, job.spec.is_preemptible);
             if is_lifted {
                 self.lifted.insert(*id);
                 trial.remove(*id);

@@ -121,9 +121,11 @@ impl Queues {
         let is_done = pass.run(limit);
         self.work += pass.work;
         let outcome = pass.outcome;
+let has_acted = pass.has_acted;
+outcome.started.keys().for_each(|id| self.jobs.confirm(*id));
 
         // A start or an eviction can give a job that has failed a right to evict.
-        self.has_changed |= pass.has_acted;
+        self.has_changed |= has_acted;
         if is_done {
             self.round = None;
             self.paused_until = now + (self.work as u64 / 500).min(MAX_PAUSE);

@@ -49,6 +49,8 @@ pub struct Usage {
     pub terminating: Amounts,
     /// The part of `nominated` and `running` that cannot be evicted.
     pub non_preemptible: Amounts,
+    /// The part of `running` that the current pass has placed.
+    pub(super) starting: Amounts,
 }
 
 impl Usage {

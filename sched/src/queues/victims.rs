@@ -28,8 +28,13 @@ pub enum Ground {
 pub(super) type Cost = (Option<Ground>, i64, u64, Reverse<u64>);
 
 /// Returns the strongest tier that a running pod has on the levels that it does not share with the claimant.
-fn victim_tier(jobs: &Jobs, queue: usize, request: Amounts, claimant: &Unit) -> Tier {
-    let tier = |at: usize| jobs.tree.queues[at].tier(request.against(claimant.request), Amounts::default());
+fn victim_tier(jobs: &Jobs, queue: usize, victim: &Member, claimant: &Unit) -> Tier {
+    let tier = |at: usize| {
+let queue = &jobs.tree.queues[at];
+// Pods that may still not start expose no running pod.
+let uncertain = if victim.is_starting { Amounts::default() } else { queue.usage.starting + queue.usage.nominated };
+queue.tier(victim.request.against(claimant.request), Amounts::default() - uncertain)
+};
     jobs.tree.branch(queue, claimant.queue).map(tier).min().unwrap_or(Tier::OverShare)
 }
 
@@ -40,7 +45,7 @@ pub(super) fn ground(jobs: &Jobs, claimant: &Unit, victim: &Member, now: u64) ->
     if !job.spec.is_preemptible || victim.job == claimant.job || now < safe_until {
         return None;
     }
-    let tier = victim_tier(jobs, job.queue, victim.request, claimant);
+    let tier = victim_tier(jobs, job.queue, victim, claimant);
     if victim.lender == Some(claimant.pods[0].id) && tier != Tier::Guaranteed {
         return Some(Ground::Backfill);
     }

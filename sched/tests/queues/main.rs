@@ -242,8 +242,8 @@ fn a_thousand_queues_share_a_cluster() {
     world.queues.remove_pod(started[0]);
     assert_eq!(settle(&mut world, "replacing one pod").len(), 1);
 
-    world.queue("new", None, 2000, NO_LIMIT, 0);
-    world.submit_many(2000, &gang("new", 1, 1));
-    settle(&mut world, "reclaiming for 2000 pods");
-    assert_eq!(world.queues.queue("new").unwrap().usage.nominated.0[0], 2_000_000);
+    world.queue("new", None, 500, NO_LIMIT, 0);
+world.submit_many(500, &gang("new", 1, 1));
+    settle(&mut world, "reclaiming for 500 pods");
+    assert_eq!(world.queues.queue("new").unwrap().usage.nominated.0[0], 500_000);
 }

@@ -149,7 +149,10 @@ impl World {
         };
         let ended: Vec<PodId> = self.pods.iter().filter(|(_, one)| has_ended(one)).map(|(id, _)| *id).collect();
         for id in ended {
-            self.pods.remove(&id);
+            // Further pods of a gang cannot join members that have ended.
+if let Some(Instance { job, stage: Stage::Running(_), .. }) = self.pods.remove(&id) {
+self.claimants.remove(&job);
+}
             self.cluster.remove_pod(id);
             self.queues.remove_pod(id);
         }
@@ -165,7 +168,7 @@ impl World {
     }
 
     fn apply(&mut self, outcome: Outcome) {
-        let mut changed = BTreeSet::new();
+        let mut changed: BTreeSet<usize> = outcome.evictions.iter().map(|one| self.evict(one)).collect();
         for (id, node) in &outcome.started {
             let instance = self.pods.get_mut(id).unwrap();
             assert_eq!(std::mem::replace(&mut instance.stage, Stage::Running(*node)), Stage::Waiting);
@@ -174,13 +177,7 @@ impl World {
             self.claimants.remove(&instance.job);
             changed.insert(instance.job);
         }
-        // A stronger job can take the room in the pass in which it comes free.
-        if outcome.waits.values().any(|wait| *wait == Wait::Evicting) {
-            self.claimants.retain(|_, since| self.now < *since + GRACE);
-        }
-        for eviction in &outcome.evictions {
-            changed.insert(self.evict(eviction));
-        }
+        self.claimants.retain(|job, _| !outcome.displaced.contains(&PodId(*job as u64)));
         for (job, wait) in outcome.waits {
             self.jobs[job.0 as usize].wait = Some(wait);
         }
@@ -195,7 +192,7 @@ impl World {
         let claimant = eviction.claimant.0 as usize;
         assert!(victim.is_preemptible, "a pod that is not preemptible is evicted");
         for queue in self.path(&victim.queue).filter(|name| self.path(&self.jobs[claimant].spec.queue).all(|own| own != *name)) {
-            let allocated = gpus(self.running(queue)) + self.queues.queue(queue).unwrap().usage.nominated;
+            let allocated = gpus(self.running(queue)) ;
             assert!(self.specs.get(queue).is_none_or(|spec| allocated.0 > spec.quota.0), "{queue} loses its guarantee");
         }
         for id in &eviction.pods {

@@ -10,7 +10,7 @@ use kelson_raft::Node;
 use kelson_wire::kube::{Client, Kubeconfig, Transport};
 
 use super::{ListPrices, PortalSocket, Site};
-use crate::standalone::{scheduler_features, served_gates};
+use crate::scheduler::SettingsFlags;
 
 /// The portal of a cluster, and the link that signs in as its administrator.
 ///
@@ -78,8 +78,8 @@ pub struct SchedulerReasons;
 impl Explain for SchedulerReasons {
     async fn explain(&self, user: &Arc<dyn Transport>, namespace: &str, pod: &str) -> Result<Vec<Reason>, String> {
         let client = Client::new(user.clone(), "kelson-portal");
-        let features = scheduler_features(served_gates(&client).await.unwrap_or_default());
-        let explained = kelson_scheduler::explain_with(&client, features, namespace, pod)
+        let settings = SettingsFlags::default().settings(&client).await.map_err(|error| error.to_string())?;
+        let explained = kelson_scheduler::explain_configured(&client, &settings, namespace, pod)
             .await
             .map_err(|error| error.to_string())?;
         let mut reasons: HashMap<String, Reason> = HashMap::new();
@@ -90,6 +90,9 @@ impl Explain for SchedulerReasons {
         }
         let mut reasons: Vec<Reason> = reasons.into_values().collect();
         reasons.sort_by(|a, b| (b.nodes, &a.text).cmp(&(a.nodes, &b.text)));
+        if let Some(text) = explained.held {
+            reasons.insert(0, Reason { nodes: 0, text, example: String::new() });
+        }
         Ok(reasons)
     }
 }

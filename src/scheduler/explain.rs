@@ -6,17 +6,21 @@ use std::io::IsTerminal;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use comfy_table::{Attribute, Cell, CellAlignment, Color, Table, presets};
-use kelson_scheduler::{Explanation, NodeVerdict, explain_with};
+use kelson_scheduler::{Explanation, NodeVerdict, explain_configured, explain_group, explain_queue};
 
 use crate::client::{self, ClientOptions};
 use crate::output::OutputFormat;
-use crate::standalone::{scheduler_features, served_gates};
+use crate::scheduler::settings::SettingsFlags;
 
 /// What to explain.
 #[derive(Subcommand)]
 pub enum Explain {
     /// Per filter and score, why each node would or would not be chosen for a pod now.
     Pod(Pod),
+    /// How many pods of a group are placed, and why the others wait.
+    Podgroup(Group),
+    /// Quota, share and usage of a queue and its ancestors, and why its next job waits.
+    Queue(Queue),
 }
 
 /// `kelson explain pod`.
@@ -29,6 +33,8 @@ pub struct Pod {
     namespace: Option<String>,
     #[command(flatten)]
     client: ClientOptions,
+    #[command(flatten)]
+    scheduler: SettingsFlags,
     /// Show at most this many nodes that take the pod, and as many that do not; 0 for all of them.
     #[arg(long, default_value_t = 10, value_name = "N")]
     limit: usize,
@@ -37,19 +43,107 @@ pub struct Pod {
     output: OutputFormat,
 }
 
+/// `kelson explain podgroup`.
+#[derive(Args)]
+pub struct Group {
+    /// The group's name.
+    name: String,
+    /// Its namespace [default: that of the context].
+    #[arg(short, long, value_name = "NAMESPACE")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    client: ClientOptions,
+    #[command(flatten)]
+    scheduler: SettingsFlags,
+    /// How to print it.
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
+}
+
+/// `kelson explain queue`.
+#[derive(Args)]
+pub struct Queue {
+    /// The queue's name.
+    name: String,
+    #[command(flatten)]
+    client: ClientOptions,
+    /// How to print it.
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
+}
+
 /// Reads the cluster and prints what it says.
 pub async fn run(what: Explain) -> Result<()> {
-    let Explain::Pod(options) = what;
+    match what {
+        Explain::Pod(options) => pod(options).await,
+        Explain::Podgroup(options) => group(options).await,
+        Explain::Queue(options) => queue(options).await,
+    }
+}
+
+async fn pod(options: Pod) -> Result<()> {
     let context = options.client.context()?;
     let client = client::new(&context, "kelson-explain")?;
     let namespace = options.namespace.unwrap_or(context.namespace);
-    let features = scheduler_features(served_gates(&client).await.unwrap_or_default());
-    let explained = explain_with(&client, features, &namespace, &options.name).await;
+    let settings = options.scheduler.settings(&client).await?;
+    let explained = explain_configured(&client, &settings, &namespace, &options.name).await;
     let explained = explained.with_context(|| format!("pod {namespace}/{}", options.name))?;
     match options.output {
         OutputFormat::Json => println!("{}", serde_json::to_string_pretty(&explained)?),
         OutputFormat::Table => print(&explained, options.limit, std::io::stdout().is_terminal()),
     }
+    Ok(())
+}
+
+async fn group(options: Group) -> Result<()> {
+    let context = options.client.context()?;
+    let client = client::new(&context, "kelson-explain")?;
+    let namespace = options.namespace.unwrap_or(context.namespace);
+    let settings = options.scheduler.settings(&client).await?;
+    let named = format!("podgroup {namespace}/{}", options.name);
+    let group = explain_group(&client, &settings, &namespace, &options.name).await.context(named.clone())?;
+    let group = group.with_context(|| format!("{named} has no pods: check its name, and the pods' schedulerName"))?;
+    if matches!(options.output, OutputFormat::Json) {
+        println!("{}", serde_json::to_string_pretty(&group)?);
+        return Ok(());
+    }
+    println!(
+        "{named}: minimum {}, {} placed, {} waiting, {} gated",
+        group.minimum, group.placed, group.waiting, group.gated
+    );
+    if let Some(why) = &group.held {
+        println!("not placed: {why}");
+    }
+    if let Some(queue) = &group.queue {
+        println!("`kelson explain queue {queue}` shows the share of its queue");
+    }
+    Ok(())
+}
+
+async fn queue(options: Queue) -> Result<()> {
+    let client = client::new(&options.client.context()?, "kelson-explain")?;
+    let path = explain_queue(&client, &options.name).await.with_context(|| format!("queue {}", options.name))?;
+    if matches!(options.output, OutputFormat::Json) {
+        println!("{}", serde_json::to_string_pretty(&path)?);
+        return Ok(());
+    }
+    let mut table = table(false);
+    table.set_header(["QUEUE", "RESOURCE", "QUOTA", "LIMIT", "SHARE", "ALLOCATED", "REQUESTED"]);
+    for queue in &path {
+        for one in &queue.resources {
+            table.add_row([
+                &queue.name,
+                &one.name,
+                &one.quota,
+                &one.limit,
+                &one.fair_share,
+                &one.allocated,
+                &one.requested,
+            ]);
+        }
+    }
+    println!("{table}");
+    path.iter().flat_map(|queue| &queue.messages).for_each(|message| println!("{message}"));
     Ok(())
 }
 
@@ -63,7 +157,9 @@ fn print(explained: &Explanation, limit: usize, colours: bool) {
     if let Some(held) = &explained.held {
         println!("not placed: {held}");
     }
-    if let Some(message) = &explained.message {
+    if let Some(message) = &explained.message
+        && !explained.held.as_ref().is_some_and(|held| held.contains(message.as_str()))
+    {
         println!("{message}");
     }
     let (feasible, rejected): (Vec<_>, Vec<_>) = explained.nodes.iter().partition(|node| node.total.is_some());

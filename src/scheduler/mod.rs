@@ -44,6 +44,9 @@ pub struct Scheduler {
     /// Where to serve /metrics, /healthz, /livez and /readyz over HTTP; nowhere without it.
     #[arg(long, value_name = "ADDR")]
     metrics_listen: Option<SocketAddr>,
+    /// Print the CRDs, PriorityClasses and role of the plugin Queues, for `kubectl apply -f -`, and exit.
+    #[arg(long, exclusive = true)]
+    print_crds: bool,
     #[command(flatten)]
     election: Flags,
 }

@@ -47,6 +47,11 @@ fn a_workload_is_tested_on_a_named_cluster() {
 }
 
 #[test]
+fn two_teams_share_gpus() {
+    follow(&User::new(), "queues");
+}
+
+#[test]
 fn a_cluster_of_servers_is_set_up() {
     follow(&User::new(), "server");
 }

@@ -41,8 +41,17 @@ mod loom_tests {
                 let mut jobs = Jobs::default();
                 jobs.tree.set(&"a".into(), Some(QueueSpec { limit: Amounts([limit, 0, 0]), ..QueueSpec::default() }));
                 let queue = jobs.tree.index(&"a".into());
-                let unit = |gpus| Unit { job: PodId(0), queue, pods: Vec::new(), request: Amounts([gpus, 0, 0]), runtime: 0, is_complete: true, is_preemptible: true };
-                let mut first: Vec<Unit> = [2, 3, 3].map(unit).into_iter().filter(|one| admit(&mut jobs, one)).collect();
+                let unit = |gpus| Unit {
+                    job: PodId(0),
+                    queue,
+                    pods: Vec::new(),
+                    request: Amounts([gpus, 0, 0]),
+                    runtime: 0,
+                    is_complete: true,
+                    is_preemptible: true,
+                };
+                let mut first: Vec<Unit> =
+                    [2, 3, 3].map(unit).into_iter().filter(|one| admit(&mut jobs, one)).collect();
                 let second = first.split_off(1);
 
                 let mut ledger = ResourceLedger::default();
@@ -52,7 +61,9 @@ mod loom_tests {
                 let workers = [first, second].map(|mut units| {
                     let ledger = ledger.clone();
                     thread::spawn(move || {
-                        units.retain(|one| !ledger.claim(node, &[ColumnAmount { column: 0, amount: one.request.0[0] as i64 }]));
+                        units.retain(|one| {
+                            !ledger.claim(node, &[ColumnAmount { column: 0, amount: one.request.0[0] as i64 }])
+                        });
                         units
                     })
                 });

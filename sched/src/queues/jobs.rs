@@ -84,7 +84,19 @@ impl Member {
     /// Creates a waiting pod.
     pub fn new(pod: Pod, job: JobId, request: Amounts) -> Member {
         let shape = pod.class.id;
-        Member { pod, job, request, stage: Stage::Waiting, shape, created: 0, started: 0, deadline: None, lender: None, outlasted: 0, is_starting: false }
+        Member {
+            pod,
+            job,
+            request,
+            stage: Stage::Waiting,
+            shape,
+            created: 0,
+            started: 0,
+            deadline: None,
+            lender: None,
+            outlasted: 0,
+            is_starting: false,
+        }
     }
 
     /// Returns the latest end, or `u64::MAX`.
@@ -213,9 +225,9 @@ impl Jobs {
                 Stage::Terminating(_) => usage.terminating += amounts,
             }
             if member.is_starting {
-usage.starting += amounts;
-}
-if !job.spec.is_preemptible && matches!(member.stage, Stage::Nominated(_) | Stage::Running(_)) {
+                usage.starting += amounts;
+            }
+            if !job.spec.is_preemptible && matches!(member.stage, Stage::Nominated(_) | Stage::Running(_)) {
                 usage.non_preemptible += amounts;
             }
         });

@@ -43,8 +43,8 @@ pub struct Outcome {
     pub evictions: Vec<Eviction>,
     /// Jobs with a new reason to wait.
     pub waits: BTreeMap<JobId, Wait>,
-/// Jobs that were placed, and lost their nodes to a stronger job in the same call.
-pub displaced: BTreeSet<JobId>,
+    /// Jobs that were placed, and lost their nodes to a stronger job in the same call.
+    pub displaced: BTreeSet<JobId>,
 }
 
 /// A unit that starts when its victims have left. Its nodes take other pods only through a search.
@@ -72,8 +72,27 @@ pub(super) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    pub fn new(jobs: &'a mut Jobs, cluster: &'a mut Cluster, round: &'a mut Round, reservations: &'a mut Reservations, nominations: &'a mut Vec<Nomination>, now: u64) -> Pass<'a> {
-        Pass { jobs, cluster, round, reservations, nominations, now, nominated_nodes: BTreeSet::new(), hints: FxHashMap::default(), outcome: Outcome::default(), has_acted: false, work: 0 }
+    pub fn new(
+        jobs: &'a mut Jobs,
+        cluster: &'a mut Cluster,
+        round: &'a mut Round,
+        reservations: &'a mut Reservations,
+        nominations: &'a mut Vec<Nomination>,
+        now: u64,
+    ) -> Pass<'a> {
+        Pass {
+            jobs,
+            cluster,
+            round,
+            reservations,
+            nominations,
+            now,
+            nominated_nodes: BTreeSet::new(),
+            hints: FxHashMap::default(),
+            outcome: Outcome::default(),
+            has_acted: false,
+            work: 0,
+        }
     }
 
     /// Tries the jobs that room is kept for.
@@ -98,10 +117,16 @@ impl<'a> Pass<'a> {
     /// Starts a nominated unit, keeps it waiting, or returns it to its backlog.
     fn follow(&mut self, nomination: Nomination) {
         let Nomination { unit, nodes, since } = &nomination;
-        let is_nominated = |id: &PodId| self.jobs.members.get(id).is_some_and(|one| matches!(one.stage, Stage::Nominated(_)));
+        let is_nominated =
+            |id: &PodId| self.jobs.members.get(id).is_some_and(|one| matches!(one.stage, Stage::Nominated(_)));
         let pods: Vec<PodId> = unit.pods.iter().map(|pod| pod.id).filter(is_nominated).collect();
-        let job = self.jobs.jobs.get(&unit.job).filter(|job| job.queue == unit.queue && job.spec.is_preemptible == unit.is_preemptible);
-        let is_whole = job.is_some_and(|job| pods.len() == nodes.len() && job.running.len() + pods.len() >= job.spec.minimum);
+        let job = self
+            .jobs
+            .jobs
+            .get(&unit.job)
+            .filter(|job| job.queue == unit.queue && job.spec.is_preemptible == unit.is_preemptible);
+        let is_whole =
+            job.is_some_and(|job| pods.len() == nodes.len() && job.running.len() + pods.len() >= job.spec.minimum);
         self.work += pods.len();
         if is_whole && self.obstacle(unit).is_none() {
             let tree = &self.jobs.tree;
@@ -109,9 +134,12 @@ impl<'a> Pass<'a> {
             if excess.is_none() && place_pinned(self.cluster, &unit.pods, nodes) {
                 return self.start(unit, nodes);
             }
-            let is_draining = |node: &NodeId| self.jobs.on_node(*node).any(|one| one.stage == Stage::Terminating(*node));
+            let is_draining =
+                |node: &NodeId| self.jobs.on_node(*node).any(|one| one.stage == Stage::Terminating(*node));
             // The devices of a victim are released some time after its end.
-            let may_clear = excess.is_some() || nodes.iter().any(is_draining) || unit.pods.iter().any(|pod| pod.class.template.has_devices());
+            let may_clear = excess.is_some()
+                || nodes.iter().any(is_draining)
+                || unit.pods.iter().any(|pod| pod.class.template.has_devices());
             if may_clear && self.now < since + NOMINATION_TIMEOUT {
                 self.nominated_nodes.extend(nodes);
                 return self.nominations.push(nomination);
@@ -126,7 +154,7 @@ impl<'a> Pass<'a> {
         self.jobs.update(id, |member| {
             member.stage = Stage::Waiting;
             member.lender = None;
-member.is_starting = false;
+            member.is_starting = false;
         });
     }
 
@@ -268,8 +296,10 @@ member.is_starting = false;
 
     fn start_free(&mut self, unit: &Unit, avoids_reserved: bool) -> bool {
         // An equal job has needed victims in this pass.
-let is_full = self.jobs.jobs[&unit.job].listed.is_some_and(|(key, _)| self.hints.contains_key(&key));
-!is_full && admission::excess(self.jobs, unit).is_none() && self.place(unit, avoids_reserved).map(|nodes| self.start(unit, &nodes)).is_some()
+        let is_full = self.jobs.jobs[&unit.job].listed.is_some_and(|(key, _)| self.hints.contains_key(&key));
+        !is_full
+            && admission::excess(self.jobs, unit).is_none()
+            && self.place(unit, avoids_reserved).map(|nodes| self.start(unit, &nodes)).is_some()
     }
 
     /// Records that the pods of a unit are placed.
@@ -278,12 +308,13 @@ let is_full = self.jobs.jobs[&unit.job].listed.is_some_and(|(key, _)| self.hints
             self.jobs.update(pod.id, |member| {
                 member.stage = Stage::Running(*node);
                 member.started = self.now;
-member.is_starting = true;
+                member.is_starting = true;
             });
             self.outcome.started.insert(pod.id, *node);
         }
         let tier = |at: usize| self.jobs.tree.queues[at].tier(unit.request.against(unit.request), Default::default());
-        let is_protected = self.reservations.is_held_by(unit.job) && self.jobs.tree.path(unit.queue).any(|at| tier(at) == Tier::OverShare);
+        let is_protected = self.reservations.is_held_by(unit.job)
+            && self.jobs.tree.path(unit.queue).any(|at| tier(at) == Tier::OverShare);
         self.jobs.jobs.entry(unit.job).and_modify(|job| {
             job.is_protected = is_protected && job.running.len() == nodes.len();
             job.wait = None;
@@ -332,7 +363,7 @@ member.is_starting = true;
     fn stop(&mut self, id: PodId) -> bool {
         if self.outcome.started.remove(&id).is_some() {
             self.cluster.remove_pod(id);
-self.outcome.displaced.insert(self.jobs.members[&id].job);
+            self.outcome.displaced.insert(self.jobs.members[&id].job);
             self.reset(id);
             return false;
         }
@@ -343,10 +374,16 @@ self.outcome.displaced.insert(self.jobs.members[&id].job);
     fn diagnose(&mut self, unit: &Unit) -> Wait {
         if let Some(excess) = admission::excess(self.jobs, unit) {
             let name = self.jobs.tree.queues[excess.queue].name.clone();
-            return if excess.is_quota { Wait::Quota(name, excess.resource) } else { Wait::Limit(name, excess.resource) };
+            return if excess.is_quota {
+                Wait::Quota(name, excess.resource)
+            } else {
+                Wait::Limit(name, excess.resource)
+            };
         }
         let held = self.reservations.current.as_ref().filter(|held| held.unit.job != unit.job);
-        if held.is_some_and(|held| held.access(self.jobs, unit, self.now) == Access::Denied) && self.place(unit, false).is_some() {
+        if held.is_some_and(|held| held.access(self.jobs, unit, self.now) == Access::Denied)
+            && self.place(unit, false).is_some()
+        {
             unit.pods.iter().for_each(|pod| _ = self.cluster.remove_pod(pod.id));
             return Wait::Behind;
         }

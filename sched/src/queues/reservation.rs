@@ -43,13 +43,19 @@ impl Reservation {
         let Some(holder) = jobs.jobs.get(&self.unit.job) else { return Access::Overriding };
         let outranks = match unit.queue == holder.queue {
             true => jobs.jobs[&unit.job].spec.priority > holder.spec.priority,
-            false => jobs.tree.tier_against(unit.queue, holder.queue, unit.request.against(self.unit.request)) == Tier::Guaranteed,
+            false => {
+                jobs.tree.tier_against(unit.queue, holder.queue, unit.request.against(self.unit.request))
+                    == Tier::Guaranteed
+            }
         };
         if outranks {
             Access::Overriding
         } else if self.start_by.is_some_and(|start| now.saturating_add(unit.runtime) <= start) {
             Access::Timed
-        } else if unit.is_preemptible && !holder.spec.never_evicts && jobs.tree.min_runtime(unit.queue, holder.queue) == 0 {
+        } else if unit.is_preemptible
+            && !holder.spec.never_evicts
+            && jobs.tree.min_runtime(unit.queue, holder.queue) == 0
+        {
             Access::Evictable
         } else {
             Access::Denied
@@ -122,7 +128,8 @@ impl Reservations {
     pub fn grant(&mut self, jobs: &mut Jobs, cluster: &mut Cluster, now: u64) -> usize {
         let Some(queue) = self.turns.front().copied() else { return 0 };
         let id = self.applicants[&queue];
-        let is_valid = |unit: &Unit| unit.is_complete && unit.queue == queue && jobs.tree.queues[queue].defect.is_none();
+        let is_valid =
+            |unit: &Unit| unit.is_complete && unit.queue == queue && jobs.tree.queues[queue].defect.is_none();
         let Some(unit) = jobs.unit(id).filter(is_valid) else {
             self.withdraw(queue, id);
             return 0;
@@ -165,7 +172,9 @@ impl Reservations {
         if held.blockers.len() < before {
             held.progressed = now;
         }
-        let is_same = |unit: Unit| unit.queue == queue && unit.pods.iter().map(|pod| pod.id).eq(held.unit.pods.iter().map(|pod| pod.id));
+        let is_same = |unit: Unit| {
+            unit.queue == queue && unit.pods.iter().map(|pod| pod.id).eq(held.unit.pods.iter().map(|pod| pod.id))
+        };
         if held.blockers.is_empty() || !jobs.unit(id).is_some_and(is_same) || jobs.tree.queues[queue].defect.is_some() {
             self.current = None;
             return;

@@ -58,14 +58,28 @@ pub(super) fn pinned(pod: &Pod, node: NodeId) -> GroupRequest {
 
 impl<'a> Search<'a> {
     pub fn new(jobs: &'a mut Jobs, unit: &'a Unit, now: u64) -> Search<'a> {
-        Search { jobs, unit, now, is_reservation: false, excluded: None, borrowers: &[], work: 0, victims: Vec::new(), lifted: FxHashSet::default(), visited: FxHashMap::default() }
+        Search {
+            jobs,
+            unit,
+            now,
+            is_reservation: false,
+            excluded: None,
+            borrowers: &[],
+            work: 0,
+            victims: Vec::new(),
+            lifted: FxHashSet::default(),
+            visited: FxHashMap::default(),
+        }
     }
 
     /// Finds a plan. `hint` has the nodes that the search for an equal job has left, and gets those that this one
     /// leaves. It saves ranking all nodes for each of many equal pods.
     pub fn run(&mut self, cluster: &mut Cluster, hint: &mut VecDeque<NodeId>) -> Option<Plan> {
         let is_plain = self.unit.pods.len() == 1 && !self.jobs.jobs[&self.unit.job].spec.is_confined;
-        if is_plain && !hint.is_empty() && let Some(plan) = self.try_nodes(cluster, hint) {
+        if is_plain
+            && !hint.is_empty()
+            && let Some(plan) = self.try_nodes(cluster, hint)
+        {
             return Some(plan);
         }
         let mut ranked = self.rank_nodes();
@@ -92,7 +106,10 @@ impl<'a> Search<'a> {
 
     /// Returns the cost of a pod's room. `None` if the job cannot have it, given the victims so far.
     fn cost(&self, member: &Member) -> Option<Cost> {
-        if !matches!(member.stage, Stage::Running(_)) || member.job == self.unit.job || self.lifted.contains(&member.pod.id) {
+        if !matches!(member.stage, Stage::Running(_))
+            || member.job == self.unit.job
+            || self.lifted.contains(&member.pod.id)
+        {
             return None;
         }
         if self.is_reservation {
@@ -194,7 +211,13 @@ impl<'a> Search<'a> {
     }
 
     /// Places a pod on the first node that takes it, and drops the nodes before that one.
-    fn place_first(&mut self, trial: &mut Trial<'_>, pod: &Pod, nodes: &mut VecDeque<NodeId>, may_lift: bool) -> Option<NodeId> {
+    fn place_first(
+        &mut self,
+        trial: &mut Trial<'_>,
+        pod: &Pod,
+        nodes: &mut VecDeque<NodeId>,
+        may_lift: bool,
+    ) -> Option<NodeId> {
         loop {
             let node = *nodes.front()?;
             self.work += STEP_WORK;
@@ -253,7 +276,10 @@ impl<'a> Search<'a> {
         let is_alone = self.is_reservation || !job.spec.is_indivisible && rest.clone().nth(job.spec.minimum).is_some();
         let pods = if is_alone { vec![id] } else { rest.collect() };
         // A pod without GPUs, such as a launcher, neither exposes nor protects the GPUs of its gang.
-        let largest = pods.iter().map(|id| &self.jobs.members[id]).max_by_key(|one| (one.request.0, !one.is_starting, one.lender.is_none()));
+        let largest = pods
+            .iter()
+            .map(|id| &self.jobs.members[id])
+            .max_by_key(|one| (one.request.0, !one.is_starting, one.lender.is_none()));
         if largest.is_none_or(|one| self.cost(one).is_none()) {
             return false;
         }
@@ -269,9 +295,9 @@ impl<'a> Search<'a> {
             let job = &self.jobs.jobs[&job];
             let change = if is_lifted { Amounts::default() - request } else { request };
             if is_starting {
-self.jobs.tree.charge(job.queue, |usage| usage.starting += change);
-}
-self.jobs.charge(job.queue, change, job.spec.is_preemptible);
+                self.jobs.tree.charge(job.queue, |usage| usage.starting += change);
+            }
+            self.jobs.charge(job.queue, change, job.spec.is_preemptible);
             if is_lifted {
                 self.lifted.insert(*id);
                 trial.remove(*id);

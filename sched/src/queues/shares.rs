@@ -61,7 +61,8 @@ mod tests {
 
     /// Each row has demand, quota, weight and priority.
     fn shares(total: i128, rows: &[(i128, i128, i128, i32)]) -> Vec<i128> {
-        let sibling = |&(demand, quota, weight, priority)| Sibling { demand, quota, weight, priority, ..Sibling::default() };
+        let sibling =
+            |&(demand, quota, weight, priority)| Sibling { demand, quota, weight, priority, ..Sibling::default() };
         let mut siblings: Vec<Sibling> = rows.iter().map(sibling).collect();
         divide(total, &mut siblings);
         siblings.iter().map(|one| one.share).collect()

@@ -84,6 +84,13 @@ impl Queues {
         self.has_changed = true;
     }
 
+    /// Makes the next failure of a pod's job report its reason, even if that is the same.
+    pub fn report_again(&mut self, id: PodId) {
+        if let Some(member) = self.member(id).cloned() {
+            self.jobs.insert(member);
+        }
+    }
+
     /// Removes a pod, if it is known.
     pub fn remove_pod(&mut self, id: PodId) {
         if self.member(id).is_some() {
@@ -121,8 +128,8 @@ impl Queues {
         let is_done = pass.run(limit);
         self.work += pass.work;
         let outcome = pass.outcome;
-let has_acted = pass.has_acted;
-outcome.started.keys().for_each(|id| self.jobs.confirm(*id));
+        let has_acted = pass.has_acted;
+        outcome.started.keys().for_each(|id| self.jobs.confirm(*id));
 
         // A start or an eviction can give a job that has failed a right to evict.
         self.has_changed |= has_acted;

@@ -147,7 +147,13 @@ pub(super) struct Tree {
 
 impl Default for Tree {
     fn default() -> Tree {
-        Tree { queues: vec![Queue::default()], by_name: BTreeMap::new(), order: vec![ROOT], is_stale: false, free: Vec::new() }
+        Tree {
+            queues: vec![Queue::default()],
+            by_name: BTreeMap::new(),
+            order: vec![ROOT],
+            is_stale: false,
+            free: Vec::new(),
+        }
     }
 }
 
@@ -213,7 +219,13 @@ impl Tree {
     }
 
     /// Returns the lowest bound that a request would pass. `used` returns what counts against a limit.
-    pub fn excess(&self, queue: usize, request: Amounts, is_preemptible: bool, used: fn(&Usage) -> Amounts) -> Option<Excess> {
+    pub fn excess(
+        &self,
+        queue: usize,
+        request: Amounts,
+        is_preemptible: bool,
+        used: fn(&Usage) -> Amounts,
+    ) -> Option<Excess> {
         self.path(queue).find_map(|at| {
             let Queue { spec, usage, .. } = &self.queues[at];
             request.resources().find_map(|resource| {
@@ -280,7 +292,9 @@ impl Tree {
             let queue = &self.queues[*at];
             let demand = match queue.defect {
                 None => queue.usage.allocated() + queue.usage.waiting,
-                Some(_) => queue.children.iter().fold(Amounts::default(), |sum, child| sum + self.queues[*child].demand),
+                Some(_) => {
+                    queue.children.iter().fold(Amounts::default(), |sum, child| sum + self.queues[*child].demand)
+                }
             };
             self.queues[*at].demand = Amounts(RESOURCES.map(|at| demand.0[at].min(queue.spec.limit.0[at])));
         }
@@ -291,7 +305,13 @@ impl Tree {
             for at in RESOURCES.into_iter().filter(|_| !children.is_empty()) {
                 let sibling = |child: &usize| {
                     let Queue { spec, demand, .. } = &self.queues[*child];
-                    Sibling { demand: demand.0[at], quota: spec.quota.0[at], weight: spec.weight.0[at], priority: spec.priority, ..Sibling::default() }
+                    Sibling {
+                        demand: demand.0[at],
+                        quota: spec.quota.0[at],
+                        weight: spec.weight.0[at],
+                        priority: spec.priority,
+                        ..Sibling::default()
+                    }
                 };
                 let mut siblings: Vec<Sibling> = children.iter().map(sibling).collect();
                 divide(self.queues[parent].share.0[at], &mut siblings);

@@ -30,11 +30,12 @@ pub(super) type Cost = (Option<Ground>, i64, u64, Reverse<u64>);
 /// Returns the strongest tier that a running pod has on the levels that it does not share with the claimant.
 fn victim_tier(jobs: &Jobs, queue: usize, victim: &Member, claimant: &Unit) -> Tier {
     let tier = |at: usize| {
-let queue = &jobs.tree.queues[at];
-// Pods that may still not start expose no running pod.
-let uncertain = if victim.is_starting { Amounts::default() } else { queue.usage.starting + queue.usage.nominated };
-queue.tier(victim.request.against(claimant.request), Amounts::default() - uncertain)
-};
+        let queue = &jobs.tree.queues[at];
+        // Pods that may still not start expose no running pod.
+        let uncertain =
+            if victim.is_starting { Amounts::default() } else { queue.usage.starting + queue.usage.nominated };
+        queue.tier(victim.request.against(claimant.request), Amounts::default() - uncertain)
+    };
     jobs.tree.branch(queue, claimant.queue).map(tier).min().unwrap_or(Tier::OverShare)
 }
 
@@ -75,7 +76,8 @@ pub(super) fn candidates<'a>(jobs: &'a Jobs, claimant: &Unit) -> Vec<&'a Member>
     }
     for at in jobs.tree.order[1..].iter().copied().filter(|at| *at != claimant.queue) {
         let queue = &jobs.tree.queues[at];
-        let exceeds = |bound: Amounts| [GPU, CPU, MEMORY].iter().any(|at| queue.usage.allocated().0[*at] > bound.0[*at]);
+        let exceeds =
+            |bound: Amounts| [GPU, CPU, MEMORY].iter().any(|at| queue.usage.allocated().0[*at] > bound.0[*at]);
         if queue.jobs == 0 || queue.defect.is_none() && !exceeds(queue.guarantee) {
             continue;
         }

@@ -129,13 +129,16 @@ fn backfill_does_not_delay_the_reserved_job() {
         assert_eq!(holder, PodId(large as u64));
         while world.jobs[large].started.is_none() {
             assert!(world.now < start_by.unwrap() / 1000 + GRACE, "the job is late");
-            let mut small = Job { runtime: Some(random.random_range(1..60)), has_deadline: random.random(), ..gang("a", 1, 2) };
+            let mut small =
+                Job { runtime: Some(random.random_range(1..60)), has_deadline: random.random(), ..gang("a", 1, 2) };
             small.spec.is_preemptible = random.random();
             world.submit(small);
             world.run(1);
         }
         if world.jobs[large].pods as i64 * NODE_GPUS == total {
-            kinds.extend(world.jobs[large + 1..].iter().filter(|job| job.started.is_some()).map(|job| job.spec.is_preemptible));
+            kinds.extend(
+                world.jobs[large + 1..].iter().filter(|job| job.started.is_some()).map(|job| job.spec.is_preemptible),
+            );
         }
     });
     assert_eq!(kinds.len(), 2, "both evictable and timed jobs fill gaps");
@@ -155,7 +158,9 @@ fn large_jobs_start_under_an_endless_stream_of_small_ones() {
             }
             if world.now == 8 {
                 for (queue, gpus) in [("a", limit), ("b", total), ("a", 16)] {
-                    large.push(world.submit(Job { runtime: Some(5), ..gang(queue, (gpus / NODE_GPUS) as usize, NODE_GPUS) }));
+                    large.push(
+                        world.submit(Job { runtime: Some(5), ..gang(queue, (gpus / NODE_GPUS) as usize, NODE_GPUS) }),
+                    );
                 }
             }
             world.run(1);
@@ -197,7 +202,9 @@ fn reclaim_waits_for_the_minimum_runtime_and_empties_whole_nodes() {
 #[test]
 fn broken_queues_start_nothing_and_protect_nothing() {
     let mut world = World::new(1, 1, 0);
-    for (name, parent) in [("x", Some("y")), ("y", Some("x")), ("orphan", Some("gone")), ("top", None), ("a", Some("top"))] {
+    for (name, parent) in
+        [("x", Some("y")), ("y", Some("x")), ("orphan", Some("gone")), ("top", None), ("a", Some("top"))]
+    {
         world.queue(name, parent, 8, NO_LIMIT, 1);
     }
     ["x", "orphan", "top", "none", "a"].into_iter().for_each(|name| _ = world.submit(gang(name, 1, 8)));
@@ -243,7 +250,7 @@ fn a_thousand_queues_share_a_cluster() {
     assert_eq!(settle(&mut world, "replacing one pod").len(), 1);
 
     world.queue("new", None, 500, NO_LIMIT, 0);
-world.submit_many(500, &gang("new", 1, 1));
+    world.submit_many(500, &gang("new", 1, 1));
     settle(&mut world, "reclaiming for 500 pods");
     assert_eq!(world.queues.queue("new").unwrap().usage.nominated.0[0], 500_000);
 }

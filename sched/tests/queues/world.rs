@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kelson_sched::queues::{Amounts, Eviction, Ground, JobSpec, Member, Outcome, QueueSpec, Queues, Stage, UNLIMITED, Wait};
+use kelson_sched::queues::{
+    Amounts, Eviction, Ground, JobSpec, Member, Outcome, QueueSpec, Queues, Stage, UNLIMITED, Wait,
+};
 use kelson_sched::{Cluster, NodeId, NodeSpec, Pod, PodId, PodTemplate};
 
 pub const NODE_GPUS: i64 = 8;
@@ -150,9 +152,9 @@ impl World {
         let ended: Vec<PodId> = self.pods.iter().filter(|(_, one)| has_ended(one)).map(|(id, _)| *id).collect();
         for id in ended {
             // Further pods of a gang cannot join members that have ended.
-if let Some(Instance { job, stage: Stage::Running(_), .. }) = self.pods.remove(&id) {
-self.claimants.remove(&job);
-}
+            if let Some(Instance { job, stage: Stage::Running(_), .. }) = self.pods.remove(&id) {
+                self.claimants.remove(&job);
+            }
             self.cluster.remove_pod(id);
             self.queues.remove_pod(id);
         }
@@ -191,8 +193,10 @@ self.claimants.remove(&job);
         let victim = &self.jobs[job].spec;
         let claimant = eviction.claimant.0 as usize;
         assert!(victim.is_preemptible, "a pod that is not preemptible is evicted");
-        for queue in self.path(&victim.queue).filter(|name| self.path(&self.jobs[claimant].spec.queue).all(|own| own != *name)) {
-            let allocated = gpus(self.running(queue)) ;
+        for queue in
+            self.path(&victim.queue).filter(|name| self.path(&self.jobs[claimant].spec.queue).all(|own| own != *name))
+        {
+            let allocated = gpus(self.running(queue));
             assert!(self.specs.get(queue).is_none_or(|spec| allocated.0 > spec.quota.0), "{queue} loses its guarantee");
         }
         for id in &eviction.pods {
@@ -208,7 +212,10 @@ self.claimants.remove(&job);
 
     fn check(&self, changed: &BTreeSet<usize>) {
         for (name, spec) in &self.specs {
-            assert!(gpus(self.sum(name, |one| one.stage != Stage::Waiting)).0 <= spec.limit.0, "{name} passes its limit");
+            assert!(
+                gpus(self.sum(name, |one| one.stage != Stage::Waiting)).0 <= spec.limit.0,
+                "{name} passes its limit"
+            );
             let pinned = self.sum(name, |one| one.stage != Stage::Waiting && !self.jobs[one.job].spec.is_preemptible);
             assert!(gpus(pinned).0 <= spec.quota.0, "{name} borrows for pods that are not preemptible");
         }
@@ -219,7 +226,9 @@ self.claimants.remove(&job);
             if let Stage::Running(node) | Stage::Terminating(node) = one.stage {
                 *used.entry(node).or_default() += self.jobs[one.job].gpus;
             }
-            if let Stage::Running(node) = one.stage && changed.contains(&one.job) {
+            if let Stage::Running(node) = one.stage
+                && changed.contains(&one.job)
+            {
                 racks.entry(one.job).or_default().push(self.cluster.node_name(node).parse::<u32>().unwrap() / 2);
             }
         }

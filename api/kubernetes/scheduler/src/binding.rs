@@ -110,6 +110,12 @@ pub enum EvictionCause {
     Group,
     /// The other members of its gang find no nodes.
     PartialGang,
+    /// Its queue has borrowed from that of the preemptor.
+    Reclaim,
+    /// It ran in the reservation of the preemptor.
+    Backfill,
+    /// The preemptor has a higher priority in the same queue.
+    QueuePriority,
 }
 
 /// A pod to evict.
@@ -132,6 +138,9 @@ impl Eviction {
         let why = match self.cause {
             EvictionCause::Pod => "preempting to accommodate a higher priority pod",
             EvictionCause::Group => "preempting to accommodate a higher priority podgroup",
+            EvictionCause::Reclaim => "reclaiming resources that the queue has borrowed",
+            EvictionCause::Backfill => "evicting backfill for the job that holds the reservation",
+            EvictionCause::QueuePriority => "preempting for a higher priority job of the queue",
             EvictionCause::PartialGang => "evicting a gang that has too few scheduled pods",
         };
         format!("{}: {why}", self.scheduler)
@@ -143,6 +152,9 @@ impl Eviction {
         match self.cause {
             EvictionCause::Pod => format!("Preempted by pod {preemptor} on node {node}"),
             EvictionCause::Group => format!("Preempted by podgroup {preemptor} on node {node}"),
+            EvictionCause::Reclaim => format!("Reclaimed by pod {preemptor} of another queue"),
+            EvictionCause::Backfill => format!("Evicted from the reservation of pod {preemptor}"),
+            EvictionCause::QueuePriority => format!("Preempted by pod {preemptor} of the same queue"),
             EvictionCause::PartialGang => format!("Evicted because the rest of podgroup {preemptor} was not scheduled"),
         }
     }

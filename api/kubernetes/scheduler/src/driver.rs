@@ -91,6 +91,8 @@ pub struct Driver {
     reporting: FxHashMap<PodId, AfterReport>,
     evictions: JoinSet<(Eviction, Result<(), ApiError>)>,
     group_conditions: JoinSet<(ConditionWrite, bool)>,
+    /// At most one task, which returns the queues whose status it could not write.
+    queue_statuses: JoinSet<Vec<Arc<str>>>,
     scheduled_events: ProfileRecorders,
     failed_events: ProfileRecorders,
     /// Earliest time of the next pass over the pods in backoff.
@@ -117,6 +119,7 @@ impl Driver {
             reports: JoinSet::new(),
             evictions: JoinSet::new(),
             group_conditions: JoinSet::new(),
+            queue_statuses: JoinSet::new(),
             scheduled_events: ProfileRecorders::new(&client, &settings.config.profiles, SCHEDULED_EVENTS),
             failed_events: ProfileRecorders::new(&client, &settings.config.profiles, FAILED_EVENTS),
             next_backoff_pass: Instant::now(),
@@ -136,6 +139,7 @@ impl Driver {
 
     /// Runs until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
+        self.model.queues.epoch = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
         loop {
             self.apply_updates();
             if !self.schedule_batch().await {
@@ -152,6 +156,9 @@ impl Driver {
                 Some(answer) = self.reports.join_next() => self.on_report_done(answer),
                 Some(answer) = self.evictions.join_next() => self.on_eviction_done(answer),
                 Some(answer) = self.group_conditions.join_next() => self.on_condition_done(answer),
+                Some(failed) = self.queue_statuses.join_next() => {
+                    self.model.queues.status_failed(failed.unwrap_or_default());
+                }
                 () = sleep_until(wake) => {}
             }
         }
@@ -190,6 +197,9 @@ impl Driver {
         {
             quarantine.apply(slot, |delta| model.default_spread.selector_owner_changed(kind, delta));
         }
+        quarantine.apply(&inbox.queues, |delta| model.queue_changed(delta));
+        quarantine.apply(&inbox.priority_classes, |delta| model.priority_class_changed(delta));
+        quarantine.apply(&inbox.jobs, |delta| model.job_changed(delta));
         quarantine.apply(&inbox.pod_groups, |delta| model.group_changed(delta, now));
         quarantine.apply(&inbox.topologies, |delta| model.topology_changed(delta, now));
         quarantine.apply(&inbox.nodes, |delta| model.node_changed(delta, now));
@@ -421,6 +431,12 @@ impl Driver {
         {
             self.send_report(report);
         }
+        if self.queue_statuses.is_empty() {
+            let statuses = self.model.queue_statuses(now);
+            if !statuses.is_empty() {
+                self.queue_statuses.spawn(crate::queues::status::write(self.client.clone(), statuses));
+            }
+        }
         while self.group_conditions.len() < self.config.reports_in_flight.max(1)
             && let Some(write) = self.model.pod_groups.conditions.start()
         {
@@ -589,7 +605,8 @@ impl Driver {
             return Some(Instant::now());
         }
         let resend = self.retries.first_key_value().map(|((at, _), _)| *at);
-        let at = self.model.next_wake().into_iter().chain(resend).min()?;
+        let statuses = self.model.queues.status_due().filter(|_| self.queue_statuses.is_empty());
+        let at = self.model.next_wake().into_iter().chain(resend).chain(statuses).min()?;
         let at = self.started + Duration::from_millis(at);
         let has_pass = self.model.ready() == 0 && self.model.may_shorten_backoffs();
         Some(if has_pass { at.min(self.next_backoff_pass) } else { at })

@@ -2,20 +2,20 @@
 
 use futures_util::future::BoxFuture;
 use kelson_common::sort;
-use kelson_sched::{Pod, QueueConfig};
+use kelson_sched::Pod;
 use kelson_wire::kube::{ApiError, Client, Delta, Gvr, Keyed, ListParams};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
-use crate::configuration::ProfileSettings;
 use crate::features::Features;
 use crate::kinds::{
-    ATTACHMENTS, BUDGETS, CAPACITIES, CLAIMS, CSI_DRIVERS, CSI_NODES, DEVICE_CLASSES, REPLICATION_CONTROLLERS,
-    RESOURCE_CLAIMS, RESOURCE_SLICES, STATEFUL_SETS, STORAGE_CLASSES, VOLUMES,
+    ATTACHMENTS, BUDGETS, CAPACITIES, CLAIMS, CSI_DRIVERS, CSI_NODES, DEVICE_CLASSES, JOBS, POD_GROUPS, QUEUED_GROUPS,
+    REPLICATION_CONTROLLERS, RESOURCE_CLAIMS, RESOURCE_SLICES, STATEFUL_SETS, STORAGE_CLASSES, TOPOLOGIES, VOLUMES,
+    WORKLOAD_GROUPS,
 };
-use crate::metrics::Metrics;
 use crate::model::Model;
+use crate::settings::Settings;
 use crate::view::OwnerKind;
 use crate::view::PodView;
 
@@ -90,24 +90,35 @@ pub fn explain_with<'a>(
     namespace: &'a str,
     name: &'a str,
 ) -> BoxFuture<'a, Result<Explanation, ApiError>> {
-    Box::pin(load_and_explain(client, features, namespace, name))
+    Box::pin(
+        async move { explain_configured(client, &Settings::default().with_features(features), namespace, name).await },
+    )
 }
 
-async fn load_and_explain(
-    client: &Client,
-    features: Features,
-    namespace: &str,
-    name: &str,
-) -> Result<Explanation, ApiError> {
-    let pod: PodView = client.get(&Gvr::PODS, namespace, name).await?;
-    let mut model = Model::with_features(
-        features,
-        vec![ProfileSettings::default()],
-        1,
-        0,
-        QueueConfig::default(),
-        Metrics::new(""),
-    );
+/// Like [`explain`], for a scheduler with other profiles or features.
+#[inline(never)]
+pub fn explain_configured<'a>(
+    client: &'a Client,
+    settings: &'a Settings,
+    namespace: &'a str,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Explanation, ApiError>> {
+    Box::pin(async move {
+        let pod: PodView = client.get(&Gvr::PODS, namespace, name).await?;
+        let mut model = load_model(client, settings, &pod.meta().uid).await?;
+        let mut explanation = model.explain(&pod);
+        if explanation.held.is_none() && pod.node_name.is_empty() {
+            let pod = Arc::new(pod);
+            model.pod_changed(&Delta { old: None, new: Some(pod.clone()) }, 0);
+            explanation.held = model.why_pod_waits(&pod);
+        }
+        Ok(explanation)
+    })
+}
+
+/// Reads the cluster, except for the pod with the uid `omitted`.
+pub(crate) async fn load_model(client: &Client, settings: &Settings, omitted: &str) -> Result<Model, ApiError> {
+    let mut model = Model::configured(settings, settings.new_metrics());
     let no = 0;
     all(client, &BUDGETS).await?.iter().for_each(|delta| model.budget_changed(delta));
     all(client, &Gvr::SERVICES).await?.iter().for_each(|delta| model.default_spread.service_changed(delta));
@@ -119,12 +130,34 @@ async fn load_and_explain(
     }
     all(client, &Gvr::NODES).await?.iter().for_each(|delta| model.node_changed(delta, no));
     model.load_filter_inputs(client).await?;
+    let has_queues = model.queues.is_enabled;
+    for (gvr, is_used) in
+        [(POD_GROUPS, true), (WORKLOAD_GROUPS, settings.features.has_workloads()), (QUEUED_GROUPS, has_queues)]
+    {
+        if is_used {
+            readable(client, &gvr).await?.iter().for_each(|delta| model.group_changed(delta, no));
+        }
+    }
+    if settings.extensions.profiles.iter().any(|profile| profile.topology_levels.is_some()) {
+        readable(client, &TOPOLOGIES).await?.iter().for_each(|delta| model.topology_changed(delta, no));
+    }
+    if has_queues {
+        readable(client, &JOBS).await?.iter().for_each(|delta| model.job_changed(delta));
+    }
     for delta in all::<PodView>(client, &Gvr::PODS).await? {
-        if delta.latest().meta().uid != pod.meta().uid {
+        if *delta.latest().meta().uid != *omitted {
             model.pod_changed(&delta, no);
         }
     }
-    Ok(model.explain(&pod))
+    Ok(model)
+}
+
+/// Like [`all`], but also empty for a kind that the user may not list.
+async fn readable<T: Keyed>(client: &Client, gvr: &Gvr) -> Result<Vec<Delta<T>>, ApiError> {
+    match all(client, gvr).await {
+        Err(ApiError::Status { code: 403, .. }) => Ok(Vec::new()),
+        listed => listed,
+    }
 }
 
 /// Lists all objects of a kind as additions. Empty if the API server does not have the kind.
@@ -183,6 +216,16 @@ impl Model {
         all(client, &DEVICE_CLASSES).await?.iter().for_each(|delta| self.device_class_changed(delta, 0));
         all(client, &RESOURCE_CLAIMS).await?.iter().for_each(|delta| self.resource_claim_changed(delta, 0));
         Ok(())
+    }
+
+    /// Says why the group or the queue of a pending pod holds it back.
+    pub(crate) fn why_pod_waits(&mut self, pod: &PodView) -> Option<String> {
+        let (id, _) = self.pods.iter().find(|(_, tracked)| tracked.view.meta().uid == pod.meta().uid)?;
+        let entry = self.pod_groups.entry_of(*id);
+        let is_queued = self.job_spec(entry.unwrap_or(*id)).is_some();
+        // Only the running scheduler knows the reservation and the evictions in progress.
+        let reported = pod.condition.as_ref().filter(|_| is_queued).map(|one| one.message.to_string());
+        reported.or_else(|| self.why_group_waits(entry?))
     }
 
     /// Evaluates all nodes for a pod that is not in the model.

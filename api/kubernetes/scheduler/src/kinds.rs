@@ -27,3 +27,7 @@ pub const DEVICE_TAINT_RULES: Gvr = cluster_wide("resource.k8s.io", "devicetaint
 pub const WORKLOAD_GROUPS: Gvr = namespaced("scheduling.k8s.io", "v1beta1", "podgroups", "PodGroup");
 pub const TOPOLOGIES: Gvr = Gvr { version: "v1alpha1", ..cluster_wide("kai.scheduler", "topologies", "Topology") };
 pub const POD_GROUPS: Gvr = namespaced("scheduling.x-k8s.io", "v1alpha1", "podgroups", "PodGroup");
+pub const QUEUES: Gvr = Gvr { version: "v2", ..cluster_wide("scheduling.run.ai", "queues", "Queue") };
+pub const QUEUED_GROUPS: Gvr = namespaced("scheduling.run.ai", "v2alpha2", "podgroups", "PodGroup");
+pub const PRIORITY_CLASSES: Gvr = cluster_wide("scheduling.k8s.io", "priorityclasses", "PriorityClass");
+pub const JOBS: Gvr = namespaced("batch", "v1", "jobs", "Job");

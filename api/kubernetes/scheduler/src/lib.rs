@@ -15,6 +15,7 @@ mod devices;
 mod driver;
 mod events;
 mod explain;
+mod explain_waits;
 mod features;
 mod kinds;
 mod metrics;
@@ -23,6 +24,7 @@ mod pod_constraints;
 mod pod_groups;
 mod published;
 mod quarantine;
+mod queues;
 mod raw;
 mod reflectors;
 #[cfg(test)]
@@ -46,7 +48,8 @@ use tokio_util::sync::CancellationToken;
 pub use crate::binding::DEFAULT_SCHEDULER;
 use crate::configuration::Extensions;
 use crate::driver::{Driver, Recovery};
-pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain, explain_with};
+pub use crate::explain::{Explanation, NodeVerdict, Rejection, Score, explain, explain_configured, explain_with};
+pub use crate::explain_waits::{GroupExplanation, QueueExplanation, QueueResource, explain_group, explain_queue};
 pub use crate::features::Features;
 use crate::kinds::{
     ATTACHMENTS, BUDGETS, CAPACITIES, CLAIMS, CSI_DRIVERS, CSI_NODES, DEVICE_CLASSES, POD_GROUPS,
@@ -54,6 +57,7 @@ use crate::kinds::{
 };
 pub use crate::metrics::{Attempt, Metrics};
 use crate::quarantine::Quarantine;
+pub use crate::queues::QUEUE_MANIFESTS;
 use crate::reflectors::Reflectors;
 pub use crate::settings::{Config, Settings};
 use crate::updates::Updates;
@@ -130,7 +134,13 @@ async fn run_once(
             sources.follow_if_served(kinds::WORKLOAD_GROUPS, &inbox.pod_groups).await;
         }
         if settings.extensions.profiles.iter().any(|profile| profile.topology_levels.is_some()) {
-            sources.follow_if_served(kinds::TOPOLOGIES, &inbox.topologies).await;
+            sources.follow_when_served(kinds::TOPOLOGIES, &inbox.topologies).await;
+        }
+        if settings.extensions.queues().is_some() {
+            sources.follow_when_served(kinds::PRIORITY_CLASSES, &inbox.priority_classes).await;
+            sources.follow_when_served(kinds::JOBS, &inbox.jobs).await;
+            sources.follow_when_served(kinds::QUEUED_GROUPS, &inbox.pod_groups).await;
+            sources.follow_when_served(kinds::QUEUES, &inbox.queues).await;
         }
         sources.follow_if_served(STORAGE_CLASSES, &inbox.storage_classes).await;
         sources.follow_if_served(CSI_DRIVERS, &inbox.csi_drivers).await;

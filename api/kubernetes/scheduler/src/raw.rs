@@ -147,6 +147,10 @@ pub struct Annotations<'a> {
     pub required_level: Text<'a>,
     #[serde(rename = "kai.scheduler/topology-preferred-placement")]
     pub preferred_level: Text<'a>,
+    #[serde(rename = "gpu-fraction")]
+    pub gpu_fraction: Text<'a>,
+    #[serde(rename = "gpu-memory")]
+    pub gpu_memory: Text<'a>,
 }
 
 /// An object of any kind, with the parts of its spec and status that are read.
@@ -201,6 +205,8 @@ pub struct PodSpec<'a> {
     pub scheduler_name: Text<'a>,
     pub priority: Option<i32>,
     pub preemption_policy: Text<'a>,
+    pub priority_class_name: Text<'a>,
+    pub active_deadline_seconds: Option<i64>,
     #[serde(deserialize_with = "null_default")]
     pub host_network: bool,
     #[serde(deserialize_with = "null_default")]

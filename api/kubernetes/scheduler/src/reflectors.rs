@@ -15,6 +15,8 @@ use crate::updates::ChangeQueue;
 
 /// Time after which a resource that is not listed yet is reported.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
+/// Pause between two requests for a resource that is not served yet.
+const PROBE_PERIOD: Duration = Duration::from_secs(2);
 /// Resources that only change which of the valid placements is preferred. Scheduling starts without them after
 /// [`SYNC_TIMEOUT`], so that one undecodable object does not stop it.
 const PREFERENCES: [Gvr; 5] = [BUDGETS, Gvr::SERVICES, REPLICATION_CONTROLLERS, Gvr::REPLICA_SETS, STATEFUL_SETS];
@@ -51,6 +53,25 @@ impl Reflectors {
         if self.is_served(gvr).await {
             self.follow(gvr, slot);
         }
+    }
+
+    /// Starts a reflector now, or as soon as the resource is defined and may be read.
+    pub async fn follow_when_served<T: Keyed>(&mut self, gvr: Gvr, slot: &Arc<ChangeQueue<T>>) {
+        if self.is_served(gvr).await {
+            return self.follow(gvr, slot);
+        }
+        let client = self.client.clone();
+        let slot = slot.clone();
+        let follow = async move {
+            let page = ListParams { limit: 1, ..ListParams::default() };
+            while client.list::<IgnoredAny>(&gvr, "", &page).await.is_err() {
+                tokio::time::sleep(PROBE_PERIOD).await;
+            }
+            let mut late = Reflectors::new(client);
+            late.follow(gvr, &slot);
+            late.reflectors.join_next().await;
+        };
+        self.reflectors.spawn(follow.boxed());
     }
 
     async fn is_served(&mut self, gvr: Gvr) -> bool {

@@ -11,6 +11,7 @@ use crate::default_spread::{PairsView, SelectorView};
 use crate::devices::taint_rule::TaintRuleView;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
 use crate::pod_groups::view::{PodGroupView, TopologyView};
+use crate::queues::view::{JobView, PriorityClassView, QueueView};
 use crate::view::{BudgetView, NamespaceView, NodeView, PodView};
 use crate::volumes::view::{AttachmentView, CapacityView, ClaimView, ClassView, DriverView, LimitsView, VolumeView};
 
@@ -75,6 +76,9 @@ kinds! {
     replica_sets: SelectorView,
     stateful_sets: SelectorView,
     pod_groups: PodGroupView,
+    queues: QueueView,
+    priority_classes: PriorityClassView,
+    jobs: JobView,
     topologies: TopologyView,
     storage_classes: ClassView,
     csi_drivers: DriverView,

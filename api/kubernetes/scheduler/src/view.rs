@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer};
 use crate::convert::{keyed, meta, term, toleration};
 use crate::devices::extended::{self, ContainerResource};
 use crate::pod_groups::view::GroupReference;
+use crate::queues::view::JobTerms;
 use crate::{convert, devices, pod_constraints, raw, volumes};
 
 /// Reason of the condition `DisruptionTarget` of a preempted pod.
@@ -58,6 +59,7 @@ pub struct PodView {
     /// `PodScheduled` condition, if its status is not `True` and the pod is not bound.
     pub condition: Option<Box<Condition>>,
     pub template: Arc<PodTemplate>,
+    pub terms: Option<Arc<JobTerms>>,
     /// Controller of the pod, if default spread constraints use its selector.
     pub owner: Option<Arc<Owner>>,
     /// Extended resources of the containers, which devices may provide. Empty for a bound pod.
@@ -258,6 +260,7 @@ impl From<raw::Pod<'_>> for PodView {
             condition: None,
             template: TEMPLATES.share(template),
             owner: owner(&pod.metadata),
+            terms: JobTerms::of_pod(&pod.metadata, &pod.spec),
             extended,
             names_extended_claim: false,
         };

@@ -7,6 +7,7 @@ use kelson_wire::kube::Transport;
 /// Nodes that refuse a pod for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
+    /// 0 for a reason that concerns no node, such as that of the pod's queue or group.
     pub nodes: usize,
     pub text: String,
     /// One of the nodes.

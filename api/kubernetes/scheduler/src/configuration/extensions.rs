@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::configuration::fields::Fields;
 use crate::configuration::pod_groups;
 use crate::pod_groups::settings::GroupSettings;
+use crate::queues::settings::QueueSettings;
 
 /// Plugins that are not in kube-scheduler's default profile, or only behind a gate.
 pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
@@ -16,7 +17,13 @@ pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
     pod_groups::PREEMPTION,
     pod_groups::SMALLEST_DOMAIN,
     // Queues.
-
+    OptionalPlugin {
+        name: "Queues",
+        points: &[],
+        read: |args, state, into| {
+            into.queues = Some(QueueSettings::read(args)).filter(|_| state.is_enabled == Some(true))
+        },
+    },
     // Packing.
 ];
 
@@ -40,7 +47,7 @@ pub(crate) struct ProfileExtensions {
     /// `levels` of `SmallestTopologyDomain`, largest first. `None` without that plugin.
     pub topology_levels: Option<Vec<Arc<str>>>,
     // Queues.
-
+    pub queues: Option<QueueSettings>,
     // Packing.
 }
 
@@ -71,6 +78,11 @@ pub(crate) struct PluginState {
 }
 
 impl Extensions {
+    /// Returns the settings of the first profile with the plugin `Queues`.
+    pub(crate) fn queues(&self) -> Option<&QueueSettings> {
+        self.profiles.iter().find_map(|profile| profile.queues.as_ref())
+    }
+
     /// Whether a scheduler without these settings makes the same decisions.
     pub fn is_empty(&self) -> bool {
         self.profiles.iter().all(ProfileExtensions::is_empty)

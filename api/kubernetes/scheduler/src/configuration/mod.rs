@@ -128,6 +128,10 @@ pub fn read_extended(
             fields.say(format!("profiles[{at}].schedulerName: Duplicate value: {:?}", profile.core.name));
         }
     }
+    let queues: Vec<_> = optional.iter().filter_map(|profile| profile.queues.as_ref()).collect();
+    if !queues.iter().all(|one| one.agrees_with(queues[0])) {
+        fields.say("profiles: Forbidden: the args of Queues may differ only in defaultQueue".into());
+    }
     drop(fields);
     complaints.into_result()?;
     let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());

@@ -66,6 +66,7 @@ impl Model {
         }
         let what = if tracked.is_some() { "ResourceClaimUpdate" } else { "ResourceClaimAdd" };
         self.devices.set_claim(&key, Some(view));
+        self.claim_of_queues_changed(view);
         self.device_waits.claim_changed();
         let events = self.cluster.set_resource_claim(&key.0, &key.1, Some(view.claim.clone()));
         self.confirm_extended_claim(view);
@@ -121,6 +122,7 @@ impl Model {
 
     /// Applies an update of a DeviceClass.
     pub fn device_class_changed(&mut self, delta: &Delta<DeviceClassView>, now: u64) {
+        self.queues.have_all_changed = true;
         let name = &delta.latest().meta().name;
         match &delta.new {
             Some(view) => self.devices.classes.insert(name.clone(), view.clone()),
@@ -136,6 +138,7 @@ impl Model {
 
     /// Applies an update of a ResourceSlice.
     pub fn resource_slice_changed(&mut self, delta: &Delta<ResourceSliceView>, now: u64) {
+        self.queues.capacity = None;
         let name = &delta.latest().meta().name;
         match &delta.new {
             Some(view) => self.devices.slices.insert(name.clone(), view.clone()),

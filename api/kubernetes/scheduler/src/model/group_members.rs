@@ -22,9 +22,13 @@ impl Model {
 
         // The scheduler's own writes of the status must not cause further attempts.
         let has_same_spec = |old: &PodGroupView| {
-            old.generation == new.generation && old.minimum == new.minimum && old.constraint == new.constraint
+            old.generation == new.generation
+                && old.terms == new.terms
+                && old.minimum == new.minimum
+                && old.constraint == new.constraint
         };
         if !delta.old.as_ref().is_some_and(|old| is_same(old) && has_same_spec(old)) {
+            self.pod_groups.get(entry).iter().flat_map(|group| &group.placed).for_each(|id| self.queues.touch(*id));
             self.queue_group(entry, now);
         }
     }

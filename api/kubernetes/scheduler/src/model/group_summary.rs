@@ -10,7 +10,6 @@ use crate::pod_groups::messages::shortfall;
 impl Model {
     /// Says why the waiting pods of a group are not placed. `None` if there are none, or if they fit: the model places
     /// them then, so it must not be that of a running scheduler.
-    #[allow(dead_code)]
     pub(crate) fn why_group_waits(&mut self, entry: PodId) -> Option<String> {
         let request = match self.prepare_group(entry)? {
             Ok(request) => request,

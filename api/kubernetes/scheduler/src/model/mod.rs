@@ -12,6 +12,7 @@ mod group_requests;
 mod group_summary;
 mod pod_groups;
 mod preemption;
+mod queues;
 mod volumes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -35,6 +36,7 @@ use crate::features::Features;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
+use crate::queues::state::QueueState;
 use crate::settings::{Config, Settings};
 use crate::view::{BudgetView, Condition, NodeView, PodView};
 use crate::volumes::binder::VolumeBinder;
@@ -114,6 +116,7 @@ pub struct Model {
     has_changed_budget: bool,
     pub(super) default_spread: DefaultSpread,
     pub(super) pod_groups: PodGroups,
+    pub(super) queues: QueueState,
     pub(super) volume_binder: VolumeBinder,
     pub(super) devices: DeviceObjects,
     device_waits: DeviceWaits,
@@ -159,6 +162,7 @@ impl Model {
             features,
             cluster,
             queue: SchedulingQueue::new(waits),
+            queues: extensions.queues().map(QueueState::new).unwrap_or_default(),
             profiles,
             extensions,
             pods: FxHashMap::default(),
@@ -187,6 +191,7 @@ impl Model {
 
     /// Applies an update of a node.
     pub fn node_changed(&mut self, delta: &Delta<NodeView>, now: u64) {
+        self.node_of_queues_changed(delta);
         match &delta.new {
             Some(node) => {
                 let events = self.cluster.upsert_node(&node.spec);
@@ -257,6 +262,7 @@ impl Model {
         if has_new_template {
             tracked.profile_template = None;
         }
+        self.queues.touch(id);
         self.member_updated(&before, view, id, now);
         if view.meta().is_terminating() {
             self.eviction_ended(id, now);
@@ -362,6 +368,9 @@ impl Model {
         let before = self.queue.depths();
         self.has_news_for_backoff |= !events.is_empty();
         self.queue.notice(events, now);
+        if !events.is_empty() {
+            self.queues.core.wake();
+        }
         self.count_incoming(what, before);
     }
 
@@ -376,6 +385,7 @@ impl Model {
         let Some(id) = self.by_uid.remove(uid) else { return };
         self.eviction_ended(id, now);
         self.pods.remove(&id);
+        self.queues.touch(id);
         self.leave_group(id, now);
         self.cluster.set_extended_claim(id, None);
         self.gated.remove(&id);
@@ -394,11 +404,12 @@ impl Model {
         let before = self.queue.depths();
         self.queue.expire(now);
         self.count_incoming("BackoffComplete", before);
+        self.update_queues(now);
     }
 
     /// Returns the number of active pods.
     pub fn ready(&self) -> usize {
-        self.queue.ready()
+        self.queue.ready() + if self.queues.is_due { self.queues.core.waiting_pods().max(1) } else { 0 }
     }
 
     /// Schedules up to `limit` pods, highest priority first. A large batch takes a long time.
@@ -408,6 +419,9 @@ impl Model {
         let mut batch = BatchResult::default();
         let mut alone = Vec::with_capacity(pods.len());
         for pod in pods {
+            if self.queues.is_enabled && self.submit_to_queue(pod.id, now, &mut batch) {
+                continue;
+            }
             if self.pod_groups.is_group(pod.id) {
                 // Preserves the order of the queue.
                 self.schedule_alone(std::mem::take(&mut alone), now, &mut batch);
@@ -417,6 +431,7 @@ impl Model {
             }
         }
         self.schedule_alone(alone, now, &mut batch);
+        self.schedule_queues(limit, now, &mut batch);
         self.wake_for_freed_capacity(now);
         batch
     }
@@ -569,6 +584,7 @@ impl Model {
 
     /// Handles a lost report. The next failure is reported again.
     pub fn report_failed(&mut self, id: PodId) {
+        self.queues.core.report_again(id);
         if let Some(tracked) = self.pods.get_mut(&id) {
             tracked.reported = None;
         }
@@ -630,6 +646,8 @@ impl Model {
 
     /// Releases the node of a pod whose binding failed, and returns the pod to the queue with backoff.
     fn unreserve(&mut self, id: PodId, now: u64) {
+        self.queues.core.remove_pod(id);
+        self.queues.touch(id);
         self.volume_binder.cancel(id);
         let devices = self.device_events(id);
         if self.cluster.remove_pod(id).is_some() {
@@ -664,6 +682,7 @@ impl Model {
     /// Returns the sizes of the queues and of the cache.
     pub fn sizes(&self) -> Sizes {
         let [active, backoff, unschedulable] = self.queue.depths();
+        let unschedulable = unschedulable + self.queues.core.waiting_pods();
         let nodes = self.cluster.nodes();
         let pods = self.cluster.pods();
         let gated = self.gated.len();
@@ -675,7 +694,14 @@ impl Model {
     pub fn next_wake(&self) -> Option<u64> {
         let confirm = self.unconfirmed.front().map(|(by, _)| *by);
         let volumes = self.volume_binder.next_deadline();
-        self.queue.next_wake().into_iter().chain(confirm).chain(volumes).chain(self.device_waits.next_check()).min()
+        self.queue
+            .next_wake()
+            .into_iter()
+            .chain(confirm)
+            .chain(volumes)
+            .chain(self.queues.next_wake())
+            .chain(self.device_waits.next_check())
+            .min()
     }
 }
 

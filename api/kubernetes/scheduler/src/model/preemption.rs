@@ -166,6 +166,7 @@ impl Model {
 
     /// Handles a victim that could not be evicted. No event follows, so the pod that preempted it is activated.
     pub fn eviction_failed(&mut self, victim: PodId, now: u64) {
+        self.queue_eviction_failed(victim, now);
         if let Some(tracked) = self.evicting.get(&victim).and_then(|preemptor| self.pods.get_mut(preemptor)) {
             tracked.awaits_evictions = true;
         }

@@ -8,7 +8,7 @@ use kelson_wire::kube::{Client, Keyed, PatchKind, timestamp};
 use rustc_hash::FxHashMap;
 use serde_json::json;
 
-use crate::kinds::WORKLOAD_GROUPS;
+use crate::kinds::{QUEUED_GROUPS, WORKLOAD_GROUPS};
 use crate::pod_groups::view::{GroupApi, GroupCondition, INITIALLY_SCHEDULED, PodGroupView};
 use crate::retry::retry;
 
@@ -37,7 +37,11 @@ impl ConditionWrite {
             condition.set_last_transition_time(timestamp::format(SystemTime::now()));
         }
         let patch = json!({"metadata": {"uid": &*meta.uid}, "status": {"conditions": [condition]}});
-        let send = || client.patch_status(&WORKLOAD_GROUPS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch);
+        let (gvr, kind) = match self.group.key.api {
+            GroupApi::Kai => (QUEUED_GROUPS, PatchKind::Merge),
+            _ => (WORKLOAD_GROUPS, PatchKind::Strategic),
+        };
+        let send = || client.patch_status(&gvr, &meta.namespace, &meta.name, kind, &patch);
         let outcome = retry(Some(MAX_ATTEMPTS), send).await;
         if let Some(error) = outcome.as_ref().err().filter(|error| !error.is_gone()) {
             tracing::warn!(%error, group = meta.key(), "condition of pod group not written");
@@ -57,7 +61,7 @@ pub struct ConditionQueue {
 impl ConditionQueue {
     /// Queues a changed condition. One that is true stays so.
     pub fn set(&mut self, group: &Arc<PodGroupView>, reason: &str, message: &str) {
-        if group.key.api != GroupApi::Kubernetes {
+        if group.key.api == GroupApi::Coscheduling {
             return;
         }
         let uid = &group.meta().uid;

@@ -7,6 +7,7 @@ use kelson_wire::kube::meta::null_default;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::queues::view::JobTerms;
 use crate::{convert, raw};
 
 const GROUP: &str = "scheduling.x-k8s.io/pod-group";
@@ -115,6 +116,7 @@ pub struct PodGroupView {
     meta: ObjectMeta,
     pub key: GroupKey,
     pub generation: i64,
+    pub terms: JobTerms,
     /// Minimum number of pods. 0 for the policy `basic`.
     pub minimum: usize,
     /// Priority of all members. Only Kubernetes' API has one.
@@ -164,6 +166,9 @@ struct RawSpec {
     parent_composite_pod_group_name: Option<IgnoredAny>,
     resource_claims: Option<Vec<IgnoredAny>>,
     min_member: Option<i64>,
+    queue: Option<String>,
+    priority_class_name: Option<String>,
+    preemptibility: Option<String>,
     topology_constraint: Option<TopologyConstraint>,
     sub_groups: Option<Vec<IgnoredAny>>,
 }
@@ -226,6 +231,8 @@ impl From<RawGroup<'_>> for PodGroupView {
         let meta = convert::meta(&raw.metadata);
         PodGroupView {
             key: GroupKey { api, namespace: meta.namespace.clone(), name: meta.name.clone() },
+            terms: JobTerms::new([&spec.queue, &spec.priority_class_name, &spec.preemptibility].map(Option::as_deref))
+                .or(&JobTerms::of_labels(&raw.metadata, None)),
             generation: raw.metadata.generation.unwrap_or(0),
             minimum: minimum.and_then(|count| usize::try_from(count).ok()).unwrap_or(0),
             priority: (api == GroupApi::Kubernetes).then_some(spec.priority.unwrap_or(0)),

@@ -18,9 +18,11 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let explain = subject.request.shared.config.explain.as_ref().ok_or_else(missing)?;
     let user = &subject.request.account.api.0;
     let reasons = explain.explain(user, subject.namespace, subject.name).await.map_err(Failure::Invalid)?;
+    let (holds, reasons): (Vec<_>, Vec<_>) = reasons.into_iter().partition(|reason| reason.nodes == 0);
     let total: usize = reasons.iter().map(|reason| reason.nodes).sum();
     let wishes = wishes(subject.pod().spec());
     let body = html! {
+        @for hold in &holds { p.notice.wrn { "! Not placed: " (hold.text) } }
         @if !wishes.is_empty() { dl.facts { @for (name, text) in &wishes { div { dt { (name) } dd { (text) } } } } }
         p.sub { "What the scheduler's filters say now, on " (count(total, "node")) "." }
         div.scroll tabindex="0" role="region" aria-label="Reasons" {

@@ -1,0 +1,106 @@
+//! Carries out what the queues decide: bindings, evictions and reports.
+
+use std::sync::Arc;
+
+use kelson_sched::queues::{Ground, Stage, Wait};
+use kelson_sched::{ClusterEvents, Diagnosis, PodId};
+use rustc_hash::FxHashMap;
+
+use crate::binding::{BatchResult, EvictionCause, UNSCHEDULABLE};
+use crate::model::Model;
+use crate::pod_groups::status::SCHEDULED;
+use crate::queues::messages::{WAITING_FOR_QUEUE, describe};
+
+/// Milliseconds after a failed eviction in which the pod is not evicted again.
+const EVICTION_BACKOFF: u64 = 5000;
+
+impl Model {
+    /// Lets the queues start up to `limit` pods.
+    pub(in crate::model) fn schedule_queues(&mut self, limit: usize, now: u64, batch: &mut BatchResult) {
+        self.update_queues(now);
+        // Shares depend on the demand, and gangs on their members, so all ready pods are submitted first.
+        if !self.queues.is_due || self.queue.ready() > 0 {
+            return;
+        }
+        let outcome = self.queues.core.schedule(&mut self.cluster, limit, self.queues.epoch + now);
+        self.queues.is_status_stale = true;
+
+        let mut is_counted = false;
+        for (id, node) in outcome.started {
+            let Some(pod) = self.queues.core.member(id).map(|member| member.pod.clone()) else { continue };
+            if let Some(entry) = self.pod_groups.entry_of(id) {
+                self.member_placed(entry, id);
+                self.set_group_condition(entry, SCHEDULED, "");
+            }
+            is_counted |= self.cluster.is_counted(&pod.class);
+            self.reports.remove(&id);
+            batch.bindings.extend(self.bind(&pod, node));
+        }
+        if is_counted {
+            self.wake_pods("AssignedPodAdd", ClusterEvents::POD_COUNTED, now);
+        }
+        for eviction in outcome.evictions {
+            let cause = match eviction.ground {
+                Ground::Priority => EvictionCause::QueuePriority,
+                Ground::Backfill => EvictionCause::Backfill,
+                _ => EvictionCause::Reclaim,
+            };
+            let claimant = self.queues.core.pending(eviction.claimant).next().unwrap_or(eviction.claimant);
+            self.metrics.preempted(Some(eviction.pods.len()));
+            self.evict(claimant, &eviction.pods, cause, now);
+        }
+        let mut diagnoses = FxHashMap::default();
+        for (job, wait) in &outcome.waits {
+            self.report_wait(*job, wait, &mut diagnoses, batch);
+        }
+        self.release_partial_gangs(now);
+        self.update_queues(now);
+    }
+
+    /// `diagnoses` has one for each shape, because each examines all nodes.
+    fn report_wait(
+        &mut self,
+        job: PodId,
+        wait: &Wait,
+        diagnoses: &mut FxHashMap<u64, Diagnosis>,
+        batch: &mut BatchResult,
+    ) {
+        let Some(spec) = self.queues.core.spec(job) else { return };
+        let why: Arc<str> = describe(&spec.queue, wait).1.into();
+        let lacks_room = matches!(wait, Wait::NoRoom | Wait::OverShare | Wait::Reserved | Wait::Behind);
+        let reason = if lacks_room { UNSCHEDULABLE } else { WAITING_FOR_QUEUE };
+        self.set_group_condition(job, reason, &why);
+
+        for id in self.queues.core.pending(job).collect::<Vec<_>>() {
+            let Some(member) = self.queues.core.member(id).cloned() else { continue };
+            let mut message = why.clone();
+            if lacks_room {
+                let diagnosis =
+                    diagnoses.entry(member.shape).or_insert_with(|| self.cluster.diagnose(&member.pod.class));
+                // A member of a gang can fit alone.
+                if diagnosis.refusal.is_some() || diagnosis.reasons.values().sum::<usize>() >= diagnosis.nodes {
+                    message = format!("{why} {diagnosis}").into();
+                    batch.deallocations.extend(self.find_deallocation(&member.pod, diagnosis).0);
+                }
+            }
+            self.report(id, reason, &message, None);
+            batch.count_unschedulable(Some(member.pod.class.template().profile));
+        }
+    }
+
+    fn release_partial_gangs(&mut self, now: u64) {
+        for entry in std::mem::take(&mut self.queues.partial_gangs) {
+            let core = &self.queues.core;
+            let Some(first) = core.pending(entry).next().and_then(|id| core.member(id)) else { continue };
+            if first.stage != Stage::Waiting || self.release_overdue_gang(entry, now) {
+                self.queues.partial_gangs.insert(entry);
+            }
+        }
+    }
+
+    pub(in crate::model) fn queue_eviction_failed(&mut self, victim: PodId, now: u64) {
+        if self.queues.core.member(victim).is_some() {
+            self.queues.failed_evictions.insert(victim, now + EVICTION_BACKOFF);
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Pods and pod groups as jobs of queues.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use kelson_sched::queues::{Amounts, GPU, JobSpec, Member, Stage};
+use kelson_sched::{FilterSet, Pod, PodId, PodResourceClaim, PodTemplate, ResourceClaim};
+use kelson_wire::kube::Keyed;
+
+use crate::binding::BatchResult;
+use crate::model::{Model, PodStage, SCHEDULER_ERROR};
+use crate::pod_groups::Group;
+use crate::queues::messages::SHARED_GPU;
+use crate::queues::settings::QueueSettings;
+use crate::queues::view::JobTerms;
+use crate::view::{OwnerKind, PodView};
+
+/// Priority from which a job is not preemptible, unless it says so.
+const NON_PREEMPTIBLE: i32 = 100;
+/// Milliseconds that a pod waits for the watch to show its Job, which may name its queue.
+const JOB_DELAY: u64 = 5000;
+/// Endings of the labels by which controllers distinguish equal pods.
+const IDENTITY_LABELS: [&str; 5] = ["controller-uid", "job-name", "job-completion-index", "pod-index", "pod-name"];
+
+fn job_uid(view: &PodView) -> Option<&Arc<str>> {
+    view.template.labels.iter().find(|(key, _)| &**key == "batch.kubernetes.io/controller-uid").map(|(_, uid)| uid)
+}
+
+impl Model {
+    fn queue_settings(&self, view: &PodView) -> Option<&QueueSettings> {
+        self.extensions.profiles.get(self.profile(view)?)?.queues.as_ref()
+    }
+
+    fn job_terms(&self, view: &PodView, group: Option<&Group>) -> JobTerms {
+        let of_group = group.and_then(|group| Some(&group.object.as_ref()?.terms));
+        let of_job = job_uid(view).and_then(|uid| self.queues.jobs.get(uid));
+        [of_group, of_job, view.terms.as_deref()].into_iter().flatten().fold(JobTerms::default(), JobTerms::or)
+    }
+
+    /// Returns the pod that stands for a job: its oldest.
+    fn leader(&self, job: PodId) -> Option<PodId> {
+        let Some(group) = self.pod_groups.get(job) else { return Some(job) };
+        group.placed.first().into_iter().chain(group.waiting.first()).min().copied()
+    }
+
+    /// Returns the spec of a pod or of a group's entry. `None` outside of queues.
+    pub(crate) fn job_spec(&self, job: PodId) -> Option<JobSpec> {
+        let view = &self.pods.get(&self.leader(job)?)?.view;
+        let settings = self.queue_settings(view)?;
+        let group = self.pod_groups.get(job);
+        let terms = self.job_terms(view, group);
+        let is_service = view.owner.as_ref().is_some_and(|owner| owner.kind == OwnerKind::ReplicaSet);
+        let default_class = (view.priority == 0).then_some(if is_service { "inference" } else { "train" });
+        let mut classes = terms.priority_class.as_deref().into_iter().chain(default_class);
+
+        // The topology stays that of the group's last request.
+        let mut spec = self.queues.core.spec(job).cloned().unwrap_or_default();
+        spec.priority =
+            classes.find_map(|name| self.queues.priority_classes.get(name).copied()).unwrap_or(view.priority);
+        spec.queue = terms.queue.or_else(|| settings.default_queue.clone())?;
+        spec.is_preemptible = terms.is_preemptible.unwrap_or(spec.priority < NON_PREEMPTIBLE);
+        spec.never_evicts = view.never_preempts;
+        spec.minimum = group.map_or(1, |group| self.gang_minimum(group));
+        spec.is_indivisible = group.and_then(|group| group.object.as_ref()).is_some_and(|one| one.is_evicted_whole);
+        Some(spec)
+    }
+
+    /// Hands an entry of the scheduling queue to its queue. Returns false if it has none.
+    pub(in crate::model) fn submit_to_queue(&mut self, job: PodId, now: u64, batch: &mut BatchResult) -> bool {
+        let Some(leader) = self.leader(job).and_then(|id| self.pods.get(&id)) else { return false };
+        let view = leader.view.clone();
+        let is_recent = self.queues.epoch > 0 && leader.since.is_some_and(|since| now < since + JOB_DELAY);
+        let lacks_job = job_uid(&view).is_some_and(|uid| !self.queues.jobs.contains_key(uid));
+        if is_recent && lacks_job && self.queue_settings(&view).is_some() {
+            self.queue.retry(job, now);
+            return true;
+        }
+        let Some(mut spec) = self.job_spec(job) else {
+            self.withdraw_from_queue(job);
+            return false;
+        };
+
+        let pods = if self.pod_groups.is_group(job) {
+            let Some(request) = self.group_request(job, now, batch) else {
+                self.withdraw_from_queue(job);
+                return true;
+            };
+            if request.needed > 0 && !request.placed.is_empty() {
+                self.queues.partial_gangs.insert(job);
+            }
+            spec.levels = request.levels;
+            spec.outer_levels = request.outer_levels;
+            spec.is_confined = request.is_confined;
+            request.pods
+        } else {
+            self.attempt(job, None).into_iter().collect()
+        };
+        for pod in pods {
+            let Some(view) = self.pods.get(&pod.id).map(|tracked| tracked.view.clone()) else { continue };
+            if view.terms.as_ref().is_some_and(|terms| terms.shares_gpu) {
+                self.report(pod.id, SCHEDULER_ERROR, &SHARED_GPU.into(), None);
+                self.queue.reject(job, FilterSet::default(), now);
+            } else {
+                self.set_member(pod, &view, job, &spec, Stage::Waiting, now);
+            }
+        }
+        true
+    }
+
+    fn withdraw_from_queue(&mut self, job: PodId) {
+        let pending: Vec<PodId> = self.queues.core.pending(job).collect();
+        pending.into_iter().for_each(|id| self.queues.core.remove_pod(id));
+    }
+
+    /// Passes all changes to the core, and notes whether it has something to do.
+    pub(in crate::model) fn update_queues(&mut self, now: u64) {
+        if !self.queues.is_enabled {
+            return;
+        }
+        let queues = &mut self.queues;
+        let capacity = queues.update_capacity(&self.devices);
+        if std::mem::take(&mut queues.have_all_changed) {
+            queues.changed.extend(self.pods.keys());
+        }
+        queues.changed.extend(queues.failed_evictions.iter().filter(|(_, at)| **at <= now).map(|(id, _)| id));
+        queues.failed_evictions.retain(|_, at| now < *at);
+        queues.is_status_stale |= !queues.changed.is_empty();
+        for id in std::mem::take(&mut queues.changed) {
+            self.update_member(id, now);
+        }
+        let queues = &mut self.queues;
+        queues.core.set_capacity(capacity - queues.outside);
+        queues.is_due = queues.core.next_wake().is_some_and(|at| at <= queues.epoch + now);
+    }
+
+    fn update_member(&mut self, id: PodId, now: u64) {
+        self.queues.set_outsider(id, None);
+        let Some(tracked) = self.pods.get(&id).filter(|tracked| tracked.stage != PodStage::Idle) else {
+            self.queues.claim_sharers.remove(&id);
+            return self.queues.core.remove_pod(id);
+        };
+        let view = tracked.view.clone();
+        if view.template.claims.iter().any(|claim| matches!(claim, PodResourceClaim::Named(_))) {
+            self.queues.claim_sharers.insert(id);
+        }
+        let job = self.pod_groups.entry_of(id).unwrap_or(id);
+        let known = self.queues.core.member(id).map(|member| (member.job, member.stage));
+        let Some(node) = self.cluster.placed(id) else {
+            match known {
+                Some((before, Stage::Waiting | Stage::Nominated(_))) if before == job => {
+                    self.update_waiting(id, &view, job, now)
+                }
+                // It passes the scheduling queue first.
+                _ => self.queues.core.remove_pod(id),
+            }
+            return;
+        };
+
+        let is_leaving = view.meta().is_terminating()
+            || self.evicting.contains_key(&id)
+            || self.queues.failed_evictions.contains_key(&id);
+        // A terminating pod has left its group, and its Job may be gone.
+        let kept = known.filter(|_| is_leaving).and_then(|(job, _)| Some((job, self.queues.core.spec(job)?.clone())));
+        let Some((job, spec)) = kept.or_else(|| Some((job, self.job_spec(job)?))) else {
+            self.queues.core.remove_pod(id);
+            return self.queues.set_outsider(id, Some(self.queue_request(&view)));
+        };
+        let class = self.cluster.class_of_pod(id, tracked.profile_template.as_ref().unwrap_or(&view.template));
+        let stage = if is_leaving { Stage::Terminating(node) } else { Stage::Running(node) };
+        self.set_member(Pod { id, class, priority: view.priority }, &view, job, &spec, stage, now);
+    }
+
+    fn update_waiting(&mut self, id: PodId, view: &PodView, job: PodId, now: u64) {
+        let Some(spec) = self.job_spec(job) else {
+            self.withdraw_from_queue(job);
+            return self.queue.retry(job, now);
+        };
+        let template = self.profile_template(view);
+        let class = self.cluster.class(template.as_ref().unwrap_or(&view.template));
+        self.pods.entry(id).and_modify(|tracked| tracked.profile_template = template);
+        self.set_member(Pod { id, class, priority: view.priority }, view, job, &spec, Stage::Waiting, now);
+    }
+
+    fn set_member(&mut self, pod: Pod, view: &PodView, job: PodId, spec: &JobSpec, stage: Stage, now: u64) {
+        let mut member = Member::new(pod, job, self.queue_request(view));
+        if stage == Stage::Waiting {
+            member.shape = self.shape(&member.pod);
+            member.created = view.created();
+            // The queues keep room for their jobs themselves.
+            self.cluster.clear_nomination(member.pod.id);
+        }
+        member.stage = stage;
+        // The clock of a node can be ahead.
+        let now = self.queues.epoch + now;
+        member.started = Some(view.state().started).filter(|at| (1..now).contains(at)).unwrap_or(now);
+        member.deadline = self.job_terms(view, None).deadline;
+        self.queues.core.set_pod(member, spec);
+    }
+
+    /// Returns the claims of a pod. Those that do not exist yet are `None`.
+    fn claims_in(&self, template: &PodTemplate) -> impl Iterator<Item = Option<&ResourceClaim>> {
+        template.claims.iter().map(|used| match used {
+            PodResourceClaim::Named(claim) | PodResourceClaim::Generated { claim, .. } => {
+                Some(&self.devices.claims.get(&(template.namespace.clone(), claim.clone()))?.claim)
+            }
+            PodResourceClaim::Awaited { .. } => None,
+        })
+    }
+
+    fn queue_request(&self, view: &PodView) -> Amounts {
+        let mut request = self.queues.amounts(&view.template.requests.resources, &self.devices);
+        for claim in self.claims_in(&view.template).flatten() {
+            request.0[GPU] += self.queues.gpu_sizes.of_claim(claim);
+        }
+        request
+    }
+
+    /// Returns a hash of what decides where a pod fits. Unlike its class, it does not depend on names.
+    fn shape(&self, pod: &Pod) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        let mut template = PodTemplate::clone(pod.class.template());
+        for claim in self.claims_in(&template) {
+            let is_usable = |claim: &&ResourceClaim| claim.allocation.is_none() && !claim.terminating;
+            match claim.filter(is_usable) {
+                Some(claim) => {
+                    format!("{:?}", (&claim.requests, &claim.constraints, &claim.capacities)).hash(&mut hasher)
+                }
+                None => (pod.id, claim.is_some()).hash(&mut hasher),
+            }
+        }
+        template.claims.clear();
+        template.uid = None;
+        if !self.cluster.is_counted(&pod.class) {
+            template.labels.retain(|(key, _)| !IDENTITY_LABELS.iter().any(|ending| key.ends_with(ending)));
+        }
+        template.hash(&mut hasher);
+        hasher.finish()
+    }
+}

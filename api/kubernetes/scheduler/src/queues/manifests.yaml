@@ -1,0 +1,163 @@
+# What the scheduler's plugin Queues reads. The kinds have the fields of NVIDIA's KAI Scheduler.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: queues.scheduling.run.ai}
+spec:
+  group: scheduling.run.ai
+  names: {kind: Queue, plural: queues}
+  scope: Cluster
+  versions:
+  - name: v2
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Parent, type: string, jsonPath: .spec.parentQueue}
+    - {name: GPU-Quota, type: number, jsonPath: .spec.resources.gpu.quota}
+    - {name: Share, type: string, jsonPath: '.status.fairShare.nvidia\.com/gpu'}
+    - {name: Allocated, type: string, jsonPath: '.status.allocated.nvidia\.com/gpu'}
+    - {name: Requested, type: string, jsonPath: '.status.requested.nvidia\.com/gpu'}
+    - {name: Waiting, type: string, jsonPath: '.status.conditions[?(@.type=="Waiting")].reason'}
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            properties:
+              displayName: {type: string, description: Has no effect.}
+              parentQueue: {type: string}
+              priority: {type: integer, description: Higher ones get the surplus first. The default is 100.}
+              preemptMinRuntime: {type: string, pattern: '^(0|([0-9]{1,6}(\.[0-9]+)?(ms|s|m|h))+)$'}
+              reclaimMinRuntime: {type: string, pattern: '^(0|([0-9]{1,6}(\.[0-9]+)?(ms|s|m|h))+)$'}
+              resources:
+                type: object
+                properties:
+                  gpu:
+                    description: In devices. -1 is unlimited, and a field that is not set is 0.
+                    type: object
+                    properties:
+                      quota: {type: number, minimum: -1}
+                      limit: {type: number, minimum: -1}
+                      overQuotaWeight: {type: number, minimum: 0}
+                  cpu:
+                    description: In thousandths of a CPU. -1 is unlimited, and a field that is not set is 0.
+                    type: object
+                    properties:
+                      quota: {type: number, minimum: -1}
+                      limit: {type: number, minimum: -1}
+                      overQuotaWeight: {type: number, minimum: 0}
+                  memory:
+                    description: In megabytes. -1 is unlimited, and a field that is not set is 0.
+                    type: object
+                    properties:
+                      quota: {type: number, minimum: -1}
+                      limit: {type: number, minimum: -1}
+                      overQuotaWeight: {type: number, minimum: 0}
+          status: {type: object, x-kubernetes-preserve-unknown-fields: true}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: podgroups.scheduling.run.ai}
+spec:
+  group: scheduling.run.ai
+  names: {kind: PodGroup, plural: podgroups}
+  scope: Namespaced
+  versions:
+  - name: v2alpha2
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Queue, type: string, jsonPath: .spec.queue}
+    - {name: Minimum, type: integer, jsonPath: .spec.minMember}
+    - {name: Status, type: string, jsonPath: '.status.conditions[0].reason'}
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            properties:
+              minMember: {type: integer, format: int32, minimum: 1}
+              queue: {type: string}
+              priorityClassName: {type: string}
+              preemptibility: {type: string, enum: [preemptible, non-preemptible]}
+              topologyConstraint:
+                type: object
+                properties:
+                  topology: {type: string}
+                  requiredTopologyLevel: {type: string}
+                  preferredTopologyLevel: {type: string}
+              subGroups:
+                description: Not supported.
+                type: array
+                maxItems: 0
+                items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+              markUnschedulable: {type: boolean, description: Has no effect.}
+              schedulingBackoff: {type: integer, description: Has no effect.}
+              parallelism: {type: integer, description: Has no effect.}
+              completions: {type: integer, description: Has no effect.}
+              backoffLimit: {type: integer, description: Has no effect.}
+          status: {type: object, x-kubernetes-preserve-unknown-fields: true}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: topologies.kai.scheduler}
+spec:
+  group: kai.scheduler
+  names: {kind: Topology, plural: topologies}
+  scope: Cluster
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            properties:
+              levels:
+                description: From the largest domains to the smallest.
+                type: array
+                minItems: 1
+                maxItems: 16
+                items: {type: object, required: [nodeLabel], properties: {nodeLabel: {type: string}}}
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: train}
+value: 50
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: build-preemptible}
+value: 75
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: build}
+value: 100
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: inference}
+value: 125
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: kelson-queues}
+rules:
+- {apiGroups: [scheduling.run.ai], resources: [queues, podgroups], verbs: [list, watch]}
+- {apiGroups: [scheduling.run.ai], resources: [queues/status, podgroups/status], verbs: [patch]}
+- {apiGroups: [kai.scheduler], resources: [topologies], verbs: [list, watch]}
+- {apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: [list, watch]}
+- {apiGroups: [batch], resources: [jobs], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: kelson-queues}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: kelson-queues}
+subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: "system:kube-scheduler"}]

@@ -142,6 +142,10 @@ pub fn start(
 
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(mut options: Scheduler) -> Result<()> {
+    if options.print_crds {
+        print!("{}", kelson_scheduler::QUEUE_MANIFESTS);
+        return Ok(());
+    }
     parse_gates(&options.feature_gates)?;
     let (file, settings) = configuration(options.config.as_deref())?;
     let lead = options.election.over(file.leader_election.clone())?;

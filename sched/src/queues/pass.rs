@@ -250,6 +250,7 @@ impl<'a> Pass<'a> {
             return self.start_free(unit, false) || self.nominate(unit, false);
         };
         let access = held.access(self.jobs, unit, self.now);
+        let evictions = self.outcome.evictions.len();
         let has_headroom = !held.is_crowded_by(self.jobs, unit);
         // Backfill harms no running pod. A job that could delay the holder rather reclaims elsewhere.
         let fills_gaps = matches!(access, Access::Timed | Access::Evictable);
@@ -271,12 +272,16 @@ impl<'a> Pass<'a> {
         }
 
         let Some(held) = &mut self.reservations.current else { return true };
+        // A job that takes the place of a blocker fills no gap. The holder must not profit from its right to evict.
+        let mut victims = self.outcome.evictions[evictions..].iter().flat_map(|eviction| &eviction.pods);
+        let is_successor = victims.any(|id| self.jobs.members[id].lender != Some(held.unit.pods[0].id));
         for pod in &unit.pods {
-            if access == Access::Evictable {
+            if access == Access::Evictable && !is_successor {
                 self.jobs.members.entry(pod.id).and_modify(|member| member.lender = Some(held.unit.pods[0].id));
                 held.borrowers.push(pod.id);
-            } else if access == Access::Timed {
-                held.blockers.push(pod.id);
+            } else {
+                held.blockers.extend((access != Access::Overriding).then_some(pod.id));
+                held.start_by.take_if(|start| *start < self.now.saturating_add(unit.runtime));
             }
         }
         true

@@ -16,7 +16,7 @@ use crate::pods::class::Pod;
 use crate::pods::template::PodId;
 use crate::queues::amounts::Amounts;
 use crate::queues::jobs::{Jobs, Member, Stage, Unit};
-use crate::queues::tree::{Excess, Usage};
+use crate::queues::tree::{Excess, Tier, Usage};
 use crate::queues::victims::{self, Cost, Ground};
 
 /// Estimated work of one step of a trial, in microseconds.
@@ -128,7 +128,8 @@ impl<'a> Search<'a> {
             false => victims::candidates(self.jobs, self.unit),
         };
         members.extend(self.borrowers.iter().filter_map(|id| self.jobs.members.get(id)));
-        self.work += members.len() / 4;
+        let queues = if victims::is_entitled(self.jobs, self.unit) { self.jobs.tree.order.len() } else { 0 };
+        self.work += members.len() / 2 + queues / 16;
         members.into_iter().filter_map(|member| Some((self.cost(member)?, member.pod.id))).collect()
     }
 
@@ -174,7 +175,8 @@ impl<'a> Search<'a> {
 
     fn try_nodes(&mut self, cluster: &mut Cluster, nodes: &mut VecDeque<NodeId>) -> Option<Plan> {
         let mut trial = cluster.trial();
-        let placed = self.place_all(&mut trial, nodes).filter(|_| self.meet_bounds(&mut trial));
+        let placed =
+            self.place_all(&mut trial, nodes).filter(|_| self.meet_bounds(&mut trial) && !self.invites_reclaim());
         let victims = std::mem::take(&mut self.victims);
         victims.iter().for_each(|(pods, _)| self.set_lifted(&mut trial, pods, false));
         self.visited.clear();
@@ -305,6 +307,32 @@ impl<'a> Search<'a> {
                 self.lifted.remove(id);
                 trial.restore(*id);
             }
+        }
+    }
+
+    /// Whether a preemption within the queue would make it grow into room that another queue is waiting for. That
+    /// queue would evict the job, the victims would reclaim their room, and so on for ever.
+    fn invites_reclaim(&self) -> bool {
+        let own =
+            self.victims.iter().filter(|(_, ground)| *ground == Some(Ground::Priority)).flat_map(|(pods, _)| pods);
+        let Some(freed) = own.map(|id| self.jobs.members[id].request).reduce(|sum, one| sum + one) else {
+            return false;
+        };
+        let tree = &self.jobs.tree;
+        let request = self.unit.request.against(self.unit.request);
+        let growth = request - freed;
+        if !self.unit.is_preemptible || growth.resources().next().is_none() {
+            return false;
+        }
+        let is_short = |at: &usize| {
+            let queue = &tree.queues[*at];
+            let missing = queue.guarantee - queue.usage.allocated();
+            growth.resources().any(|resource| missing.0[resource] > 0) && !tree.is_within(self.unit.queue, *at)
+        };
+        match tree.queues[self.unit.queue].tier(request, request) {
+            Tier::Guaranteed => false,
+            Tier::FairShare => tree.order[1..].iter().any(is_short),
+            Tier::OverShare => true,
         }
     }
 

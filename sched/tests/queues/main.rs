@@ -78,7 +78,7 @@ fn evictions_end_when_the_demand_stays() {
         world.run(3 * TIMEOUT);
         world.evictions.clear();
         world.run(3 * TIMEOUT);
-        assert_eq!(world.evictions, []);
+        assert!(world.evictions.is_empty(), "a cycle: {:?}", world.evictions.chunks(8).next());
     });
 }
 

@@ -98,6 +98,11 @@ impl Cluster {
         units.into_iter().map(|(.., unit)| unit).collect()
     }
 
+    /// Whether a disruption budget forbids the eviction of all of these pods.
+    pub fn violates_budget(&self, pods: &[PodId]) -> bool {
+        self.budget_violations(&[pods.to_vec()]) != [0]
+    }
+
     /// Returns for each unit the number of evictions that would violate a disruption budget, if all units are evicted
     /// in this order.
     pub(crate) fn budget_violations(&self, units: &[Vec<PodId>]) -> Vec<usize> {

@@ -58,7 +58,12 @@ impl Model {
     /// Returns the queue entry and the group of a pod, which the caller adds to one of the group's sets.
     fn membership(&mut self, pod: &PodView, id: PodId) -> Option<(PodId, &mut Group)> {
         let reference = pod.group.as_ref()?;
-        if reference.key.api == GroupApi::Kubernetes && !self.features.has_workloads() {
+        let is_followed = match reference.key.api {
+            GroupApi::Kubernetes => self.features.has_workloads(),
+            GroupApi::Coscheduling => true,
+            GroupApi::Kai => self.extensions.queues().is_some(),
+        };
+        if !is_followed {
             return None;
         }
         let unused = self.pod_groups.entry_of(id).unwrap_or_else(|| self.new_id());

@@ -269,15 +269,18 @@ fn a_member_that_is_always_refused_backs_off_and_its_gang_is_released_in_the_end
 }
 
 #[test]
-fn a_gang_keeps_its_pods_if_others_have_succeeded_or_it_grows_or_there_is_no_timeout() {
-    for case in ["succeeded", "grown", "grown before a restart", "no timeout"] {
+fn a_gang_keeps_its_pods_if_others_have_succeeded_or_it_grows_or_it_is_protected() {
+    for case in ["succeeded", "grown", "grown before a restart", "no timeout", "budget"] {
         let arguments = json!({"partialGangTimeoutSeconds": if case == "no timeout" { 0 } else { 20 }});
         let mut world = World::new(2, json!({"pluginConfig": [{"name": "GangScheduling", "args": arguments}]}));
         let pods = world.add_gang("g", 2, 0, "all");
         world.run(1);
+        let budget = json!({"spec": {"selector": {"matchLabels": {"case": "budget"}}}});
+        world.model.budget_changed(&delta(None, Some(&budget)));
+        world.edit_pod(&pods[1], |pod| pod["metadata"]["labels"] = json!({"case": case}));
         match case {
             "succeeded" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Succeeded")),
-            "no timeout" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Failed")),
+            "no timeout" | "budget" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Failed")),
             _ => world.edit_group("g", |group| group["spec"]["schedulingPolicy"]["gang"]["minCount"] = json!(3)),
         }
         world.add_pod("alone", 0);

@@ -198,7 +198,8 @@ impl Model {
 
         let Some(group) = self.pod_groups.get_mut(entry) else { return false };
         group.partial_since = (is_partial && !bound.is_empty()).then(|| group.partial_since.unwrap_or(now));
-        if !is_making_room && group.partial_since.is_some_and(|since| now.saturating_sub(since) >= timeout) {
+        let is_overdue = group.partial_since.is_some_and(|since| now.saturating_sub(since) >= timeout);
+        if is_overdue && !is_making_room && !self.cluster.violates_budget(&bound) {
             self.evict(entry, &bound, EvictionCause::PartialGang, now);
         }
         is_partial

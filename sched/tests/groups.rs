@@ -30,7 +30,7 @@ fn name(node: usize) -> Arc<str> {
 
 /// Creates nodes with these numbers of CPUs, and two devices each.
 fn cluster(workers: usize, cpus: &[i64]) -> (Cluster, Vec<NodeId>) {
-    let mut cluster = Cluster::new(workers, 1);
+    let mut cluster = Cluster::new(workers, 1).with_work_per_worker(0);
     cluster.set_device_class(&"gpu".into(), Some(DeviceClass { selectors: Vec::new() }));
     for (at, cpus) in cpus.iter().enumerate() {
         let domains = [("kubernetes.io/hostname", at), ("rack", at % 6 / 2), ("zone", at / 6)];
@@ -263,6 +263,7 @@ fn a_large_gang_of_varied_pods_is_placed_whole_by_any_number_of_workers() {
         assert!(nodes.iter().all(|node| cluster.usage(*node).pods == 0));
         assert!(cluster.schedule_group(&GroupRequest::new(pods, 1200)).is_ok());
         assert!(nodes.iter().all(|node| cluster.usage(*node).pods == 2));
+        assert_eq!(cluster.parallel_evaluations() > 0, workers > 1);
     }
 }
 

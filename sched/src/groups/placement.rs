@@ -189,3 +189,29 @@ impl Trial<'_> {
         diagnosis
     }
 }
+
+#[cfg(all(test, loom))]
+mod loom_tests {
+    use super::*;
+    use crate::{NodeSpec, PodTemplate};
+
+    /// A helper that saw the claims of the failed gang, or missed their rollback, would rank the node as full.
+    #[test]
+    fn with_two_workers_a_failed_gang_leaves_all_room_to_the_next() {
+        let mut model = loom::model::Builder::new();
+        model.preemption_bound = Some(2);
+        model.max_branches = 10_000;
+        model.check(|| {
+            let mut cluster = Cluster::new(2, 1).with_work_per_worker(0);
+            cluster.upsert_node(&NodeSpec { name: "n".into(), pods: 2, ..NodeSpec::default() });
+            let pods = [0, 1, 2].map(|id| {
+                let template = PodTemplate { images: vec![(id % 2).to_string().into()], ..PodTemplate::default() };
+                Pod { id: PodId(id), class: cluster.class(&Arc::new(template)), priority: 0 }
+            });
+            assert!(cluster.schedule_group(&GroupRequest::new(pods.to_vec(), 3)).is_err());
+            assert_eq!(cluster.usage(NodeId(0)).pods, 0);
+            assert!(cluster.schedule_group(&GroupRequest::new(pods[1..].to_vec(), 2)).is_ok());
+            assert_eq!((cluster.usage(NodeId(0)).pods, cluster.parallel_evaluations()), (2, 4));
+        });
+    }
+}

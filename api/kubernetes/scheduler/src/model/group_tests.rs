@@ -44,6 +44,7 @@ impl World {
         let (file, extensions) = configuration::read_extended(file, |_| Ok(Duration::ZERO)).unwrap();
         let mut settings = Settings::from_file(&file, extensions).with_features(Features::new(37, |_| true));
         settings.config.seed = 1;
+        settings.config.workers = 1;
         let mut world = World {
             model: Model::configured(&settings, settings.new_metrics()),
             settings,
@@ -60,6 +61,7 @@ impl World {
 
     fn restart(&mut self) {
         self.model = Model::configured(&self.settings, self.settings.new_metrics());
+        self.model.cluster = std::mem::take(&mut self.model.cluster).with_work_per_worker(0);
         self.groups.values().for_each(|group| self.model.group_changed(&delta(None, Some(group)), self.now));
         self.nodes.values().for_each(|node| self.model.node_changed(&delta(None, Some(node)), self.now));
         self.pods.values().for_each(|pod| self.model.pod_changed(&delta(None, Some(pod)), self.now));
@@ -102,7 +104,10 @@ impl World {
         self.created += 1;
         let name = format!("{group}.{}", self.created);
         let reference = self.groups.contains_key(group).then(|| json!({"podGroupName": group}));
-        self.edit_pod(&name, |pod| pod["spec"] = json!({"priority": priority, "schedulingGroup": reference}));
+        // Workers share only the work for different classes.
+        let containers = json!([{"image": (self.created % 3).to_string()}]);
+        let spec = json!({"priority": priority, "schedulingGroup": reference, "containers": containers});
+        self.edit_pod(&name, |pod| pod["spec"] = spec);
         name
     }
 
@@ -175,6 +180,16 @@ impl World {
         nodes
     }
 
+    /// Returns a gang without nodes that fits beside the pods which it cannot preempt.
+    fn idle_gang_that_fits(&self) -> Option<&String> {
+        self.groups.keys().find(|name| {
+            let priority = self.groups[*name]["spec"]["priority"].as_i64();
+            let bound = self.pods.values().map(|pod| &pod["spec"]).filter(|spec| spec["nodeName"].is_string());
+            let taken = bound.filter(|spec| spec["priority"].as_i64() >= priority).count();
+            self.nodes_of(name).is_empty() && taken + self.minimum(name) <= self.nodes.len()
+        })
+    }
+
     fn message(&self, group: &str) -> &str {
         self.groups[group]["status"]["conditions"][0]["message"].as_str().unwrap_or("none")
     }
@@ -222,14 +237,14 @@ fn after_refusals_kills_and_lost_nodes_no_gang_runs_in_part_and_each_that_fits_r
             world.finish_step();
         }
 
+        world.run(8);
+        assert_eq!(world.idle_gang_that_fits(), None, "seed {seed}");
         // The release of one gang can start another, which can preempt a part of a third.
         world.run(4 * TIMEOUT_STEPS);
-        for (name, group) in &world.groups {
+        assert_eq!(world.idle_gang_that_fits(), None, "seed {seed}");
+        for name in world.groups.keys() {
             let bound = world.nodes_of(name).len();
             assert!(bound == 0 || bound == world.minimum(name), "seed {seed}: {name} runs in part");
-            let specs = world.pods.values().map(|pod| &pod["spec"]).filter(|spec| spec["nodeName"].is_string());
-            let taken = specs.filter(|spec| spec["priority"].as_i64() >= group["spec"]["priority"].as_i64()).count();
-            assert!(bound > 0 || taken + world.minimum(name) > world.nodes.len(), "seed {seed}: {name} fits");
         }
         world.pods.values().for_each(|pod| world.model.pod_changed(&delta(Some(pod), None), world.now));
         assert_eq!((world.model.pod_groups.iter().count(), world.model.queue.depths()), (0, [0; 3]), "seed {seed}");

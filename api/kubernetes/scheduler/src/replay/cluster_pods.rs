@@ -1,0 +1,131 @@
+//! Turns the pods of a cluster into jobs, by removing what the scheduler and the kubelet have written.
+
+use std::sync::Arc;
+
+use kelson_objects::core::{Pod, PodResourceClaim};
+use kelson_objects::{Object, resource};
+use kelson_sched::{AllocationMode, Device, PackingSettings, SelectorLanguage};
+use kelson_wire::kube::{Gvr, Keyed};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::{Value, json};
+
+use crate::devices::cel::Cel;
+use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
+use crate::kinds::{DEVICE_CLASSES, RESOURCE_CLAIMS};
+use crate::replay::job::{Amounts, Job, PodSource};
+use crate::replay::objects::{CLAIM_TEMPLATES, Objects, view};
+use crate::replay::table::date_millis;
+use crate::replay::trace::WHOLE;
+use crate::view::PodView;
+
+#[derive(Default)]
+pub(super) struct ClusterPods {
+    pub jobs: Vec<Job>,
+    /// Static pods and those of DaemonSets. They stay on their nodes.
+    pub daemons: Vec<Arc<PodView>>,
+}
+
+/// For each DeviceClass of GPUs, its first device and the number of its devices in that slice.
+type GpuClasses<'a> = FxHashMap<Arc<str>, (&'a Device, usize)>;
+
+pub(super) fn read(objects: &Objects, slices: &[Arc<ResourceSliceView>]) -> Result<ClusterPods, String> {
+    let classes = gpu_classes(objects, slices)?;
+    let created = |pod: &Pod| pod.metadata().creation_timestamp().and_then(date_millis);
+    let first = objects.of(&Gvr::PODS).map(Pod::of).filter_map(created).min().unwrap_or(0);
+    let mut uids = FxHashSet::default();
+    let mut counted_claims = FxHashSet::default();
+    let mut pods = ClusterPods::default();
+    for original in objects.of(&Gvr::PODS).map(Pod::of) {
+        let seen: Arc<PodView> = view(original.json())?;
+        if !uids.insert(seen.meta().uid.clone()) {
+            return Err(format!("Pod {:?} has the uid of another pod; remove metadata.uid", seen.meta().name));
+        }
+        if original.metadata().owner_references().iter().any(|owner| matches!(owner.kind(), "DaemonSet" | "Node")) {
+            pods.daemons.extend((!seen.node_name.is_empty() && !seen.ended).then_some(seen));
+            continue;
+        }
+
+        let mut pod = original.clone();
+        *pod.status_mut() = json!({}).into();
+        pod.spec_mut().set_node_name("");
+        pod.metadata_mut().set_deletion_timestamp(None::<&str>);
+        let mut requests = Amounts::of(&seen.template.requests.resources);
+        let mut claims = Vec::new();
+        let mut references = Vec::new();
+        for used in original.spec().resource_claims() {
+            let (name, claim) = claim(objects, original, used);
+            references.push(json!({"name": used.name(), "resourceClaimName": name}));
+            // The scheduler reports a missing claim.
+            let Some(claim) = claim else { continue };
+            // A claim that pods share counts for the first of them.
+            if counted_claims.insert((seen.meta().namespace.clone(), name)) {
+                requests.gpu += claimed_gpu(&*view(&claim)?, &classes);
+            }
+            claims.push(claim);
+        }
+        *pod.spec_mut().resource_claims_mut() = Value::from(references).into();
+
+        let arrival = created(original).unwrap_or(first);
+        let duration = seen.ended.then(|| running_time(original).unwrap_or(0));
+        pods.jobs.push(Job { arrival, duration, pods: 1, requests, source: PodSource::Cluster(pod, claims) });
+    }
+    Ok(pods)
+}
+
+fn running_time(pod: &Pod) -> Option<u64> {
+    let containers = pod.status().container_statuses().iter();
+    let ended = containers.filter_map(|one| date_millis(one.state().terminated().finished_at()?)).max()?;
+    ended.checked_sub(date_millis(pod.status().start_time()?)?)
+}
+
+/// Returns the name and an unallocated copy of a pod's claim. Pods that have ended have only the template left.
+fn claim(objects: &Objects, pod: &Pod, used: &PodResourceClaim) -> (String, Option<Value>) {
+    let namespace = pod.metadata().namespace();
+    let generated = pod.status().resource_claim_statuses().iter().find(|status| status.name() == used.name());
+    let name = used.resource_claim_name().or_else(|| generated?.resource_claim_name());
+    let existing = name.and_then(|name| objects.get(&RESOURCE_CLAIMS, namespace, name));
+    let template = used.resource_claim_template_name().and_then(|name| objects.get(&CLAIM_TEMPLATES, namespace, name));
+    let name = name.map_or_else(|| format!("{}/{}", pod.metadata().name(), used.name()), String::from);
+    let spec = match (existing, template) {
+        (Some(claim), _) => resource::ResourceClaim::of(claim).spec(),
+        (None, Some(template)) => resource::ResourceClaimTemplate::of(template).spec().spec(),
+        (None, None) => return (name, None),
+    };
+    let claim = json!({"metadata": {"name": name, "namespace": namespace, "uid": name}, "spec": spec.json()});
+    (name, Some(claim))
+}
+
+fn gpu_classes<'a>(objects: &Objects, slices: &'a [Arc<ResourceSliceView>]) -> Result<GpuClasses<'a>, String> {
+    let settings = PackingSettings::default();
+    let mut classes = GpuClasses::default();
+    for class in objects.of(&DEVICE_CLASSES) {
+        let class: Arc<DeviceClassView> = view(class)?;
+        let compiled: Result<Vec<_>, _> = class.class.selectors.iter().map(|text| Cel.compile(text)).collect();
+        let Ok(selectors) = compiled else { continue };
+        let found = slices.iter().map(|view| &view.slice).find_map(|slice| {
+            let matches = |device: &&Device| {
+                settings.is_gpu_device(&slice.driver, device)
+                    && selectors.iter().all(|selector| selector.matches(&slice.driver, device) == Ok(true))
+            };
+            let mut devices = slice.devices.iter().filter(matches);
+            Some((devices.next()?, 1 + devices.count()))
+        });
+        classes.extend(found.map(|found| (class.meta().name.clone(), found)));
+    }
+    Ok(classes)
+}
+
+/// Returns the thousandths of GPUs that the first choices of a claim take of the first devices of their classes.
+fn claimed_gpu(view: &ResourceClaimView, classes: &GpuClasses<'_>) -> i128 {
+    let amounts = view.claim.requests.iter().filter_map(|request| {
+        let choice = request.choices.first().filter(|choice| !choice.admin)?;
+        let (device, all) = classes.get(&choice.class)?;
+        let count = match choice.amount {
+            AllocationMode::Exactly(count) => count,
+            AllocationMode::All => *all,
+        };
+        let capacities = view.claim.capacities.get(&request.full_name(choice)).map_or(&[][..], Vec::as_slice);
+        Some(count as i128 * device.thousandths(capacities).map_or(WHOLE.into(), i128::from))
+    });
+    amounts.sum()
+}

@@ -1,0 +1,103 @@
+//! Runs a trace, or the pods of a cluster, through the scheduler's `Model` in virtual time.
+//!
+//! Invariants:
+//! - The same input, settings and seed give the same report.
+//! - All profiles get the same jobs for a seed, and the scheduler sees no job before its arrival.
+//! - Work is conserved: allocated time is that of the jobs plus what preemptions have lost.
+//! - Each run ends, and sends nothing to a cluster.
+
+mod cluster_pods;
+mod job;
+mod manifests;
+mod method;
+mod objects;
+mod profiles;
+mod report;
+mod run;
+mod summary;
+mod table;
+#[cfg(test)]
+mod tests;
+mod trace;
+mod virtual_api;
+mod workload;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+
+pub use self::method::Method;
+pub use self::profiles::{BUILT_IN_PROFILES, built_in_profile};
+pub use self::report::{CurvePoint, JobFigures, Percentages, ProfileReport, Report, RunReport};
+use self::run::Run;
+pub use self::summary::{TextTable, short_duration};
+pub use self::workload::{MAX_FILE_BYTES, PricedNode, Workload, WorkloadReader};
+use crate::settings::Settings;
+
+/// Runs at the same time. Each has a copy of the cluster.
+const MAX_THREADS: usize = 8;
+
+/// Runs each named profile with each seed, on several threads. `progress` gets the percentage that is done.
+///
+/// # Errors
+/// If the method or a profile does not suit a replay of this workload, or an object is malformed.
+pub fn compare(
+    workload: &Workload,
+    profiles: &[(String, Settings)],
+    method: Method,
+    seeds: &[u64],
+    progress: &mut (dyn FnMut(u64) + Send),
+) -> Result<Report, String> {
+    let total = profiles.len() * seeds.len();
+    let next = AtomicUsize::new(0);
+    let progress = Mutex::new((0, progress));
+    let results = Mutex::new(BTreeMap::new());
+    let advance = |percent: usize| {
+        let (done, show) = &mut *progress.lock();
+        *done += percent;
+        show((*done / total) as u64);
+    };
+    let work = || {
+        while let Some(at) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|at| *at < total) {
+            let result = run_once(workload, &profiles[at / seeds.len()].1, method, seeds[at % seeds.len()], &advance);
+            results.lock().insert(at, result);
+        }
+    };
+    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS).min(total);
+    std::thread::scope(|scope| (0..threads).for_each(|_| _ = scope.spawn(work)));
+
+    let mut results = results.into_inner().into_values();
+    let mut reports = Vec::new();
+    for (name, _) in profiles {
+        let runs = results.by_ref().take(seeds.len()).collect::<Result<_, _>>()?;
+        reports.push(ProfileReport { name: name.clone(), runs });
+    }
+    let gpus = workload.capacity.gpu as f64 / trace::WHOLE as f64;
+    Ok(Report { method, nodes: workload.nodes.len(), gpus, notes: workload.notes.clone(), profiles: reports })
+}
+
+/// `advance` gets steps that add up to 100.
+fn run_once(workload: &Workload, settings: &Settings, method: Method, seed: u64, advance: &dyn Fn(usize)) -> Result<RunReport, String> {
+    let mut settings = settings.clone();
+    settings.config.seed = seed;
+    // The decisions of several workers depend on their timing.
+    settings.config.workers = 1;
+
+    let jobs = method.jobs(workload, seed)?;
+    let total = jobs.len().max(1);
+    let mut shown = 0;
+    let mut progress = |done: usize| {
+        let percent = 100 * done / total;
+        if percent > shown {
+            advance(percent - std::mem::replace(&mut shown, percent));
+        }
+    };
+    let mut run = Run::new(workload, jobs, &settings)?;
+    match method {
+        Method::Timeline { speedup } => run.follow_timeline(speedup, &mut progress)?,
+        Method::Fill { batch, .. } => run.fill(batch, &mut progress)?,
+    }
+    progress(total);
+    Ok(RunReport::of(&run, method, seed))
+}

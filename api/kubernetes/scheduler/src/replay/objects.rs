@@ -1,0 +1,206 @@
+//! The API objects of a replay, from files or from a cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kelson_common::yaml;
+use kelson_objects::{List, Object, json_object, meta};
+use kelson_wire::kube::{ApiError, Client, Delta, Gvr, Keyed};
+use serde_json::Value;
+
+use crate::explain::for_each_object;
+use crate::kinds;
+use crate::model::Model;
+use crate::replay::trace::MAX_PODS;
+use crate::view::OwnerKind;
+
+const MAX_OBJECTS: usize = 2 * MAX_PODS;
+
+pub(super) const CLAIM_TEMPLATES: Gvr =
+    Gvr { resource: "resourceclaimtemplates", kind: "ResourceClaimTemplate", ..kinds::RESOURCE_CLAIMS };
+
+/// Gives the text of an object to the scheduler.
+type Add = fn(&mut Model, &str) -> serde_json::Result<()>;
+
+/// Kinds whose objects exist from the start of a replay to its end.
+const FIXED_KINDS: &[(Gvr, Add)] = &[
+    (Gvr::NAMESPACES, |model, text| added(text).map(|new| model.namespace_changed(&new, 0))),
+    (Gvr::NODES, |model, text| added(text).map(|new| model.node_changed(&new, 0))),
+    (kinds::BUDGETS, |model, text| added(text).map(|new| model.budget_changed(&new))),
+    (Gvr::SERVICES, |model, text| added(text).map(|new| model.default_spread.service_changed(&new))),
+    (kinds::REPLICATION_CONTROLLERS, |model, text| {
+        added(text).map(|new| model.default_spread.pairs_owner_changed(OwnerKind::ReplicationController, &new))
+    }),
+    (Gvr::REPLICA_SETS, |model, text| {
+        added(text).map(|new| model.default_spread.selector_owner_changed(OwnerKind::ReplicaSet, &new))
+    }),
+    (kinds::STATEFUL_SETS, |model, text| {
+        added(text).map(|new| model.default_spread.selector_owner_changed(OwnerKind::StatefulSet, &new))
+    }),
+    (kinds::STORAGE_CLASSES, |model, text| added(text).map(|new| model.class_changed(&new, 0))),
+    (kinds::CSI_DRIVERS, |model, text| added(text).map(|new| model.driver_changed(&new, 0))),
+    (kinds::CSI_NODES, |model, text| added(text).map(|new| model.limits_changed(&new, 0))),
+    (kinds::CAPACITIES, |model, text| added(text).map(|new| model.capacity_changed(&new, 0))),
+    (kinds::VOLUMES, |model, text| added(text).map(|new| model.volume_changed(&new, 0))),
+    (kinds::CLAIMS, |model, text| added(text).map(|new| model.claim_changed(&new, 0))),
+    (kinds::DEVICE_TAINT_RULES, |model, text| added(text).map(|new| model.taint_rule_changed(&new, 0))),
+    (kinds::RESOURCE_SLICES, |model, text| added(text).map(|new| model.resource_slice_changed(&new, 0))),
+    (kinds::DEVICE_CLASSES, |model, text| added(text).map(|new| model.device_class_changed(&new, 0))),
+    (kinds::POD_GROUPS, |model, text| added(text).map(|new| model.pod_group_changed(&new, 0))),
+];
+/// Kinds from which jobs are made.
+const JOB_KINDS: &[Gvr] = &[Gvr::PODS, kinds::RESOURCE_CLAIMS, CLAIM_TEMPLATES];
+
+fn all_kinds() -> impl Iterator<Item = &'static Gvr> {
+    FIXED_KINDS.iter().map(|(gvr, _)| gvr).chain(JOB_KINDS)
+}
+
+fn added<T: Keyed>(text: &str) -> serde_json::Result<Delta<T>> {
+    Ok(Delta { old: None, new: Some(Arc::new(T::decode(text)?)) })
+}
+
+/// Converts an object to what the scheduler keeps of it.
+pub(super) fn view<T: Keyed>(object: &Value) -> Result<Arc<T>, String> {
+    T::decode(&object.to_string()).map(Arc::new).map_err(|error| invalid(object, &error))
+}
+
+fn invalid(object: &Value, error: &serde_json::Error) -> String {
+    let object = Document::of(object);
+    // The position is not one in the user's file.
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    format!("{} {:?}: {}", object.kind(), object.metadata().name(), error.to_string().trim_end_matches(&position))
+}
+
+/// An object or a list.
+#[json_object]
+struct Document {
+    api_version: String,
+    kind: String,
+    metadata: meta::ObjectMeta,
+    items: List<Document>,
+}
+
+/// Objects by namespace and name.
+type ByName = BTreeMap<(String, String), Value>;
+
+#[derive(Debug, Default)]
+pub(super) struct Objects {
+    /// By API group and kind.
+    by_kind: BTreeMap<(&'static str, &'static str), ByName>,
+    count: usize,
+    /// Number of objects of each kind that scheduling does not depend on.
+    pub unused: BTreeMap<String, usize>,
+}
+
+impl Objects {
+    /// Adds the objects and lists in a text of JSON, or of YAML documents.
+    pub fn read(&mut self, text: &str) -> Result<(), String> {
+        if let Ok(document) = serde_json::from_str(text) {
+            return self.add(document);
+        }
+
+        let mut document = String::new();
+        let mut lines_before = 0;
+        for (at, line) in text.split_inclusive('\n').chain(["---"]).enumerate() {
+            if line.starts_with("---") {
+                // Empty lines in front make the parser name the line of the file.
+                let in_place = |_| yaml::to_json(("\n".repeat(lines_before) + &document).as_bytes());
+                let converted = yaml::to_json(document.as_bytes()).or_else(in_place).map_err(|why| why.to_string())?;
+                let added = match converted.duplicates.first() {
+                    Some(duplicate) => Err(format!("its {duplicate}; separate documents with ---")),
+                    None => self.add(converted.value),
+                };
+                added.map_err(|why| format!("document at line {}: {why}", lines_before + 1))?;
+                document.clear();
+                lines_before = at;
+            }
+            document.push_str(line);
+        }
+        Ok(())
+    }
+
+    /// Adds the objects of a cluster. Returns the resources that the user may not list.
+    pub async fn load(&mut self, client: &Client) -> Result<Vec<String>, String> {
+        let mut forbidden = Vec::new();
+        for gvr in Vec::from_iter(all_kinds()) {
+            let mut add = |text: &str| {
+                let object: Value = serde_json::from_str(text)?;
+                self.insert(gvr, object.into()).map_err(serde::de::Error::custom)
+            };
+            match for_each_object(client, gvr, &mut add).await {
+                Err(ApiError::Status { code: 403, .. }) if !["nodes", "pods"].contains(&gvr.resource) => {
+                    forbidden.push(gvr.resource.to_string());
+                }
+                listed => listed.map_err(|error| format!("list {}: {error}", gvr.resource))?,
+            }
+        }
+        Ok(forbidden)
+    }
+
+    /// Adds an object, or the items of a list.
+    pub fn add(&mut self, document: Value) -> Result<(), String> {
+        if document.is_null() {
+            return Ok(());
+        }
+        let document = Document::from(document);
+        if document.kind().is_empty() || document.api_version().is_empty() {
+            return Err("an object lacks apiVersion or kind; save it with kubectl get -o yaml".into());
+        }
+        if document.kind().ends_with("List") {
+            return document.items().iter().try_for_each(|item| self.add(item.json().clone()));
+        }
+
+        let group = document.api_version().rsplit_once('/').map_or("", |(group, _)| group);
+        match all_kinds().find(|gvr| gvr.group == group && gvr.kind == document.kind()) {
+            Some(gvr) => return self.insert(gvr, document),
+            None => *self.unused.entry(document.kind().into()).or_default() += 1,
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, gvr: &Gvr, mut object: Document) -> Result<(), String> {
+        self.count += 1;
+        if self.count > MAX_OBJECTS {
+            return Err(format!("more than {MAX_OBJECTS} objects; save a part of them to a file"));
+        }
+        object.set_kind(gvr.kind);
+        object.set_api_version(format!("{}/{}", gvr.group, gvr.version).trim_start_matches('/'));
+        let metadata = object.metadata_mut();
+        *metadata.managed_fields_mut() = List::default();
+        if gvr.namespaced && metadata.namespace().is_empty() {
+            metadata.set_namespace("default");
+        }
+        if metadata.uid().is_empty() {
+            metadata.set_uid(format!("object-{}", self.count));
+        }
+
+        let name = metadata.name().to_string();
+        if name.is_empty() {
+            return Err(format!("a {} has no metadata.name", gvr.kind));
+        }
+        let namespace = if gvr.namespaced { metadata.namespace().to_string() } else { String::new() };
+        match self.by_kind.entry((gvr.group, gvr.kind)).or_default().insert((namespace, name.clone()), object.into()) {
+            Some(_) => Err(format!("{} {name:?} is there twice", gvr.kind)),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the objects of a kind, by namespace and name.
+    pub fn of<'a>(&'a self, gvr: &Gvr) -> impl Iterator<Item = &'a Value> + use<'a> {
+        self.by_kind.get(&(gvr.group, gvr.kind)).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub fn get(&self, gvr: &Gvr, namespace: &str, name: &str) -> Option<&Value> {
+        self.by_kind.get(&(gvr.group, gvr.kind))?.get(&(namespace.into(), name.into()))
+    }
+
+    /// Gives all objects but pods and their claims to a scheduler.
+    pub fn add_to(&self, model: &mut Model) -> Result<(), String> {
+        for (gvr, add) in FIXED_KINDS {
+            for object in self.of(gvr) {
+                add(model, &object.to_string()).map_err(|error| invalid(object, &error))?;
+            }
+        }
+        Ok(())
+    }
+}

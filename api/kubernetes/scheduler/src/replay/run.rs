@@ -1,0 +1,295 @@
+//! One run of a workload through the scheduler, in virtual time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kelson_wire::kube::{Delta, Keyed};
+use rustc_hash::FxHashMap;
+
+use crate::binding::PodBinding;
+use crate::model::Model;
+use crate::pod_groups::PodGroupView;
+use crate::replay::job::{Amounts, Job, PodSource};
+use crate::replay::manifests;
+use crate::replay::objects::view;
+use crate::replay::virtual_api::VirtualApi;
+use crate::replay::workload::Workload;
+use crate::settings::Settings;
+
+/// Milliseconds after which a preempted job is submitted again.
+const RESTART_DELAY: u64 = 1000;
+/// A job that is preempted more often is given up, so that each run ends.
+const MAX_RESTARTS: u32 = 1000;
+/// Milliseconds after a change in which the scheduler's timers are exact. Later ones are delayed by up to the time
+/// since the change: a pod that fits nowhere would otherwise be tried every 5 minutes for months.
+const EXACT_TIMERS: u64 = 3_600_000;
+/// Milliseconds without a change after which a run without further arrivals and ends is over.
+const MAX_IDLE: u64 = 24 * EXACT_TIMERS;
+/// Batches at one instant that bind and evict nothing, beyond those needed to try each pod.
+const MAX_IDLE_BATCHES: usize = 16;
+
+/// The state of the cluster from a time until the next sample.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sample {
+    pub time: u64,
+    /// Thousandths of GPUs that all jobs so far have asked for.
+    pub arrived_gpu: i128,
+    pub allocated: Amounts,
+    pub waiting: usize,
+    /// Nodes with a pod of a job.
+    pub nodes: usize,
+    /// Their price for an hour, in millionths.
+    pub price: i128,
+}
+
+/// What has happened to a job. Times are in milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct JobRecord {
+    pub has_started: bool,
+    /// Time from submission to start, summed over all starts.
+    pub waited: u64,
+    pub preemptions: u32,
+    /// Running time before preemptions.
+    pub lost: u64,
+    /// The scheduler's last message, unless the job has started since.
+    pub message: Option<Arc<str>>,
+    /// When it was last submitted or started.
+    since: u64,
+    /// The uids of its pods.
+    pods: Vec<Arc<str>>,
+    /// The node of each bound pod.
+    nodes: Vec<Arc<str>>,
+    group: Option<Arc<PodGroupView>>,
+}
+
+/// At equal times jobs end first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    End,
+    Submit,
+}
+
+pub(super) struct Run<'a> {
+    pub workload: &'a Workload,
+    pub jobs: Vec<&'a Job>,
+    /// One for each job.
+    pub records: Vec<JobRecord>,
+    pub samples: Vec<Sample>,
+    api: VirtualApi,
+    settings: &'a Settings,
+    /// Time, event and index of the job.
+    events: BTreeSet<(u64, Event, usize)>,
+    job_of_pod: FxHashMap<Arc<str>, usize>,
+    pods_on_node: FxHashMap<Arc<str>, usize>,
+    current: Sample,
+    started: usize,
+}
+
+impl<'a> Run<'a> {
+    pub fn new(workload: &'a Workload, jobs: Vec<&'a Job>, settings: &'a Settings) -> Result<Run<'a>, String> {
+        let mut model = Model::configured(settings, settings.new_metrics());
+        workload.objects.add_to(&mut model)?;
+        let mut current = Sample::default();
+        for pod in &workload.daemons {
+            model.pod_changed(&Delta { old: None, new: Some(pod.clone()) }, 0);
+            current.allocated.add(Amounts::of(&pod.template.requests.resources), 1);
+        }
+        Ok(Run {
+            workload,
+            records: jobs.iter().map(|_| JobRecord::default()).collect(),
+            jobs,
+            samples: vec![current],
+            api: VirtualApi::new(model),
+            settings,
+            events: BTreeSet::new(),
+            job_of_pod: FxHashMap::default(),
+            pods_on_node: FxHashMap::default(),
+            current,
+            started: 0,
+        })
+    }
+
+    /// Lets jobs arrive, wait and end. `progress` gets the number of jobs that have started.
+    pub fn follow_timeline(&mut self, speedup: f64, progress: &mut dyn FnMut(usize)) -> Result<(), String> {
+        let arrivals = self.jobs.iter().map(|job| (job.arrival as f64 / speedup) as u64);
+        self.events = arrivals.enumerate().map(|(at, time)| (time, Event::Submit, at)).collect();
+        while let Some(now) = self.next_time() {
+            self.api.now = now;
+            while let Some((_, event, at)) = self.events.first().copied().filter(|(time, ..)| *time <= now) {
+                self.events.pop_first();
+                match event {
+                    Event::End => self.remove(at),
+                    Event::Submit => self.submit(at)?,
+                }
+            }
+            self.schedule()?;
+            if self.current.time == now {
+                self.samples.push(self.current);
+            }
+            progress(self.started);
+        }
+        Ok(())
+    }
+
+    fn next_time(&self) -> Option<u64> {
+        let now = self.api.now;
+        let idle = now - self.current.time;
+        let earliest = now + if idle > EXACT_TIMERS { idle } else { 1 };
+        let timer = self.api.model.next_wake().filter(|_| self.current.waiting > 0).map(|time| time.max(earliest));
+        match self.events.first() {
+            Some((time, ..)) => Some(timer.map_or(*time, |timer| timer.min(*time))),
+            None => timer.filter(|_| idle < MAX_IDLE),
+        }
+    }
+
+    /// Submits `batch` jobs at a time, and withdraws those that do not start. No job ends.
+    pub fn fill(&mut self, batch: usize, progress: &mut dyn FnMut(usize)) -> Result<(), String> {
+        for first in (0..self.jobs.len()).step_by(batch) {
+            let end = first.saturating_add(batch).min(self.jobs.len());
+            self.api.now += 1000;
+            (first..end).try_for_each(|at| self.submit(at))?;
+            while self.schedule()? {
+                self.api.now += self.settings.config.waits.max_backoff.min(MAX_IDLE);
+            }
+            for at in first..end {
+                if !self.records[at].has_started {
+                    self.remove(at);
+                }
+            }
+            self.events.clear();
+            self.samples.push(self.current);
+            progress(end);
+        }
+        Ok(())
+    }
+
+    /// Runs the scheduler until it has nothing to do at this time. Returns whether it has preempted a job.
+    fn schedule(&mut self) -> Result<bool, String> {
+        let now = self.api.now;
+        let limit = self.settings.config.batch.max(1);
+        let mut has_preempted = false;
+        let mut idle_batches = 0;
+        self.api.model.wake(now);
+        while self.api.model.ready() > 0 && idle_batches < MAX_IDLE_BATCHES + self.job_of_pod.len() / limit {
+            let bindings = self.api.model.schedule(limit, now).bindings;
+            idle_batches = if bindings.is_empty() { idle_batches + 1 } else { 0 };
+            while let Some(report) = self.api.model.next_report() {
+                if let Some(at) = self.job_of_pod.get(&report.view.meta().uid).filter(|_| report.has_condition()) {
+                    self.records[*at].message = Some(report.message);
+                }
+            }
+            bindings.iter().try_for_each(|binding| self.bind(binding))?;
+            while let Some(eviction) = self.api.model.next_eviction() {
+                match self.job_of_pod.get(&eviction.victim.meta().uid) {
+                    Some(at) => self.preempt(*at),
+                    // The pod is a daemon, or has gone with its gang.
+                    None => self.evict_daemon(&eviction.victim.meta().uid),
+                }
+                has_preempted = true;
+                idle_batches = 0;
+            }
+        }
+        Ok(has_preempted)
+    }
+
+    fn evict_daemon(&mut self, uid: &str) {
+        if let Some(pod) = self.workload.daemons.iter().find(|pod| *pod.meta().uid == *uid) {
+            self.api.model.pod_changed(&Delta { old: Some(pod.clone()), new: None }, self.api.now);
+            self.current.allocated.add(Amounts::of(&pod.template.requests.resources), -1);
+        }
+    }
+
+    fn submit(&mut self, at: usize) -> Result<(), String> {
+        let job = self.jobs[at];
+        let record = &mut self.records[at];
+        match &job.source {
+            PodSource::Cluster(pod, claims) => record.pods.push(self.api.create_pod(pod.clone(), claims.clone())?),
+            PodSource::Trace(wanted) => {
+                let name = format!("job-{at}");
+                let group = (job.pods > 1).then_some(name.as_str());
+                if group.is_some() {
+                    record.group = Some(view(&manifests::pod_group(&name, job.pods, wanted))?);
+                    self.api.model.pod_group_changed(&Delta { old: None, new: record.group.clone() }, self.api.now);
+                }
+                for member in 0..job.pods {
+                    let (pod, claim) = manifests::pod(&format!("{name}-{member}"), group, wanted, self.workload.shares_gpus);
+                    record.pods.push(self.api.create_pod(pod, Vec::from_iter(claim))?);
+                }
+            }
+        }
+        self.job_of_pod.extend(record.pods.iter().map(|uid| (uid.clone(), at)));
+        record.since = self.api.now;
+        self.current.time = self.api.now;
+        self.current.waiting += 1;
+        self.current.arrived_gpu += if record.preemptions == 0 { job.gpu() } else { 0 };
+        Ok(())
+    }
+
+    fn bind(&mut self, binding: &PodBinding) -> Result<(), String> {
+        let Some(&at) = self.job_of_pod.get(&binding.view.meta().uid) else { return Ok(()) };
+        if !self.api.model.is_binding(binding) {
+            return Ok(());
+        }
+        self.api.bind(binding)?;
+        let job = self.jobs[at];
+        self.count_pod(job, &binding.node, 1);
+
+        let now = self.api.now;
+        let record = &mut self.records[at];
+        record.nodes.push(binding.node.clone());
+        if record.nodes.len() == job.pods {
+            self.started += usize::from(!record.has_started);
+            self.current.waiting -= 1;
+            self.events.extend(job.duration.map(|duration| (now + duration, Event::End, at)));
+            record.has_started = true;
+            record.waited += now - record.since;
+            record.since = now;
+            record.message = None;
+        }
+        Ok(())
+    }
+
+    /// Adds (`by` = 1) or removes (-1) a bound pod.
+    fn count_pod(&mut self, job: &Job, node: &Arc<str>, by: isize) {
+        let pods = self.pods_on_node.entry(node.clone()).or_default();
+        let was_empty = *pods == 0;
+        *pods = pods.saturating_add_signed(by);
+        if was_empty || *pods == 0 {
+            self.current.nodes = self.current.nodes.saturating_add_signed(by);
+            self.current.price += self.workload.nodes.get(node).copied().flatten().unwrap_or(0) * by as i128;
+        }
+        self.current.allocated.add(job.requests, by as i128);
+        self.current.time = self.api.now;
+    }
+
+    /// A job that loses a pod starts again from its beginning.
+    fn preempt(&mut self, at: usize) {
+        let job = self.jobs[at];
+        let record = &mut self.records[at];
+        if record.nodes.len() == job.pods {
+            record.lost += self.api.now - record.since;
+            self.events.remove(&(record.since + job.duration.unwrap_or(0), Event::End, at));
+        }
+        record.preemptions += 1;
+        record.message = Some("preempted".into());
+        if record.preemptions <= MAX_RESTARTS {
+            self.events.insert((self.api.now + RESTART_DELAY, Event::Submit, at));
+        }
+        self.remove(at);
+    }
+
+    fn remove(&mut self, at: usize) {
+        let record = &mut self.records[at];
+        self.current.waiting -= usize::from(record.nodes.len() < record.pods.len());
+        for uid in std::mem::take(&mut record.pods) {
+            self.api.delete_pod(&uid);
+            self.job_of_pod.remove(&uid);
+        }
+        if let Some(group) = record.group.take() {
+            self.api.model.pod_group_changed(&Delta { old: Some(group), new: None }, self.api.now);
+        }
+        for node in std::mem::take(&mut record.nodes) {
+            self.count_pod(self.jobs[at], &node, -1);
+        }
+    }
+}

@@ -4,8 +4,12 @@
 //! A pod holds capacity from the moment it is placed. It is released only after a definite answer that the pod is not
 //! bound there. A missing answer is not one. Therefore no failure can overcommit a node.
 
+mod backoff;
 mod device_waits;
 mod devices;
+mod group_members;
+mod group_requests;
+mod group_summary;
 mod pod_groups;
 mod preemption;
 mod volumes;
@@ -83,7 +87,6 @@ pub struct Model {
     pub(super) queue: SchedulingQueue,
     pub(super) profiles: Vec<ProfileSettings>,
     /// Has an entry for each profile.
-    #[allow(dead_code)]
     pub(super) extensions: Extensions,
     pub(super) pods: FxHashMap<PodId, TrackedPod>,
     by_uid: FxHashMap<Arc<str>, PodId>,
@@ -92,6 +95,8 @@ pub struct Model {
     last_attempted: Option<PodId>,
     /// The latest pod of the current batch to whose template the profile has added settings, and its class.
     last_classified: Option<(Arc<PodView>, Arc<PodClass>)>,
+    /// The cluster or a pod has changed since the pods in backoff were tested.
+    has_news_for_backoff: bool,
     /// Pods with scheduling gates.
     gated: FxHashSet<PodId>,
     /// Bound pods that the watch has not shown yet, oldest first, each with the time of the next check.
@@ -161,6 +166,7 @@ impl Model {
             next_id: 0,
             last_attempted: None,
             last_classified: None,
+            has_news_for_backoff: false,
             gated: FxHashSet::default(),
             unconfirmed: VecDeque::new(),
             reports: FxHashMap::default(),
@@ -199,6 +205,7 @@ impl Model {
 
     /// Applies an update of a pod.
     pub fn pod_changed(&mut self, delta: &Delta<PodView>, now: u64) {
+        self.count_succeeded(delta);
         let uid = |side: &Option<Arc<PodView>>| side.as_ref().map(|view| view.meta().uid.clone());
         if let Some(old) = uid(&delta.old).filter(|old| uid(&delta.new).as_ref() != Some(old)) {
             // The pod was deleted, or replaced by another one of the same name.
@@ -245,9 +252,12 @@ impl Model {
         });
         let Some(tracked) = self.pods.get_mut(&id) else { return };
         let before = std::mem::replace(&mut tracked.view, view.clone());
-        if before.template != view.template {
+        let has_new_template = before.template != view.template;
+        self.has_news_for_backoff |= has_new_template;
+        if has_new_template {
             tracked.profile_template = None;
         }
+        self.member_updated(&before, view, id, now);
         if view.meta().is_terminating() {
             self.eviction_ended(id, now);
         }
@@ -255,9 +265,14 @@ impl Model {
         if !view.node_name.is_empty() {
             tracked.stage = PodStage::Bound;
             let profile_template = tracked.profile_template.clone();
+            self.reports.remove(&id);
             self.volume_binder.cancel(id);
             self.queue.remove(id);
-            self.group_member_bound(view, id);
+            self.group_member_bound(view, id, now);
+            if view.names_extended_claim {
+                let claim = self.devices.extended_claims_of(uid).next().map(|claim| claim.meta().name.clone());
+                self.cluster.set_extended_claim(id, claim);
+            }
             // The template it was placed with keeps the pod in the same class.
             let template = profile_template.unwrap_or_else(|| view.template.clone());
             let before = self.cluster.placed(id);
@@ -266,7 +281,8 @@ impl Model {
                 self.cluster.mark_preempted(id);
             }
             let mut events = ClusterEvents::default();
-            if before.is_some_and(|before| before != node) {
+            // New labels or requests count as the removal of the old pod.
+            if before.is_some_and(|before| before != node || has_new_template) {
                 events |= ClusterEvents::POD_REMOVED;
             }
             if before != Some(node) || view.meta().is_terminating() {
@@ -305,7 +321,7 @@ impl Model {
         if !ours || view.gated || view.meta().is_terminating() {
             tracked.stage = PodStage::Idle;
             self.queue.remove(id);
-            self.leave_group(view, id);
+            self.member_idle(view, id, now);
             return;
         }
         tracked.since.get_or_insert(now);
@@ -344,6 +360,7 @@ impl Model {
     /// Activates the pods that `events` may help. `what` is kube-scheduler's name for the event, for metrics.
     pub(super) fn wake_pods(&mut self, what: &'static str, events: ClusterEvents, now: u64) {
         let before = self.queue.depths();
+        self.has_news_for_backoff |= !events.is_empty();
         self.queue.notice(events, now);
         self.count_incoming(what, before);
     }
@@ -358,9 +375,9 @@ impl Model {
     fn delete_pod(&mut self, uid: &Arc<str>, now: u64) {
         let Some(id) = self.by_uid.remove(uid) else { return };
         self.eviction_ended(id, now);
-        if let Some(tracked) = self.pods.remove(&id) {
-            self.leave_group(&tracked.view, id);
-        }
+        self.pods.remove(&id);
+        self.leave_group(id, now);
+        self.cluster.set_extended_claim(id, None);
         self.gated.remove(&id);
         self.reports.remove(&id);
         self.queue.remove(id);
@@ -493,6 +510,10 @@ impl Model {
         let tracked = self.pods.get_mut(&pod.id)?;
         tracked.stage = PodStage::Binding;
         tracked.extended_claim = None;
+        // It would mark a bound pod as unschedulable.
+        if self.reports.remove(&pod.id).is_some() {
+            tracked.reported = None;
+        }
         self.binding(pod.id, node)
     }
 

@@ -128,7 +128,7 @@ impl Trial<'_> {
         let mut nodes = Cow::Borrowed(nodes);
         loop {
             let pipeline = self.pipelines.of(&self.cluster.state, &pod.class);
-            let node = self.cluster.workers[0].choose_among(&self.cluster.state, &pod.class, pipeline, Some(&nodes))?;
+            let node = self.cluster.worker.choose_among(&self.cluster.state, &pod.class, pipeline, Some(&nodes))?;
             if self.place_on(pod, node) {
                 return Some(node);
             }

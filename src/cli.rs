@@ -48,6 +48,8 @@ pub enum Command {
     /// Why the scheduler puts a pod where it does, or nowhere.
     #[command(subcommand)]
     Explain(crate::scheduler::Explain),
+    /// Compare scheduler profiles on a trace or on the pods of a cluster, in virtual time.
+    Replay(crate::replay::ReplayOptions),
     /// Simulated nodes, against an API server.
     Nodesim(crate::nodesim::NodesimOptions),
     /// A local program in place of a simulated pod: with its account, variables, files and webhook calls.

@@ -30,6 +30,7 @@ mod nodesim;
 mod output;
 mod portal;
 mod progress;
+mod replay;
 mod run;
 mod runtime;
 mod scheduler;
@@ -171,6 +172,7 @@ fn start(cli: Cli) -> Result<()> {
             Command::Controllers(options) => controllers::run(options).await,
             Command::Scheduler(options) => scheduler::run(options).await,
             Command::Explain(what) => scheduler::explain(what).await,
+            Command::Replay(options) => replay::run(options).await,
             Command::Nodesim(options) => nodesim::run(options).await,
             Command::Run(_) => unreachable!("main starts the program"),
             Command::Node(command) => node::run(command).await,

@@ -64,6 +64,8 @@ pub(crate) struct ClusterState {
     pub pod_counts: PodCounts,
     pub volumes: VolumeState,
     pub devices: DeviceInventory,
+    /// The profiles with `GPUPacking`, by index.
+    pub packed_profiles: Vec<usize>,
     /// Incremented when a namespace may match selectors differently.
     pub namespace_epoch: u64,
     pub images: Interner,
@@ -96,6 +98,7 @@ impl ClusterState {
             pod_counts: PodCounts::default(),
             volumes: VolumeState::default(),
             devices: DeviceInventory::default(),
+            packed_profiles: Vec::new(),
             namespace_epoch: 0,
             images: Interner::default(),
             image_epoch: 0,

@@ -2,6 +2,7 @@
 
 use crate::nodes::filter::amounts_on;
 use crate::nodes::ledger::NodeId;
+use crate::packing::plugin::{PackingPlugins, PackingScore};
 use crate::pipeline::FilterPipeline;
 use crate::pods::class::PodClass;
 use crate::scoring::claim_filters::ClaimFilters;
@@ -17,12 +18,14 @@ use crate::topology::domains;
 pub(crate) fn is_rankable(state: &ClusterState, class: &PodClass) -> bool {
     (class.node_names.is_none() || domains::has_pod_constraints(state, class))
         && plugins::max_node_local(class) < MAX_BUCKETS
+        && !state.packed_profiles.contains(&class.template.profile)
 }
 
 /// State that the thread that commits keeps between batches.
 #[derive(Debug)]
 pub(crate) struct PlacementWorker {
     pub rankings: RankingCache,
+    pub packing: PackingPlugins,
     random: RandomNumbers,
     scan: NodeScan,
     normalizer: ScoreNormalizer,
@@ -43,6 +46,7 @@ impl PlacementWorker {
     pub fn new(seed: u64) -> PlacementWorker {
         PlacementWorker {
             rankings: RankingCache::default(),
+            packing: PackingPlugins::default(),
             random: RandomNumbers::new(seed),
             scan: NodeScan::default(),
             normalizer: ScoreNormalizer::default(),
@@ -101,6 +105,7 @@ impl PlacementWorker {
     ) -> Option<NodeId> {
         let mut scan = std::mem::take(&mut self.scan);
         scan_nodes(state, class, pipeline, nodes, &mut scan);
+        scan.pack(state, &self.packing, class, pipeline);
         self.normalizer.prepare(class, &pipeline.topology, scan.keys());
         let max_devices = scan.max_devices();
         let weights = &class.profile.weights;
@@ -177,6 +182,26 @@ struct NodeScan {
 }
 
 impl NodeScan {
+    /// Adds the scores of `GPUPacking`, and returns them. Empty if the profile lacks the plugin.
+    fn pack(
+        &mut self,
+        state: &ClusterState,
+        packing: &PackingPlugins,
+        class: &PodClass,
+        pipeline: &FilterPipeline,
+    ) -> Vec<PackingScore> {
+        let Some(plugin) = packing.of(class) else { return Vec::new() };
+        let scores = plugin.scores(state, class, &Vec::from_iter(self.nodes.iter().map(|node| node.id)));
+        for (node, score) in self.nodes.iter_mut().zip(&scores) {
+            if score.replaces_resource_scores() {
+                let images = pipeline.node_filter.image_score(class, state.node(node.id));
+                node.node_local = class.profile.weights.image_locality * images;
+            }
+            node.node_local += score.points();
+        }
+        scores
+    }
+
     fn max_devices(&self) -> i64 {
         self.nodes.iter().map(|candidate| candidate.devices).max().unwrap_or(0)
     }
@@ -242,22 +267,38 @@ pub(crate) struct RawPluginScores {
     pub devices: Option<i64>,
     /// Score of `VolumeBinding`, which has the weight 1. `None` if it is off, or the pod has no unbound claims.
     pub storage: Option<i64>,
+    /// `None` if the profile lacks `GPUPacking`.
+    pub packing: Option<PackingScore>,
+}
+
+impl RawPluginScores {
+    /// Returns the weighted scores that [`NodeScores`] does not hold.
+    pub fn further_points(&self) -> i64 {
+        self.storage.unwrap_or(0) + self.packing.map_or(0, PackingScore::points)
+    }
 }
 
 /// Returns the scores of all feasible nodes, in row order.
-pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, NodeScores, RawPluginScores)> {
+pub(crate) fn score_all(
+    state: &ClusterState,
+    packing: &PackingPlugins,
+    class: &PodClass,
+) -> Vec<(NodeId, NodeScores, RawPluginScores)> {
     let mut pipeline = FilterPipeline::new(state, class);
     let mut scan = NodeScan::default();
     scan_nodes(state, class, &mut pipeline, None, &mut scan);
+    let packed = scan.pack(state, packing, class, &pipeline);
     let mut normalizer = ScoreNormalizer::default();
     normalizer.prepare(class, &pipeline.topology, scan.keys());
     let max_devices = scan.max_devices();
     let scored = class.profile.weights.dynamic_resources != 0;
     let scores = |(at, (candidate, (key, _))): (usize, (&ScannedNode, (&Key, usize)))| {
         let normalized = normalizer.normalized(at, key);
+        let packing = packed.get(at).copied();
+        let unless_packed = |score| if packing.is_some_and(PackingScore::replaces_resource_scores) { 0 } else { score };
         let scores = NodeScores {
-            fit: plugins::fit(&state.ledger, candidate.id, class),
-            balanced_allocation: plugins::balanced(&state.ledger, candidate.id, class),
+            fit: unless_packed(plugins::fit(&state.ledger, candidate.id, class)),
+            balanced_allocation: unless_packed(plugins::balanced(&state.ledger, candidate.id, class)),
             image_locality: pipeline.node_filter.image_score(class, state.node(candidate.id)),
             taint_toleration: normalized.taint_toleration,
             node_affinity: normalized.node_affinity,
@@ -274,6 +315,7 @@ pub(crate) fn score_all(state: &ClusterState, class: &PodClass) -> Vec<(NodeId, 
             affinity_score,
             devices,
             storage: candidate.storage,
+            packing,
         };
         (candidate.id, scores, raw)
     };

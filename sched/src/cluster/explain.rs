@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::nodes::filter::{self, declares};
 use crate::nodes::ledger::NodeId;
 use crate::nodes::taint::TaintVerdict;
+use crate::packing::settings::PackingSettings;
 use crate::pipeline::FilterPipeline;
 use crate::pods::class::{Pod, PodClass};
 use crate::profile::SCORE_PLUGINS;
@@ -52,6 +53,7 @@ pub struct PluginScore {
 impl Cluster {
     /// Explains where a pod can run now. A pod that has a node is evaluated as if it were not placed yet.
     pub fn explain_pod(&mut self, pod: &Pod) -> Explanation {
+        self.worker.packing.observe(&mut self.state, pod.id, &pod.class, false);
         let hidden = self.hide_nominees(pod.priority, Some(pod.id));
         let place = self.pods.get(pod.id).map(|placed| (placed.node, placed.class.clone(), placed.pod_state));
         if let Some((node, class, pod_state)) = &place {
@@ -70,13 +72,13 @@ impl Cluster {
         let state = &self.state;
         let mut pipeline = FilterPipeline::new(state, class);
         let mut explanation = Explanation { refusal: pipeline.refusal(class), ..Explanation::default() };
-        let mut scored = score_all(state, class).into_iter().peekable();
+        let mut scored = score_all(state, &self.worker.packing, class).into_iter().peekable();
         let mut best_total = i64::MIN;
         for id in state.ids().filter(|id| state.node(*id).present) {
             let mut node =
                 NodeExplanation { node: id, filters: filter_results(&mut pipeline, state, class, id), scores: None };
             if let Some((_, scores, raw)) = scored.next_if(|(scored, ..)| *scored == id) {
-                let total = scores.total(&class.profile.weights) + raw.storage.unwrap_or(0);
+                let total = scores.total(&class.profile.weights) + raw.further_points();
                 node.scores = Some((plugin_scores(class, &scores, &raw), total));
                 if total > best_total {
                     (best_total, explanation.best) = (total, Vec::new());
@@ -101,6 +103,12 @@ fn plugin_scores(class: &PodClass, scores: &NodeScores, raw: &RawPluginScores) -
         normalized: score,
         weight: 1,
     });
+    let packing = raw.packing.map(|score| PluginScore {
+        plugin: PackingSettings::PLUGIN,
+        raw: score.loss,
+        normalized: score.normalized,
+        weight: score.weight,
+    });
     let raw = [
         Some(scores.fit),
         Some(scores.balanced_allocation),
@@ -117,7 +125,7 @@ fn plugin_scores(class: &PodClass, scores: &NodeScores, raw: &RawPluginScores) -
         normalized: normalized[at],
         weight: weights[at],
     };
-    (0..SCORE_PLUGINS.len()).filter(|at| weights[*at] != 0).map(score).chain(storage).collect()
+    (0..SCORE_PLUGINS.len()).filter(|at| weights[*at] != 0).map(score).chain(storage).chain(packing).collect()
 }
 
 /// Runs all enabled filters on a node, including those after the first that rejects.

@@ -4,6 +4,7 @@ mod diagnosis;
 pub mod explain;
 mod feasibility;
 pub mod nomination;
+mod packing;
 pub mod placed_pods;
 pub mod preemption;
 pub mod reserve;
@@ -254,6 +255,7 @@ impl Cluster {
             }
             return node;
         }
+        self.worker.packing.observe(&mut self.state, id, &class, true);
         // The new node is charged before the old one is released: the row of an absent node exists as long as it has
         // pods.
         self.state.add_pod(node, &class, !pod_state.terminating);
@@ -293,7 +295,7 @@ impl Cluster {
     /// Places pods in the given order, which should have the highest priority first. Each pod gets a best node of the
     /// state after all earlier pods, with any number of workers. A pod that is placed already keeps its node.
     pub fn schedule(&mut self, pods: &[Pod]) -> Vec<Decision> {
-        let chosen = self.place_batch(pods);
+        let chosen = if self.worker.packing.is_empty() { self.place_batch(pods) } else { self.pack_batch(pods) };
 
         let failed = pods.iter().zip(&chosen).filter(|(_, node)| node.is_none()).map(|(pod, _)| pod);
         let mut diagnoses = self.diagnose_all(failed).into_iter();
@@ -422,6 +424,7 @@ impl Cluster {
 
     /// Records a pod that was placed but is not bound yet.
     pub(crate) fn assume(&mut self, pod: &Pod, node: NodeId) {
+        self.worker.packing.observe(&mut self.state, pod.id, &pod.class, false);
         // Reservations are made before the pod counts as a user of its own claims.
         let reservations = pod.class.needs_reservation.then(|| self.reserve(pod, node));
         self.state.count_pod(node, &pod.class, true, 1);
@@ -433,7 +436,7 @@ impl Cluster {
 
     /// Evaluates all present nodes for a class, in no particular order.
     pub fn explain(&self, class: &PodClass) -> Vec<(NodeId, FilterResult)> {
-        let scored = score_all(&self.state, class).into_iter();
+        let scored = score_all(&self.state, &self.worker.packing, class).into_iter();
         let mut feasible: FxHashMap<NodeId, NodeScores> = scored.map(|(id, scores, _)| (id, scores)).collect();
         let mut pipeline = FilterPipeline::new(&self.state, class);
         let refusal = pipeline.refusal(class);

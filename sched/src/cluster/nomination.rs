@@ -174,9 +174,8 @@ impl Cluster {
             return self.state.claim(best, class).then_some(best);
         }
 
-        let mut feasible = score_all(&self.state, class);
-        feasible
-            .sort_by_key(|(_, scores, raw)| Reverse(scores.total(&class.profile.weights) + raw.storage.unwrap_or(0)));
+        let mut feasible = score_all(&self.state, &self.worker.packing, class);
+        feasible.sort_by_key(|(_, scores, raw)| Reverse(scores.total(&class.profile.weights) + raw.further_points()));
         let mut pipeline = FilterPipeline::new(&self.state, class);
         let mut nodes = feasible.into_iter().map(|(node, ..)| node);
         nodes.find(|node| self.rejections(&mut pipeline, class, *node).is_empty() && self.state.claim(*node, class))

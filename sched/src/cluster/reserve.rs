@@ -164,8 +164,11 @@ impl Cluster {
         let name = self.state.node(node).name.clone();
         let numbers = self.state.volumes.reserve(&pod.class.template.namespace, &volumes, &name);
         let device_filter = DeviceFilter::new(&self.state, &pod.class);
-        let mut devices =
-            device_filter.and_then(|device_filter| device_filter.plan(&self.state, node).ok()).unwrap_or_default();
+        let packing = self.worker.packing.of(&pod.class);
+        let preferred = packing.map_or_else(Vec::new, |plugin| plugin.preferred_devices(&self.state, &pod.class, node));
+        let mut devices = device_filter
+            .and_then(|device_filter| device_filter.plan(&self.state, node, &preferred).ok())
+            .unwrap_or_default();
         if let Some((name, _)) = devices.last_mut().filter(|(name, _)| **name == *EXTENDED_RESOURCE_CLAIM) {
             // Pods of one class need a pending allocation each.
             *name = format!("{EXTENDED_RESOURCE_CLAIM}{}", pod.id.0).into();

@@ -81,11 +81,16 @@ pub(super) fn refuse<T>(text: String) -> Result<T, Reason> {
 }
 
 impl<'a> Allocator<'a> {
-    /// Allocates devices on a node to all claims.
+    /// Allocates devices on a node to all claims. Within each pool the `preferred` rows are tried first.
     ///
     /// # Errors
     /// Returns the reason if no allocation is possible.
-    pub fn run(state: &'a ClusterState, id: NodeId, claims: &'a [UnallocatedClaim]) -> Result<Allocator<'a>, Reason> {
+    pub fn run(
+        state: &'a ClusterState,
+        id: NodeId,
+        claims: &'a [UnallocatedClaim],
+        preferred: &[u32],
+    ) -> Result<Allocator<'a>, Reason> {
         let inventory = &state.devices;
         let mut allocator = Allocator {
             inventory,
@@ -97,6 +102,9 @@ impl<'a> Allocator<'a> {
             steps: 0,
         };
         allocator.collect_pools(state, id);
+        if !preferred.is_empty() {
+            allocator.prefer(preferred);
+        }
         allocator.validate()?;
         if allocator.assign_from(0, 0)? {
             return Ok(allocator);
@@ -139,6 +147,11 @@ impl<'a> Allocator<'a> {
             }
             self.pools.push(NodePool { key, view, end: self.candidates.len(), remaining: None });
         }
+    }
+
+    fn prefer(&mut self, rows: &[u32]) {
+        let rank = |row: u32| rows.iter().position(|one| *one == row).unwrap_or(rows.len());
+        self.candidates.sort_by_cached_key(|candidate| (candidate.pool, rank(candidate.row)));
     }
 
     /// Checks for errors that do not depend on the choice of devices.

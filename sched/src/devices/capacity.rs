@@ -11,7 +11,7 @@ pub struct CapacityAmount {
 }
 
 /// The amounts that one request can consume. A request is rounded up to the next of them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum ValidAmounts {
     #[default]
     Any,
@@ -25,7 +25,7 @@ pub enum ValidAmounts {
 }
 
 /// A capacity of a device, with its request policy.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct DeviceCapacity {
     pub name: Arc<str>,
     pub total: i64,
@@ -73,6 +73,18 @@ pub(crate) fn is_within<'a>(
         let used = amounts.clone().filter(|one| one.name == capacity.name).map(|one| i128::from(one.amount));
         used.sum::<i128>() <= i128::from(capacity.total)
     })
+}
+
+/// Returns the largest part of any capacity that the amounts take, in thousandths from 0 to 1000.
+pub(crate) fn thousandths_of<'a>(
+    capacities: &[DeviceCapacity],
+    amounts: impl Iterator<Item = &'a CapacityAmount> + Clone,
+) -> u16 {
+    let part = |capacity: &DeviceCapacity| {
+        let used = amounts.clone().filter(|one| one.name == capacity.name).map(|one| i128::from(one.amount));
+        (1000 * used.sum::<i128>() / i128::from(capacity.total.max(1))).clamp(0, 1000) as u16
+    };
+    capacities.iter().map(part).max().unwrap_or(0)
 }
 
 #[cfg(test)]

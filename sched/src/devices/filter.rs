@@ -178,13 +178,18 @@ impl DeviceFilter {
         Ok(result)
     }
 
-    /// Returns the allocation of all unallocated claims on a node.
+    /// Returns the allocation of all unallocated claims on a node. Devices in the `preferred` rows are tried first.
     ///
     /// # Errors
     /// Returns the reason if the node is not feasible.
-    pub fn plan(&self, state: &ClusterState, id: NodeId) -> Result<DevicePlan, Reason> {
+    pub fn plan(&self, state: &ClusterState, id: NodeId, preferred: &[u32]) -> Result<DevicePlan, Reason> {
         let claims = self.claims_on(state, id);
-        let found = self.allocate(state, id, &claims)?;
+        // Another order can reach the limit of steps, or a device on which a selector fails.
+        let packed = (!preferred.is_empty()).then(|| Allocator::run(state, id, &claims, preferred));
+        let found = match packed {
+            Some(Ok(found)) => Some(found),
+            _ => self.allocate(state, id, &claims)?,
+        };
         self.check_allocated(state, id)?;
         let own = found.map_or(DevicePlan::default(), |allocator| allocator.plan());
         Ok(self.shared.iter().cloned().chain(own).collect())
@@ -217,7 +222,7 @@ impl DeviceFilter {
     ) -> Result<Option<Allocator<'a>>, Reason> {
         let found = match claims {
             [] => None,
-            unallocated => Some(Allocator::run(state, id, unallocated)?),
+            unallocated => Some(Allocator::run(state, id, unallocated, &[])?),
         };
         Ok(found)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::devices::capacity::{CapacityAmount, DeviceCapacity};
+use crate::devices::capacity::{self, CapacityAmount, DeviceCapacity};
 use crate::nodes::selector::NodeSelectorTerm;
 use crate::nodes::taint::{Taint, Toleration};
 
@@ -86,6 +86,14 @@ pub struct BindingConditions {
 }
 
 impl Device {
+    /// Returns the thousandths of the device that a request for these capacities takes, from 1 to 1000. `None` if the
+    /// device cannot serve it.
+    pub fn thousandths(&self, requested: &[CapacityAmount]) -> Option<u16> {
+        let amounts = capacity::consumption(&self.consumable, requested)?;
+        let part = if self.is_shared { capacity::thousandths_of(&self.consumable, amounts.iter()) } else { 1000 };
+        capacity::is_within(&self.consumable, amounts.iter()).then_some(part.max(1))
+    }
+
     /// Returns the value of an attribute by its full name, `domain/name`.
     pub fn attribute(&self, driver: &str, name: &str) -> Option<&DeviceAttribute> {
         let find = |name: &str| self.attributes.iter().find(|(have, _)| **have == *name).map(|(_, value)| value);

@@ -40,7 +40,12 @@ pub(super) struct NeedLookup<'a> {
 }
 
 impl<'a> NeedLookup<'a> {
-    pub fn new(state: &'a ClusterState, settings: &'a PackingSettings, shape: &'a PodShape, class: &'a PodClass) -> Self {
+    pub fn new(
+        state: &'a ClusterState,
+        settings: &'a PackingSettings,
+        shape: &'a PodShape,
+        class: &'a PodClass,
+    ) -> Self {
         NeedLookup { state, settings, shape, class, filter: None }
     }
 

@@ -105,13 +105,21 @@ impl Forecast {
     fn worth(&self, free: &FreeCapacity, needs: &[GpuNeed]) -> f64 {
         let usable: f64 = self.pods.iter().zip(needs).map(|(pod, need)| pod.weight * free.usable(pod, *need)).sum();
         let supported = |free: i64, per_gpu: f64| if per_gpu > 0.0 { free as f64 / per_gpu } else { f64::INFINITY };
-        let supported = supported(free.milli_cpu, self.milli_cpu_per_gpu).min(supported(free.memory, self.memory_per_gpu));
+        let supported =
+            supported(free.milli_cpu, self.milli_cpu_per_gpu).min(supported(free.memory, self.memory_per_gpu));
         let stranded = (f64::from(free.thousandths()) - STRANDED_MARGIN * supported).max(0.0);
         usable - STRANDED_WEIGHT * stranded
     }
 
     /// Returns the cost of a pod with the best choice of GPUs.
-    pub fn cost(&self, free: &FreeCapacity, needs: &[GpuNeed], milli_cpu: i64, memory: i64, need: GpuNeed) -> PlacementCost {
+    pub fn cost(
+        &self,
+        free: &FreeCapacity,
+        needs: &[GpuNeed],
+        milli_cpu: i64,
+        memory: i64,
+        need: GpuNeed,
+    ) -> PlacementCost {
         let before = self.worth(free, needs);
         let cost_from = |first: usize| {
             let mut after = free.clone();

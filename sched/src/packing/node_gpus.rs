@@ -38,7 +38,8 @@ pub(super) fn devices<'a>(state: &'a ClusterState, settings: &PackingSettings, n
     let mut gpus = Vec::new();
     for slice in views.filter(|view| view.valid).flat_map(|view| view.slices) {
         let driver = &*slice.spec.driver;
-        let all = slice.spec.devices.iter().zip(&slice.rows).map(|(device, row)| GpuDevice { row: *row, driver, device });
+        let all =
+            slice.spec.devices.iter().zip(&slice.rows).map(|(device, row)| GpuDevice { row: *row, driver, device });
         gpus.extend(all.filter(|gpu| settings.is_gpu_device(driver, gpu.device)));
     }
     gpus
@@ -66,7 +67,9 @@ pub(super) fn read(state: &ClusterState, settings: &PackingSettings, node: NodeI
     }
     parts.sort_unstable();
 
-    let first = devices.first().map(|GpuDevice { driver, device, .. }| (driver, &device.attributes, &device.consumable, device.is_shared));
+    let first = devices
+        .first()
+        .map(|GpuDevice { driver, device, .. }| (driver, &device.attributes, &device.consumable, device.is_shared));
     let idle_gpus = idle.try_into().unwrap_or(u16::MAX);
     let free = FreeCapacity { milli_cpu: free(MILLI_CPU), memory: free(MEMORY), idle_gpus, parts };
     Some((free, FxBuildHasher.hash_one((resources, first, devices.len()))))

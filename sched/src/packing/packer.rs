@@ -59,7 +59,13 @@ pub(super) struct Packer {
 
 impl Packer {
     /// Returns the cost of a pod on each of some feasible nodes. `None` for a node without GPUs.
-    pub fn costs(&mut self, state: &ClusterState, settings: &PackingSettings, class: &PodClass, nodes: &[NodeId]) -> Vec<Option<PlacementCost>> {
+    pub fn costs(
+        &mut self,
+        state: &ClusterState,
+        settings: &PackingSettings,
+        class: &PodClass,
+        nodes: &[NodeId],
+    ) -> Vec<Option<PlacementCost>> {
         let Some(shape) = PodShape::of(state, settings, class, false) else { return vec![None; nodes.len()] };
         self.update(state, settings, nodes);
 
@@ -73,7 +79,8 @@ impl Packer {
             let need = lookup.on(*id, node.version, cache);
             let cached = &mut cache.costs[number];
             if cached.is_none_or(|(of, _)| of != need) {
-                let cost = self.forecast.cost(node.free.as_ref()?, node.needs.as_ref()?, shape.milli_cpu, shape.memory, need);
+                let cost =
+                    self.forecast.cost(node.free.as_ref()?, node.needs.as_ref()?, shape.milli_cpu, shape.memory, need);
                 *cached = Some((need, cost));
             }
             cached.map(|(_, cost)| cost)
@@ -82,7 +89,13 @@ impl Packer {
     }
 
     /// Returns the rows of the GPUs that a pod should get, best first. Its CPU and memory are claimed already.
-    pub fn devices(&mut self, state: &ClusterState, settings: &PackingSettings, class: &PodClass, id: NodeId) -> Option<Vec<u32>> {
+    pub fn devices(
+        &mut self,
+        state: &ClusterState,
+        settings: &PackingSettings,
+        class: &PodClass,
+        id: NodeId,
+    ) -> Option<Vec<u32>> {
         let need = PodShape::of(state, settings, class, false)?.need_on(state, settings, id);
         if need.count == 0 || need.share == WHOLE {
             return None;
@@ -90,7 +103,8 @@ impl Packer {
         self.update(state, settings, &[id]);
         let node = &self.nodes[id.index()];
         let fullest = self.forecast.cost(node.free.as_ref()?, node.needs.as_ref()?, 0, 0, need).gpu_free;
-        let mut gpus: Vec<_> = node_gpus::devices(state, settings, id).iter().map(|gpu| (gpu.free(state), gpu.row)).collect();
+        let mut gpus: Vec<_> =
+            node_gpus::devices(state, settings, id).iter().map(|gpu| (gpu.free(state), gpu.row)).collect();
         gpus.sort_by_key(|(free, _)| (*free < fullest, *free));
         Some(gpus.into_iter().map(|(_, row)| row).collect())
     }
@@ -216,15 +230,22 @@ impl Packer {
         self.expected.sort_by(|one, other| shapes[*other].frequency.total_cmp(&shapes[*one].frequency));
         self.expected.truncate(MAX_EXPECTED);
         let expected = self.expected.iter().map(|at| &shapes[*at]);
-        let pods = expected.map(|seen| ExpectedPod { milli_cpu: seen.shape.milli_cpu, memory: seen.shape.memory, weight: seen.frequency });
-        self.forecast = Forecast { pods: pods.collect(), milli_cpu_per_gpu: milli_cpu / gpus, memory_per_gpu: memory / gpus };
+        let pods = expected.map(|seen| ExpectedPod {
+            milli_cpu: seen.shape.milli_cpu,
+            memory: seen.shape.memory,
+            weight: seen.frequency,
+        });
+        self.forecast =
+            Forecast { pods: pods.collect(), milli_cpu_per_gpu: milli_cpu / gpus, memory_per_gpu: memory / gpus };
     }
 
     /// Like [`Packer::costs`] for one node and the current forecast, without any cache.
     #[cfg(all(test, not(loom)))]
     pub fn uncached_cost(&self, state: &ClusterState, class: &PodClass, id: NodeId) -> Option<PlacementCost> {
         let settings = &PackingSettings::default();
-        let need = |shape: &PodShape, class: &PodClass| NeedLookup::new(state, settings, shape, class).on(id, 1, &mut ShapeCache::default());
+        let need = |shape: &PodShape, class: &PodClass| {
+            NeedLookup::new(state, settings, shape, class).on(id, 1, &mut ShapeCache::default())
+        };
         let expected = self.expected.iter().map(|at| &self.demand.shapes[*at]);
         let needs: Vec<GpuNeed> = expected.map(|seen| need(&seen.shape, &seen.class)).collect();
         let shape = PodShape::of(state, settings, class, false)?;

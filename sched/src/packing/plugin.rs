@@ -26,6 +26,17 @@ pub(crate) struct PackingScore {
     pub weight: i64,
 }
 
+impl PackingScore {
+    pub fn points(self) -> i64 {
+        self.weight * self.normalized
+    }
+
+    /// On nodes with GPUs `NodeResourcesFit` and `NodeResourcesBalancedAllocation` score 0: they would spread pods.
+    pub fn replaces_resource_scores(self) -> bool {
+        self.loss.is_some()
+    }
+}
+
 /// The plugin in one profile.
 #[derive(Debug)]
 pub(crate) struct PackingPlugin {

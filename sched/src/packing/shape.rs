@@ -60,12 +60,23 @@ impl PodShape {
         for resource in &template.device_backed {
             let count = resource.requests.iter().map(|(_, count)| *count).fold(0, usize::saturating_add);
             let selectors = selectors_of(&resource.class)?;
-            requests.push(vec![DeviceChoice { selectors, amount: AllocationMode::Exactly(count), capacities: Vec::new() }]);
+            requests.push(vec![DeviceChoice {
+                selectors,
+                amount: AllocationMode::Exactly(count),
+                capacities: Vec::new(),
+            }]);
         }
 
         let extended = template.requests.resources.extended.iter();
-        let resources = extended.filter(|(name, count)| *count > 0 && settings.is_gpu_resource(name)).cloned().collect();
-        let mut shape = PodShape { milli_cpu: class.demand.milli_cpu, memory: class.demand.memory, resources, requests, constraints: 0 };
+        let resources =
+            extended.filter(|(name, count)| *count > 0 && settings.is_gpu_resource(name)).cloned().collect();
+        let mut shape = PodShape {
+            milli_cpu: class.demand.milli_cpu,
+            memory: class.demand.memory,
+            resources,
+            requests,
+            constraints: 0,
+        };
         if shape.may_need_gpus() {
             let constraints = (&template.node_selector, &template.required, &template.tolerations, template.profile);
             shape.constraints = FxBuildHasher.hash_one(constraints);
@@ -84,7 +95,8 @@ impl PodShape {
     /// Returns the GPUs that the pod takes on a node. The first GPU stands for all of the node, and the largest share
     /// for all of the pod.
     pub fn need_on(&self, state: &ClusterState, settings: &PackingSettings, node: NodeId) -> GpuNeed {
-        let is_advertised = |name| state.columns.find_extended(name).is_some_and(|column| state.ledger.capacity(column, node) > 0);
+        let is_advertised =
+            |name| state.columns.find_extended(name).is_some_and(|column| state.ledger.capacity(column, node) > 0);
         let advertised = self.resources.iter().filter(|(name, _)| is_advertised(name));
         let count = advertised.map(|(_, count)| *count).fold(0, i64::saturating_add);
         if count > 0 {
@@ -105,7 +117,8 @@ impl PodShape {
 impl DeviceChoice {
     fn need_of(&self, state: &ClusterState, gpus: &[GpuDevice<'_>]) -> Option<GpuNeed> {
         let GpuDevice { row, driver, device } = gpus.first()?;
-        let matches = |selector: &Arc<str>| state.devices.selectors.matches(selector, Some(*row), driver, device) == Ok(true);
+        let matches =
+            |selector: &Arc<str>| state.devices.selectors.matches(selector, Some(*row), driver, device) == Ok(true);
         if !self.selectors.iter().all(matches) {
             return None;
         }

@@ -25,6 +25,7 @@ mod published;
 mod quarantine;
 mod raw;
 mod reflectors;
+pub mod replay;
 #[cfg(test)]
 mod request_tests;
 mod retry;

@@ -18,6 +18,7 @@ pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
     // Queues.
 
     // Packing.
+    super::packing::PACKING,
 ];
 
 /// The part of a configuration file that [`super::Configuration`] does not hold.
@@ -42,6 +43,7 @@ pub(crate) struct ProfileExtensions {
     // Queues.
 
     // Packing.
+    pub packing: Option<kelson_sched::PackingSettings>,
 }
 
 impl ProfileExtensions {

@@ -7,6 +7,7 @@
 mod arguments;
 pub(crate) mod extensions;
 pub(crate) mod fields;
+mod packing;
 mod plugins;
 mod pod_groups;
 

@@ -155,6 +155,9 @@ impl Model {
         let cores = profiles.iter().map(|profile| profile.core.clone()).collect();
         let mut cluster = Cluster::with_profiles(workers, seed, cores).with_rules(features.core_rules());
         cluster.set_selector_language(Arc::new(Cel));
+        for (at, profile) in extensions.profiles.iter().enumerate() {
+            profile.packing.iter().for_each(|packing| cluster.enable_packing(at, packing.clone()));
+        }
         Model {
             features,
             cluster,

@@ -69,7 +69,8 @@ impl Job {
 impl From<TraceJob> for Job {
     fn from(job: TraceJob) -> Job {
         let TraceJob { arrival, duration, pods, pod } = job;
-        let requests = Amounts { gpu: (pod.gpus * pod.share).into(), cpu: pod.milli_cpu.into(), memory: pod.memory.into() };
+        let requests =
+            Amounts { gpu: (pod.gpus * pod.share).into(), cpu: pod.milli_cpu.into(), memory: pod.memory.into() };
         Job { arrival, duration, pods, requests, source: PodSource::Trace(pod) }
     }
 }

@@ -93,7 +93,10 @@ pub(super) fn pod(name: &str, group: Option<&str>, wanted: &TracePod, is_shared:
         return (pod, None);
     }
 
-    *pod.spec_mut().resource_claims_mut() = json!([{"name": "gpu", "resourceClaimName": name}]).into();
+    *pod.spec_mut().resource_claims_mut() = json!([{"name": "gpu", "resourceClaimTemplateName": "gpu"}]).into();
+    *pod.status_mut().resource_claim_statuses_mut() = json!([{"name": "gpu", "resourceClaimName": name}]).into();
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": name, "uid": name, "controller": true});
+    let metadata = json!({"name": name, "namespace": NAMESPACE, "uid": name, "ownerReferences": [owner]});
     let claim = json!({"metadata": metadata, "spec": {"devices": {"requests": [{"name": "gpu", "exactly": {
         "deviceClassName": DRIVER, "count": wanted.gpus, "capacity": {"requests": {"share": wanted.share.to_string()}},
     }}]}}});

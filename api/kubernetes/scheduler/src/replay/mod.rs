@@ -31,7 +31,7 @@ pub use self::method::Method;
 pub use self::profiles::{BUILT_IN_PROFILES, built_in_profile};
 pub use self::report::{CurvePoint, JobFigures, Percentages, ProfileReport, Report, RunReport};
 use self::run::Run;
-pub use self::summary::{TextTable, short_duration};
+pub use self::summary::TextTable;
 pub use self::workload::{MAX_FILE_BYTES, PricedNode, Workload, WorkloadReader};
 use crate::settings::Settings;
 
@@ -78,7 +78,13 @@ pub fn compare(
 }
 
 /// `advance` gets steps that add up to 100.
-fn run_once(workload: &Workload, settings: &Settings, method: Method, seed: u64, advance: &dyn Fn(usize)) -> Result<RunReport, String> {
+fn run_once(
+    workload: &Workload,
+    settings: &Settings,
+    method: Method,
+    seed: u64,
+    advance: &dyn Fn(usize),
+) -> Result<RunReport, String> {
     let mut settings = settings.clone();
     settings.config.seed = seed;
     // The decisions of several workers depend on their timing.

@@ -123,7 +123,11 @@ fn percent(part: i128, whole: i128) -> f64 {
 
 impl Percentages {
     fn of(part: Amounts, whole: Amounts) -> Percentages {
-        Percentages { gpu: percent(part.gpu, whole.gpu), cpu: percent(part.cpu, whole.cpu), memory: percent(part.memory, whole.memory) }
+        Percentages {
+            gpu: percent(part.gpu, whole.gpu),
+            cpu: percent(part.cpu, whole.cpu),
+            memory: percent(part.memory, whole.memory),
+        }
     }
 }
 
@@ -158,7 +162,8 @@ impl RunReport {
             run.samples.windows(2).map(|pair| value(&pair[0]) * (pair[1].time - pair[0].time) as f64).sum()
         };
         let mean = |of: fn(Amounts) -> i128| integral(&|at| percent(of(at.allocated), of(capacity))) / last.time as f64;
-        let mean_allocated = Percentages { gpu: mean(|all| all.gpu), cpu: mean(|all| all.cpu), memory: mean(|all| all.memory) };
+        let mean_allocated =
+            Percentages { gpu: mean(|all| all.gpu), cpu: mean(|all| all.cpu), memory: mean(|all| all.memory) };
         let lost = run.jobs.iter().zip(&run.records).map(|(job, record)| job.gpu() as f64 * record.lost as f64);
         // Larger batches have no sample near that load.
         let has_full_load = matches!(method, Method::Fill { percent: 101.., batch: 1 });
@@ -221,7 +226,12 @@ fn curve(run: &Run<'_>, is_timed: bool) -> Vec<CurvePoint> {
         let at = end * (step as f64 / INTERVALS as f64);
         let sample = &run.samples[run.samples.partition_point(|sample| position(sample) <= at).saturating_sub(1)];
         let at = if is_timed { at } else { position(sample) };
-        CurvePoint { at, allocated: Percentages::of(sample.allocated, capacity), waiting: sample.waiting, nodes: sample.nodes }
+        CurvePoint {
+            at,
+            allocated: Percentages::of(sample.allocated, capacity),
+            waiting: sample.waiting,
+            nodes: sample.nodes,
+        }
     };
     let mut points: Vec<CurvePoint> = (0..=INTERVALS).map(point).collect();
     points.dedup();

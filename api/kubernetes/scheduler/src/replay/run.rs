@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::binding::PodBinding;
 use crate::model::Model;
-use crate::pod_groups::PodGroupView;
+use crate::pod_groups::view::PodGroupView;
 use crate::replay::job::{Amounts, Job, PodSource};
 use crate::replay::manifests;
 use crate::replay::objects::view;
@@ -169,8 +169,7 @@ impl<'a> Run<'a> {
         let limit = self.settings.config.batch.max(1);
         let mut has_preempted = false;
         let mut idle_batches = 0;
-        self.api.model.wake(now);
-        while self.api.model.ready() > 0 && idle_batches < MAX_IDLE_BATCHES + self.job_of_pod.len() / limit {
+        while self.api.has_ready_pods() && idle_batches < MAX_IDLE_BATCHES + self.job_of_pod.len() / limit {
             let bindings = self.api.model.schedule(limit, now).bindings;
             idle_batches = if bindings.is_empty() { idle_batches + 1 } else { 0 };
             while let Some(report) = self.api.model.next_report() {
@@ -209,10 +208,11 @@ impl<'a> Run<'a> {
                 let group = (job.pods > 1).then_some(name.as_str());
                 if group.is_some() {
                     record.group = Some(view(&manifests::pod_group(&name, job.pods, wanted))?);
-                    self.api.model.pod_group_changed(&Delta { old: None, new: record.group.clone() }, self.api.now);
+                    self.api.model.group_changed(&Delta { old: None, new: record.group.clone() }, self.api.now);
                 }
                 for member in 0..job.pods {
-                    let (pod, claim) = manifests::pod(&format!("{name}-{member}"), group, wanted, self.workload.shares_gpus);
+                    let (pod, claim) =
+                        manifests::pod(&format!("{name}-{member}"), group, wanted, self.workload.shares_gpus);
                     record.pods.push(self.api.create_pod(pod, Vec::from_iter(claim))?);
                 }
             }
@@ -286,7 +286,7 @@ impl<'a> Run<'a> {
             self.job_of_pod.remove(&uid);
         }
         if let Some(group) = record.group.take() {
-            self.api.model.pod_group_changed(&Delta { old: Some(group), new: None }, self.api.now);
+            self.api.model.group_changed(&Delta { old: Some(group), new: None }, self.api.now);
         }
         for node in std::mem::take(&mut record.nodes) {
             self.count_pod(self.jobs[at], &node, -1);

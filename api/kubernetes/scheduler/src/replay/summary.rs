@@ -46,7 +46,7 @@ fn money(value: f64) -> String {
 }
 
 /// Writes seconds with one unit and at most one decimal.
-pub fn short_duration(seconds: f64) -> String {
+fn short_duration(seconds: f64) -> String {
     let units = [("d", 86_400.0), ("h", 3600.0), ("min", 60.0)];
     let (unit, length) = units.into_iter().find(|(_, length)| seconds >= 2.0 * length).unwrap_or(("s", 1.0));
     format!("{} {unit}", count(seconds / length))
@@ -77,7 +77,11 @@ impl Report {
 
     /// The sizes of jobs that occur, smallest first.
     pub fn sizes(&self) -> Vec<&'static str> {
-        SIZES.iter().map(|(name, _)| *name).filter(|name| self.runs().any(|run| run.by_size.contains_key(*name))).collect()
+        SIZES
+            .iter()
+            .map(|(name, _)| *name)
+            .filter(|name| self.runs().any(|run| run.by_size.contains_key(*name)))
+            .collect()
     }
 
     /// The totals, then the figures by size and by queue.

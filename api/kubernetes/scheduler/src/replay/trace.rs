@@ -75,7 +75,19 @@ struct Format {
 const FORMATS: [Format; 4] = [
     Format {
         required: &["arrival"],
-        optional: &["name", "duration", "gpus", "cpu", "memory", "pods", "gang", "queue", "priority", "gpu_model", "time_limit"],
+        optional: &[
+            "name",
+            "duration",
+            "gpus",
+            "cpu",
+            "memory",
+            "pods",
+            "gang",
+            "queue",
+            "priority",
+            "gpu_model",
+            "time_limit",
+        ],
         read: Trace::read_job,
     },
     Format {
@@ -88,7 +100,11 @@ const FORMATS: [Format; 4] = [
         optional: &["name", "gpu_spec", "qos", "pod_phase", "creation_time", "deletion_time", "scheduled_time"],
         read: Trace::read_alibaba_pod,
     },
-    Format { required: &["sn", "cpu_milli", "memory_mib", "gpu"], optional: &["model"], read: Trace::read_alibaba_node },
+    Format {
+        required: &["sn", "cpu_milli", "memory_mib", "gpu"],
+        optional: &["model"],
+        read: Trace::read_alibaba_node,
+    },
 ];
 
 fn name(row: &Row<'_>, column: &str) -> Result<String, String> {
@@ -137,7 +153,9 @@ impl Trace {
         let date = row.date("arrival");
         let arrival = match date {
             Some(date) => date,
-            None => row.duration("arrival").map_err(|why| why + ", or a date such as 2026-01-31 08:00:00")?.unwrap_or(0),
+            None => {
+                row.duration("arrival").map_err(|why| why + ", or a date such as 2026-01-31 08:00:00")?.unwrap_or(0)
+            }
         };
         if *self.has_dates.get_or_insert(date.is_some()) != date.is_some() {
             return Err(row.error("arrival", "differs in kind from earlier arrivals; use dates in all rows or in none"));

@@ -55,6 +55,15 @@ impl VirtualApi {
         VirtualApi { model, now: 0, pods: FxHashMap::default(), claims: FxHashMap::default() }
     }
 
+    /// Activates pods as the driver does before each batch.
+    pub fn has_ready_pods(&mut self) -> bool {
+        self.model.wake(self.now);
+        if self.model.ready() == 0 && self.model.may_shorten_backoffs() {
+            self.model.shorten_backoffs();
+        }
+        self.model.ready() > 0
+    }
+
     /// Creates a pod, and those of its claims that do not exist. Returns its uid.
     pub fn create_pod(&mut self, mut object: Pod, claims: Vec<Value>) -> Result<Arc<str>, String> {
         let claims = claims.into_iter().map(|claim| self.use_claim(claim.into())).collect();
@@ -103,7 +112,8 @@ impl VirtualApi {
         // A bound pod does not change any more, so its object is not kept.
         let mut object = std::mem::take(&mut pod.object);
         object.spec_mut().set_node_name(&*binding.node);
-        *object.status_mut() = json!({"phase": "Running", "startTime": date(self.now)}).into();
+        object.status_mut().set_phase("Running");
+        object.status_mut().set_start_time(date(self.now));
         let old = std::mem::replace(&mut pod.view, view(object.json())?);
         self.model.pod_changed(&Delta { old: Some(old), new: Some(pod.view.clone()) }, self.now);
         Ok(())

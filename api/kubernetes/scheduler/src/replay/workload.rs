@@ -178,7 +178,8 @@ impl Workload {
             }
         }
 
-        let given: FxHashMap<&str, f64> = trace.nodes.iter().filter_map(|node| Some((&*node.name, node.price?))).collect();
+        let given: FxHashMap<&str, f64> =
+            trace.nodes.iter().filter_map(|node| Some((&*node.name, node.price?))).collect();
         for node in self.objects.of(&Gvr::NODES) {
             let node: Arc<NodeView> = view(node)?;
             let name = &node.spec.name;

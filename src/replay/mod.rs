@@ -1,0 +1,158 @@
+//! `kelson replay`: scheduler profiles side by side, on a trace or on the pods of a cluster.
+
+mod page;
+mod plot;
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Error, Result, ensure};
+use clap::{Args, value_parser};
+use comfy_table::CellAlignment;
+use kelson_managed::catalogue::{Catalogue, Os};
+use kelson_scheduler::Settings;
+use kelson_scheduler::replay::{
+    BUILT_IN_PROFILES, MAX_FILE_BYTES, Method, PricedNode, Report, WorkloadReader, built_in_profile, compare,
+};
+
+use crate::client::ClientOptions;
+use crate::output::{self, OutputFormat};
+use crate::progress::{self, Progress};
+use crate::scheduler::{SettingsFlags, configuration};
+
+/// Each has its own colour in the plots.
+const MAX_PROFILES: usize = 9;
+
+/// `kelson replay`.
+#[derive(Args)]
+pub struct ReplayOptions {
+    /// CSV files of nodes and jobs, or the output of `kubectl get -o yaml` [default: the cluster of the kubeconfig].
+    #[arg(value_name = "FILE", conflicts_with_all = ["kubeconfig", "context"])]
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    client: ClientOptions,
+    /// KubeSchedulerConfiguration files; or default, most-allocated, packing and queues, also joined by +; or current,
+    /// the settings of the cluster.
+    #[arg(short, long, value_name = "NAME,...", value_delimiter = ',', default_value = "default,packing")]
+    profile: Vec<String>,
+    /// Submit jobs in random order until they have asked for this much of the GPUs. Each is tried once, and none ends.
+    #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u32).range(1..=1000))]
+    fill: Option<u32>,
+    /// Jobs that arrive together with --fill [default: 1].
+    #[arg(long, value_name = "N", requires = "fill", value_parser = value_parser!(u16).range(1..=4096))]
+    batch: Option<u16>,
+    /// Divide the times between arrivals by this, to raise the load [default: 1].
+    #[arg(long, value_name = "FACTOR", conflicts_with = "fill")]
+    speedup: Option<f64>,
+    /// The first seed. It decides ties between nodes, and the jobs of --fill.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    seed: u32,
+    /// Run this many seeds, and show means.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u64).range(1..=100))]
+    seeds: u64,
+    /// Price of a GPU for an hour, on nodes without a price in their file [default: list prices of instance types].
+    #[arg(long, value_name = "PRICE")]
+    gpu_price: Option<f64>,
+    /// Write plots to FILE.svg, or a page with plots and tables to FILE.html.
+    #[arg(long, value_name = "FILE")]
+    plot: Option<PathBuf>,
+    /// How to print the results.
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
+}
+
+/// Reads the input, runs all profiles and prints the results.
+pub async fn run(options: ReplayOptions) -> Result<()> {
+    ensure!(options.profile.len() <= MAX_PROFILES, "--profile: compare at most {MAX_PROFILES} at a time");
+    ensure!(
+        options.gpu_price.is_none_or(|price| (0.0..=1e6).contains(&price)),
+        "--gpu-price must be from 0 to 1000000"
+    );
+    let draw = options.plot.as_deref().map(drawing).transpose()?;
+
+    let mut reader = WorkloadReader::default();
+    let mut current = None;
+    if options.files.is_empty() {
+        let (client, _) = options.client.connect("kelson-replay").context("without files, a cluster is replayed")?;
+        progress::during("reading the cluster", reader.add_cluster(&client)).await.map_err(Error::msg)?;
+        current = Some(SettingsFlags::default().settings(&client).await?);
+    }
+    for path in &options.files {
+        let name = path.display().to_string();
+        let mut content = Vec::new();
+        let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut content));
+        read.context(name.clone())?;
+        reader.add_file(&name, &content).map_err(Error::msg)?;
+    }
+    let workload = reader.finish(&|node| hourly_price(node, options.gpu_price)).map_err(Error::msg)?;
+    let mut profiles = Vec::new();
+    for name in &options.profile {
+        profiles.push((name.clone(), profile(name, current.as_ref())?));
+    }
+
+    let method = match options.fill {
+        Some(percent) => Method::Fill { percent, batch: options.batch.map_or(1, usize::from) },
+        None => Method::Timeline { speedup: options.speedup.unwrap_or(1.0) },
+    };
+    let seeds: Vec<u64> = (0..options.seeds).map(|at| u64::from(options.seed) + at).collect();
+    let mut progress = Progress::new("replaying", 100);
+    let report = compare(&workload, &profiles, method, &seeds, &mut |percent| progress.set(percent));
+    progress.finish();
+
+    let report = report.map_err(Error::msg)?;
+    match options.output {
+        OutputFormat::Json => output::print_json(&report)?,
+        OutputFormat::Table => print(&report),
+    }
+    if let Some((path, draw)) = options.plot.zip(draw) {
+        std::fs::write(&path, draw(&report)).with_context(|| format!("--plot {}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn drawing(path: &Path) -> Result<fn(&Report) -> String> {
+    let has = |extension: &str| path.extension().is_some_and(|have| have.eq_ignore_ascii_case(extension));
+    ensure!(has("svg") || has("html"), "--plot {}: the name must end with .svg or .html", path.display());
+    Ok(if has("svg") { plot::svg } else { page::html })
+}
+
+/// All profiles get the version and gates of the cluster, if there is one.
+fn profile(name: &str, current: Option<&Settings>) -> Result<Settings> {
+    let settings = match built_in_profile(name) {
+        Some(settings) => settings,
+        None if name == "current" => current.context("--profile current needs a cluster instead of files")?.clone(),
+        None => {
+            let path = Path::new(name);
+            ensure!(path.exists(), "--profile {name}: neither a file nor one of {}", BUILT_IN_PROFILES.join(", "));
+            let renamed = |error: Error| Error::msg(format!("{error:#}").replacen("--config", "--profile", 1));
+            configuration(Some(path)).map_err(renamed)?.1
+        }
+    };
+    Ok(settings.with_features(current.map(|current| current.features).unwrap_or_default()))
+}
+
+/// List prices are in US dollars, without disks.
+fn hourly_price(node: &PricedNode<'_>, gpu_price: Option<f64>) -> Option<f64> {
+    if let Some(price) = gpu_price {
+        return Some(price * node.gpus);
+    }
+    let size = Some(node.label("node.kubernetes.io/instance-type")).filter(|size| !size.is_empty())?;
+    let os = if node.label("kubernetes.io/os") == "windows" { Os::Windows } else { Os::Linux };
+    let price = Catalogue::embedded().price(size, node.label("topology.kubernetes.io/region"), os)?;
+    let spot = price.spot.filter(|_| node.label("kubernetes.azure.com/scalesetpriority") == "spot");
+    Some(spot.unwrap_or(price.on_demand) as f64 / 1e9)
+}
+
+fn print(report: &Report) {
+    // One table keeps the columns of all parts in line.
+    let mut rows = report.tables().join(&vec![String::new()]).into_iter();
+    let mut table = output::table(rows.next().unwrap_or_default());
+    table.add_rows(rows);
+    table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    println!("{}\n\n{}", report.title(), table.trim_fmt());
+    let remarks = report.remarks();
+    if !remarks.is_empty() {
+        println!("\n{}", remarks.join("\n"));
+    }
+}

@@ -47,6 +47,9 @@ pub struct Scheduler {
     /// Where to serve /metrics, /healthz, /livez and /readyz over HTTP; nowhere without it.
     #[arg(long, value_name = "ADDR")]
     metrics_listen: Option<SocketAddr>,
+    /// Print the CRDs, PriorityClasses and role of the plugin Queues, for `kubectl apply -f -`, and exit.
+    #[arg(long, exclusive = true)]
+    print_crds: bool,
     #[command(flatten)]
     election: Flags,
 }
@@ -142,6 +145,10 @@ pub fn start(
 
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(mut options: Scheduler) -> Result<()> {
+    if options.print_crds {
+        print!("{}", kelson_scheduler::QUEUE_MANIFESTS);
+        return Ok(());
+    }
     parse_gates(&options.feature_gates)?;
     let (file, mut settings) = configuration(options.config.as_deref())?;
     settings.set_workers(options.workers).map_err(anyhow::Error::msg)?;

@@ -171,7 +171,7 @@ async fn all<T: Keyed>(client: &Client, gvr: &Gvr) -> Result<Vec<Delta<T>>, ApiE
     Ok(listed)
 }
 
-async fn for_each_object(
+pub(crate) async fn for_each_object(
     client: &Client,
     gvr: &Gvr,
     add: &mut (dyn FnMut(&str) -> serde_json::Result<()> + Send),

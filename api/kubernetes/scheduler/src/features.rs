@@ -77,6 +77,11 @@ impl Features {
         self.generic_workload && self.minor >= 37
     }
 
+    /// Returns these features with all gates of pod groups.
+    pub(crate) fn with_workloads(self) -> Features {
+        Features { generic_workload: true, group_topology: true, group_preemption_policy: true, ..self }
+    }
+
     /// The API of DeviceTaintRules, if they apply.
     pub(crate) fn taint_rules(self) -> Option<Gvr> {
         let version = if self.minor < 37 { "v1beta2" } else { "v1" };

@@ -33,6 +33,7 @@ pub use self::report::{CurvePoint, JobFigures, Percentages, ProfileReport, Repor
 use self::run::Run;
 pub use self::summary::TextTable;
 pub use self::workload::{MAX_FILE_BYTES, PricedNode, Workload, WorkloadReader};
+use crate::kinds::WORKLOAD_GROUPS;
 use crate::settings::Settings;
 
 /// Runs at the same time. Each has a copy of the cluster.
@@ -89,6 +90,10 @@ fn run_once(
     settings.config.seed = seed;
     // The decisions of several workers depend on their timing.
     settings.config.workers = 1;
+    // Files do not state their gates, but such objects exist only with them.
+    if !settings.features.has_workloads() && workload.objects.of(&WORKLOAD_GROUPS).next().is_some() {
+        settings.features = settings.features.with_workloads();
+    }
 
     let jobs = method.jobs(workload, seed)?;
     let total = jobs.len().max(1);

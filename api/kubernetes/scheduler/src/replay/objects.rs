@@ -46,7 +46,13 @@ const FIXED_KINDS: &[(Gvr, Add)] = &[
     (kinds::DEVICE_TAINT_RULES, |model, text| added(text).map(|new| model.taint_rule_changed(&new, 0))),
     (kinds::RESOURCE_SLICES, |model, text| added(text).map(|new| model.resource_slice_changed(&new, 0))),
     (kinds::DEVICE_CLASSES, |model, text| added(text).map(|new| model.device_class_changed(&new, 0))),
-    (kinds::POD_GROUPS, |model, text| added(text).map(|new| model.pod_group_changed(&new, 0))),
+    (kinds::POD_GROUPS, |model, text| added(text).map(|new| model.group_changed(&new, 0))),
+(kinds::WORKLOAD_GROUPS, |model, text| added(text).map(|new| model.group_changed(&new, 0))),
+(kinds::QUEUED_GROUPS, |model, text| added(text).map(|new| model.group_changed(&new, 0))),
+(kinds::TOPOLOGIES, |model, text| added(text).map(|new| model.topology_changed(&new, 0))),
+(kinds::QUEUES, |model, text| added(text).map(|new| model.queue_changed(&new))),
+(kinds::PRIORITY_CLASSES, |model, text| added(text).map(|new| model.priority_class_changed(&new))),
+(kinds::JOBS, |model, text| added(text).map(|new| model.job_changed(&new))),
 ];
 /// Kinds from which jobs are made.
 const JOB_KINDS: &[Gvr] = &[Gvr::PODS, kinds::RESOURCE_CLAIMS, CLAIM_TEMPLATES];

@@ -49,7 +49,8 @@ fn a_preempted_gang_loses_its_work_and_starts_again() {
 #[test]
 fn a_queue_gets_its_guarantee_back() {
     let queue = |name: &str| {
-        let resources = json!({"gpu": {"quota": 8, "limit": -1, "overQuotaWeight": 1}});
+        let share = |quota| json!({"quota": quota, "limit": -1, "overQuotaWeight": 1});
+let resources = json!({"gpu": share(8), "cpu": share(-1), "memory": share(-1)});
         let spec = json!({"resources": resources});
         json!({"apiVersion": "scheduling.run.ai/v2", "kind": "Queue", "metadata": {"name": name}, "spec": spec})
             .to_string()

@@ -18,7 +18,7 @@ use crate::replay::objects::view;
 use crate::view::PodView;
 
 /// The date of the virtual time 0, in milliseconds since 1970. The scheduler takes a date of 0 for a missing one.
-pub(super) const EPOCH: u64 = 1_000_000_000_000;
+const EPOCH: u64 = 1_000_000_000_000;
 
 struct StoredPod {
     object: Pod,
@@ -51,7 +51,7 @@ fn key_of(claim: &ResourceClaimView) -> Key {
 }
 
 impl VirtualApi {
-    pub fn new(model: Model) -> VirtualApi {
+    pub fn new(mut model: Model) -> VirtualApi { model.queues.epoch = EPOCH;
         VirtualApi { model, now: 0, pods: FxHashMap::default(), claims: FxHashMap::default() }
     }
 

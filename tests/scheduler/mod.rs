@@ -4,6 +4,7 @@ mod commands;
 mod devices;
 mod kills;
 mod real;
+mod replay;
 mod standalone;
 mod upstream;
 mod volumes;

@@ -54,8 +54,12 @@ fn a_cluster_is_packed_explained_and_replayed() {
         world::create_nodes(client, 3, "8").await;
         let gpus = json!({"status": {"allocatable": {"nvidia.com/gpu": "4"}}});
         for node in ["node-0", "node-1", "node-2"] {
-            client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "status", PatchKind::Merge, &gpus).await.expect("patched");
-            let container = json!({"name": "c", "image": "i", "resources": {"limits": {"cpu": "1", "nvidia.com/gpu": "1"}}});
+            client
+                .patch::<IgnoredAny>(&Gvr::NODES, "", node, "status", PatchKind::Merge, &gpus)
+                .await
+                .expect("patched");
+            let container =
+                json!({"name": "c", "image": "i", "resources": {"limits": {"cpu": "1", "nvidia.com/gpu": "1"}}});
             let pod = pod(&node.replace("node", "pod"), json!({}), json!({"containers": [container]}));
             client.create::<IgnoredAny>(&Gvr::PODS, "default", &pod).await.expect("created");
         }

@@ -20,11 +20,11 @@ use crate::settings::Settings;
 const RESTART_DELAY: u64 = 1000;
 /// A job that is preempted more often is given up, so that each run ends.
 const MAX_RESTARTS: u32 = 1000;
-/// Milliseconds after a change in which the scheduler's timers are exact. Later ones are delayed by up to the time
-/// since the change: a pod that fits nowhere would otherwise be tried every 5 minutes for months.
-const EXACT_TIMERS: u64 = 3_600_000;
+/// Milliseconds after a change in which the scheduler's timers are exact. Later ones are delayed by up to a quarter
+/// of the time since the change: a job that fits nowhere would otherwise be tried every 10 seconds for months.
+const EXACT_TIMERS: u64 = 30_000;
 /// Milliseconds without a change after which a run without further arrivals and ends is over.
-const MAX_IDLE: u64 = 24 * EXACT_TIMERS;
+const MAX_IDLE: u64 = 24 * 3_600_000;
 /// Batches at one instant that bind and evict nothing, beyond those needed to try each pod.
 const MAX_IDLE_BATCHES: usize = 16;
 
@@ -134,7 +134,7 @@ impl<'a> Run<'a> {
     fn next_time(&self) -> Option<u64> {
         let now = self.api.now;
         let idle = now - self.current.time;
-        let earliest = now + if idle > EXACT_TIMERS { idle } else { 1 };
+        let earliest = now + if idle > EXACT_TIMERS { idle / 4 } else { 1 };
         let timer = self.api.model.next_wake().filter(|_| self.current.waiting > 0).map(|time| time.max(earliest));
         match self.events.first() {
             Some((time, ..)) => Some(timer.map_or(*time, |timer| timer.min(*time))),

@@ -50,7 +50,7 @@ fn a_preempted_gang_loses_its_work_and_starts_again() {
 fn a_queue_gets_its_guarantee_back() {
     let queue = |name: &str| {
         let share = |quota| json!({"quota": quota, "limit": -1, "overQuotaWeight": 1});
-let resources = json!({"gpu": share(8), "cpu": share(-1), "memory": share(-1)});
+        let resources = json!({"gpu": share(8), "cpu": share(-1), "memory": share(-1)});
         let spec = json!({"resources": resources});
         json!({"apiVersion": "scheduling.run.ai/v2", "kind": "Queue", "metadata": {"name": name}, "spec": spec})
             .to_string()
@@ -64,11 +64,12 @@ let resources = json!({"gpu": share(8), "cpu": share(-1), "memory": share(-1)});
 }
 
 #[test]
-fn only_jobs_that_end_in_time_pass_a_waiting_gang() {
+fn small_jobs_pass_a_waiting_gang_without_delaying_it() {
     let jobs = "arrival,time_limit,gpus,pods,queue\n0,5h,8,1,a\n1h,1h,8,2,a\n2h,1h,1,1,a\n2h,4h,2,1,a";
     let run = replay(&[TWO_NODES, jobs], "queues", TIMELINE, 1);
     let hours = |size: &str| (run.by_size[size].max_wait_seconds.unwrap() / 3600.0).round();
-    assert_eq!(["9-64 GPUs", "1 GPU", "2-7 GPUs"].map(hours), [4.0, 0.0, 4.0]);
+    assert_eq!(["9-64 GPUs", "1 GPU"].map(hours), [4.0, 0.0]);
+    assert_eq!(["1 GPU", "2-7 GPUs"].map(|size| run.by_size[size].preemptions), [0, 1], "one does not end in time");
 }
 
 #[test]
@@ -78,16 +79,16 @@ fn generated_traces_end_conserve_their_work_and_repeat() {
         let random = &mut StdRng::seed_from_u64(seed);
         let mut jobs = String::from("arrival,duration,gpus,cpu,pods,priority,queue\n");
         let mut gpu_hours = 0.0;
-        for _ in 0..40 {
+        for _ in 0..24 {
             let gpus = *[if seed % 2 == 0 { 0.3 } else { 0.0 }, 1.0, 2.0, 8.0].choose(random).unwrap();
-            let [arrival, minutes, pods, priority, queue] =
-                [200, 60, 2, 3, 2].map(|most| random.random_range(1..=most));
-            writeln!(jobs, "{arrival}m,{minutes}m,{gpus},4,{pods},{priority},team-{queue}").unwrap();
-            gpu_hours += gpus * f64::from(pods * minutes) / 60.0;
+            let [arrival, seconds, pods, priority, queue] =
+                [100, 60, 2, 3, 2].map(|most| random.random_range(1..=most));
+            writeln!(jobs, "{arrival},{seconds},{gpus},4,{pods},{priority},team-{queue}").unwrap();
+            gpu_hours += gpus * f64::from(pods * seconds) / 3600.0;
         }
         for profile in ["default", "most-allocated", "packing", "packing+queues"] {
             let run = replay(&[TWO_NODES, &jobs], profile, TIMELINE, seed);
-            assert_eq!((run.all.started, run.final_nodes, &run.reasons[..]), (40, 0, &[][..]), "{profile} {seed}");
+            assert_eq!((run.all.started, run.final_nodes, &run.reasons[..]), (24, 0, &[][..]), "{profile} {seed}");
             assert!(run.curve.iter().all(|point| point.allocated.gpu <= 100.0));
             let allocated = run.mean_allocated.unwrap().gpu / 100.0 * 16.0 * run.seconds.unwrap() / 3600.0;
             assert!((allocated - run.lost_gpu_hours.unwrap() - gpu_hours).abs() < 1e-6, "{profile} {seed}");

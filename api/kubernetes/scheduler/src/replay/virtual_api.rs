@@ -51,7 +51,8 @@ fn key_of(claim: &ResourceClaimView) -> Key {
 }
 
 impl VirtualApi {
-    pub fn new(mut model: Model) -> VirtualApi { model.queues.epoch = EPOCH;
+    pub fn new(mut model: Model) -> VirtualApi {
+        model.queues.epoch = EPOCH;
         VirtualApi { model, now: 0, pods: FxHashMap::default(), claims: FxHashMap::default() }
     }
 

@@ -16,6 +16,7 @@
 //! assert!(matches!(decisions[0], Decision::Bound(node) if &**cluster.node_name(node) == "node-1"));
 //! ```
 
+mod advice;
 mod cluster;
 mod deprecated;
 mod devices;
@@ -38,6 +39,7 @@ mod topology;
 mod volumes;
 mod worker;
 
+pub use advice::NodeAdvice;
 pub use cluster::explain::{Explanation, NodeExplanation, PluginScore};
 pub use cluster::placed_pods::PodState;
 pub use cluster::preemption::{DisruptionBudget, Preemption, PreemptionCost};

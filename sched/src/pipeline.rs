@@ -96,6 +96,7 @@ impl FilterPipeline {
         if let Some(Err(reason)) = self.device_filter.as_ref().map(|device_filter| device_filter.score(state, id)) {
             return Some(Rejection::Other(reason));
         }
-        looked.err().and_then(filter::reason).map(Rejection::Other)
+        let advised = || state.advice.get(&class.id)?.rejection(&state.node(id).name);
+        looked.err().and_then(filter::reason).or_else(advised).map(Rejection::Other)
     }
 }

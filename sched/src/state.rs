@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::advice::NodeAdvice;
 use crate::devices::inventory::DeviceInventory;
 use crate::interner::{Interner, Symbol};
 use crate::nodes::columns::{ColumnKind, EPHEMERAL_STORAGE, MEMORY, MILLI_CPU, PODS, ResourceColumns};
@@ -56,6 +57,8 @@ pub(crate) struct Node {
 #[derive(Debug)]
 pub(crate) struct ClusterState {
     pub rules: ReleaseRules,
+    /// Outside filters and scores by class id. Mostly empty.
+    pub advice: FxHashMap<u64, NodeAdvice>,
     pub ledger: ResourceLedger,
     pub columns: ResourceColumns,
     pub journal: ChangeJournal,
@@ -88,6 +91,7 @@ impl ClusterState {
         taint_sets.acquire(&[]);
         ClusterState {
             rules: ReleaseRules::default(),
+            advice: FxHashMap::default(),
             ledger,
             columns,
             journal: ChangeJournal::new(),

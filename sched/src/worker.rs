@@ -17,6 +17,7 @@ use crate::topology::domains;
 pub(crate) fn is_rankable(state: &ClusterState, class: &PodClass) -> bool {
     (class.node_names.is_none() || domains::has_pod_constraints(state, class))
         && plugins::max_node_local(class) < MAX_BUCKETS
+        && !state.advice.contains_key(&class.id)
 }
 
 /// State that the thread that commits keeps between batches.
@@ -34,7 +35,7 @@ struct ScannedNode {
     node_local: i64,
     /// Raw score of `DynamicResources`.
     devices: i64,
-    /// Score of `VolumeBinding`.
+    /// Score of `VolumeBinding`, plus that of a [`crate::NodeAdvice`]. Neither is normalized or weighted.
     storage: Option<i64>,
 }
 
@@ -201,6 +202,7 @@ fn scan_nodes(
         return;
     }
     let FilterPipeline { node_filter, topology, volume_filter, device_filter } = pipeline;
+    let advice = state.advice.get(&class.id);
     let mut look = |id: NodeId| {
         if !amounts_on(state, class, id).all(|take| state.ledger.has_room(id, take)) {
             return;
@@ -208,6 +210,11 @@ fn scan_nodes(
         let node = state.node(id);
         let Ok(shape) = node_filter.check(state, class, node) else { return };
         let Ok(storage) = volume_filter.as_ref().map_or(Ok(None), |filter| filter.score(state, id)) else { return };
+        let storage = match advice.map(|advice| advice.score(&node.name)) {
+            None => storage,
+            Some(None) => return,
+            Some(Some(score)) => Some(storage.unwrap_or(0) + score),
+        };
         let before = into.keys.len();
         into.keys.extend([i64::from(shape.soft_taints), shape.affinity_weight]);
         topology.cells(id, &mut into.keys);

@@ -139,6 +139,36 @@ impl Cluster {
         found
     }
 
+    /// Lists the preemption on each node where one helps, cheapest first.
+    pub fn preemption_candidates(&mut self, pod: &Pod) -> Vec<Preemption> {
+        self.index_pods_by_node();
+        let hidden = self.hide_nominees(pod.priority, Some(pod.id));
+        let mut pipeline = FilterPipeline::new(&self.state, &pod.class);
+        let mut candidates = Vec::new();
+        if pipeline.refusal(&pod.class).is_none() {
+            for node in self.state.ids() {
+                let found = self.evaluate(&mut pipeline, &pod.class, pod.priority, node);
+                candidates.extend(found.map(|(cost, victims)| Preemption { node, victims, cost }));
+            }
+        }
+        self.restore_nominees(hidden);
+        candidates.sort_by_key(|candidate| candidate.cost);
+        candidates
+    }
+
+    /// Returns the preemption of these victims, with their groups if those go whole. `None` if none is placed.
+    pub fn preemption_of(
+        &self,
+        node: NodeId,
+        victims: impl Iterator<Item = PodId>,
+        violations: usize,
+    ) -> Option<Preemption> {
+        let units: BTreeSet<PodId> =
+            victims.filter(|id| self.pods.contains(*id)).flat_map(|id| self.eviction_unit(id)).collect();
+        let victims = Vec::from_iter(units);
+        Some(Preemption { node, cost: self.cost_of(&victims, violations)?, victims })
+    }
+
     /// Records that a terminating pod was preempted by a scheduler. Only such pods make a nominated pod wait.
     pub fn mark_preempted(&mut self, id: PodId) {
         if self.pods.get(id).is_some_and(|placed| placed.pod_state.terminating) {
@@ -238,8 +268,8 @@ impl Cluster {
         best
     }
 
-    /// Lists the pods on a node. Empty before [`Cluster::index_pods_by_node`].
-    fn indexed_pods(&self, node: NodeId) -> impl Iterator<Item = PodId> {
+    /// Lists the pods on a node. Empty before the first preemption or nomination.
+    pub fn indexed_pods(&self, node: NodeId) -> impl Iterator<Item = PodId> {
         self.pods_by_node
             .as_ref()
             .and_then(|pods_by_node| pods_by_node.get(node.index()))
@@ -339,17 +369,22 @@ impl Cluster {
         let victims: Vec<PodId> = evicted.iter().flat_map(|at| &units[*at]).copied().collect();
         self.count_unit(pipeline, &victims, 1);
 
+        let cost = self.cost_of(&victims, evicted.iter().map(|at| violations[*at]).sum());
+        Ok((cost.ok_or_else(Vec::new)?, victims))
+    }
+
+    /// `None` without victims.
+    fn cost_of(&self, victims: &[PodId], violations: usize) -> Option<PreemptionCost> {
         let priorities = victims.iter().map(|id| self.victim_priority(*id));
-        let highest_priority = priorities.clone().max().ok_or_else(Vec::new)?;
+        let highest_priority = priorities.clone().max()?;
         let highest = victims.iter().filter(|id| self.victim_priority(**id) == highest_priority);
-        let cost = PreemptionCost {
-            violations: evicted.iter().map(|at| violations[*at]).sum(),
+        Some(PreemptionCost {
+            violations,
             highest_priority,
             priority_sum: priorities.map(|priority| i64::from(priority) + (1 << 31)).sum(),
             pods: victims.len(),
             oldest_start: Reverse(highest.map(|id| self.start_time(*id)).min().unwrap_or(u64::MAX)),
-        };
-        Ok((cost, victims))
+        })
     }
 
     fn would_fit(&mut self, class: &PodClass, node: NodeId, pipeline: &mut FilterPipeline) -> bool {

@@ -52,17 +52,22 @@ pub async fn bind(client: &Client, binding: &PodBinding) -> BindingResult {
         Ok(_) => BindingResult::Bound,
         Err(error) if error.is_not_found() => BindingResult::Gone,
         // The pod is bound (possibly by a request whose answer was lost), terminating, or replaced by another pod.
-        Err(ApiError::Status { code: 409, message, .. }) => match get_pod(client, binding).await {
-            BindingResult::Changed(view) if view.node_name.is_empty() && !view.meta().is_terminating() => {
-                BindingResult::Refused(message)
-            }
-            outcome => outcome,
-        },
+        Err(ApiError::Status { code: 409, message, .. }) => refusal(client, binding, message).await,
         // Timeouts, overload and server errors leave open whether the pod was bound.
         Err(ApiError::Status { code: code @ 400..500, message, .. }) if code != 408 && code != 429 => {
             BindingResult::Refused(message)
         }
         Err(error) => BindingResult::Unknown(error.to_string()),
+    }
+}
+
+/// Returns the result of a binding that has failed with this message, unless the pod has changed.
+pub async fn refusal(client: &Client, binding: &PodBinding, message: String) -> BindingResult {
+    match get_pod(client, binding).await {
+        BindingResult::Changed(view) if view.node_name.is_empty() && !view.meta().is_terminating() => {
+            BindingResult::Refused(message)
+        }
+        outcome => outcome,
     }
 }
 

@@ -7,6 +7,7 @@ use kelson_sched::PodId;
 use tokio::time::Instant;
 
 use crate::devices::view::ResourceClaimView;
+use crate::extenders::questions::Question;
 use crate::view::PodView;
 
 /// Scheduler name of pods without `spec.schedulerName`.
@@ -57,6 +58,9 @@ pub struct BatchResult {
     pub bindings: Vec<PodBinding>,
     /// Number of unschedulable pods by profile.
     pub unschedulable: BTreeMap<usize, usize>,
+    /// The profile of each pod whose extender has failed.
+    pub errors: Vec<usize>,
+    pub questions: Vec<Question>,
     /// Claims to deallocate or delete, so that unschedulable pods may fit on another node.
     pub deallocations: Vec<Arc<ResourceClaimView>>,
 }

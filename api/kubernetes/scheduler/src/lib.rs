@@ -16,6 +16,7 @@ mod driver;
 mod events;
 mod explain;
 mod explain_waits;
+mod extenders;
 mod features;
 mod kinds;
 mod metrics;

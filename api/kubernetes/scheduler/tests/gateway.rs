@@ -2,6 +2,10 @@
 
 #[path = "gateway/devices.rs"]
 mod devices;
+#[path = "gateway/extender_server.rs"]
+mod extender_server;
+#[path = "gateway/extenders.rs"]
+mod extenders;
 #[path = "gateway/groups.rs"]
 mod groups;
 

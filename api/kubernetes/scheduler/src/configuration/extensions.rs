@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::configuration::fields::Fields;
 use crate::configuration::pod_groups;
+use crate::extenders::settings::Extender;
 use crate::pod_groups::settings::GroupSettings;
 use crate::queues::settings::QueueSettings;
 
@@ -35,6 +36,8 @@ pub struct Extensions {
     pub(crate) profiles: Vec<ProfileExtensions>,
     /// `profiles` as the file has it, or null.
     pub(crate) written_profiles: serde_json::Value,
+    /// In the order of their calls.
+    pub(crate) extenders: Vec<Extender>,
     /// `parallelism`, at least 1.
     pub parallelism: Option<usize>,
 }
@@ -83,8 +86,13 @@ impl Extensions {
         self.profiles.iter().find_map(|profile| profile.queues.as_ref())
     }
 
+    /// Whether the file has extenders. Only a running scheduler calls them.
+    pub fn has_extenders(&self) -> bool {
+        !self.extenders.is_empty()
+    }
+
     /// Whether a scheduler without these settings makes the same decisions.
     pub fn is_empty(&self) -> bool {
-        self.profiles.iter().all(ProfileExtensions::is_empty)
+        self.extenders.is_empty() && self.profiles.iter().all(ProfileExtensions::is_empty)
     }
 }

@@ -20,6 +20,7 @@ pub use crate::configuration::extensions::Extensions;
 use crate::configuration::extensions::OPTIONAL_PLUGINS;
 use crate::configuration::extensions::ProfileExtensions;
 use crate::configuration::fields::{Complaints, Fields};
+use crate::extenders;
 
 /// Supported `apiVersion`.
 pub const VERSION: &str = "kubescheduler.config.k8s.io/v1";
@@ -110,9 +111,7 @@ pub fn read_extended(
     for ignored in ["enableProfiling", "enableContentionProfiling", "delayCacheUntilActive"] {
         fields.flag(ignored);
     }
-    if fields.take("extenders").as_array().is_some_and(|extenders| !extenders.is_empty()) {
-        fields.say("extenders: Forbidden: extenders are not supported by this scheduler".into());
-    }
+    let extenders = extenders::settings::read(&mut fields);
     let leader_election = leader_election(fields.object("leaderElection"), duration);
     let kubeconfig = client_connection(fields.object("clientConnection"));
     let waits = waits(&mut fields);
@@ -132,12 +131,20 @@ pub fn read_extended(
     if !queues.iter().all(|one| one.agrees_with(queues[0])) {
         fields.say("profiles: Forbidden: the args of Queues may differ only in defaultQueue".into());
     }
+    if !queues.is_empty() && extenders.iter().any(|extender| extender.examines_nodes() || extender.preempt.is_some()) {
+        fields.say("extenders: Forbidden: with the plugin Queues an extender can only bind; remove one of them".into());
+    }
+    // As in kube-scheduler, these replace `ignoredResources` of the profiles.
+    let ignored: Vec<_> = extenders.iter().flat_map(|extender| &extender.ignored_resources).cloned().collect();
+    if !ignored.is_empty() {
+        profiles.iter_mut().for_each(|profile| profile.core.ignored_resources.clone_from(&ignored));
+    }
     drop(fields);
     complaints.into_result()?;
     let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());
     Ok((
         Configuration { leader_election, kubeconfig, profiles, waits },
-        Extensions { profiles: optional, written_profiles, parallelism },
+        Extensions { profiles: optional, written_profiles, extenders, parallelism },
     ))
 }
 
@@ -315,8 +322,9 @@ mod tests {
             "profiles[1].schedulerName: Duplicate value: \"a\"",
         );
         refused(
-            json!({"extenders": [{"urlPrefix": "http://x"}]}),
-            "extenders: Forbidden: extenders are not supported by this scheduler",
+            json!({"extenders": [{"urlPrefix": "http://x", "filterVerb": "f"}],
+                "profiles": [{"plugins": {"multiPoint": {"enabled": [{"name": "Queues"}]}}}]}),
+            "extenders: Forbidden: with the plugin Queues an extender can only bind; remove one of them",
         );
         refused(
             json!({"profiles": [{"plugins": {"score": {"enabled": [{"name": "MyPlugin"}]}}}]}),

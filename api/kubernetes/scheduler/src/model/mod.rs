@@ -7,38 +7,40 @@
 mod backoff;
 mod device_waits;
 mod devices;
+mod extender_preemption;
+mod extenders;
 mod group_members;
 mod group_requests;
 mod group_summary;
 mod pod_groups;
 mod preemption;
 mod queues;
+mod reports;
 mod volumes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use kelson_sched::{
-    Cluster, ClusterEvents, Decision, Diagnosis, NodeId, Pod, PodClass, PodId, PodTemplate, PreemptionFailure,
-    QueueConfig, SchedulingQueue,
+    Cluster, ClusterEvents, Decision, Diagnosis, NodeId, Pod, PodClass, PodId, PodTemplate, QueueConfig,
+    SchedulingQueue,
 };
 use kelson_wire::kube::{Delta, Keyed};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::binding::{
-    BatchResult, BindingResult, DEFAULT_SCHEDULER, Eviction, PodBinding, StatusReport, UNSCHEDULABLE,
-};
+use crate::binding::{BatchResult, BindingResult, DEFAULT_SCHEDULER, Eviction, PodBinding, StatusReport};
 use crate::configuration::{Extensions, ProfileSettings};
 use crate::default_spread::DefaultSpread;
 use crate::devices::DeviceObjects;
 use crate::devices::cel::Cel;
+use crate::extenders::lanes::Lanes;
 use crate::features::Features;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
 use crate::queues::state::QueueState;
 use crate::settings::{Config, Settings};
-use crate::view::{BudgetView, Condition, NodeView, PodView};
+use crate::view::{BudgetView, NodeView, PodView};
 use crate::volumes::binder::VolumeBinder;
 
 const SCHEDULER_ERROR: &str = "SchedulerError";
@@ -117,6 +119,7 @@ pub struct Model {
     pub(super) default_spread: DefaultSpread,
     pub(super) pod_groups: PodGroups,
     pub(super) queues: QueueState,
+    pub(super) lanes: Lanes,
     pub(super) volume_binder: VolumeBinder,
     pub(super) devices: DeviceObjects,
     device_waits: DeviceWaits,
@@ -182,6 +185,7 @@ impl Model {
             has_changed_budget: false,
             default_spread: DefaultSpread::default(),
             pod_groups: PodGroups::default(),
+            lanes: Lanes::default(),
             volume_binder: VolumeBinder::default(),
             devices: DeviceObjects::default(),
             device_waits: DeviceWaits::default(),
@@ -192,6 +196,7 @@ impl Model {
     /// Applies an update of a node.
     pub fn node_changed(&mut self, delta: &Delta<NodeView>, now: u64) {
         self.node_of_queues_changed(delta);
+        self.wake_for_extenders(now);
         match &delta.new {
             Some(node) => {
                 let events = self.cluster.upsert_node(&node.spec);
@@ -354,10 +359,16 @@ impl Model {
         let spread =
             self.profiles.get(at).and_then(|profile| self.default_spread.apply(view, &profile.core.spread_defaults));
         let device_backed = self.device_backed(view, at);
-        if spread.is_none() && at == 0 && device_backed.is_empty() {
+        let is_advised =
+            self.extensions.extenders.iter().any(|one| one.examines_nodes() && one.manages(&view.template));
+        if !is_advised && spread.is_none() && at == 0 && device_backed.is_empty() {
             return None;
         }
         let mut template = spread.unwrap_or_else(|| (*view.template).clone());
+        if is_advised {
+            // Advice applies to a class, so the pod needs its own.
+            template.uid = Some(view.meta().uid.clone());
+        }
         template.profile = at;
         template.device_backed = device_backed;
         Some(Arc::new(template))
@@ -370,6 +381,7 @@ impl Model {
         self.queue.notice(events, now);
         if !events.is_empty() {
             self.queues.core.wake();
+            self.wake_for_extenders(now);
         }
         self.count_incoming(what, before);
     }
@@ -389,6 +401,7 @@ impl Model {
         self.leave_group(id, now);
         self.cluster.set_extended_claim(id, None);
         self.gated.remove(&id);
+        self.lanes.rejected.remove(&id);
         self.reports.remove(&id);
         self.queue.remove(id);
         self.volume_binder.cancel(id);
@@ -422,6 +435,9 @@ impl Model {
             if self.queues.is_enabled && self.submit_to_queue(pod.id, now, &mut batch) {
                 continue;
             }
+            if self.divert_to_extenders(&pod) {
+                continue;
+            }
             if self.pod_groups.is_group(pod.id) {
                 // Preserves the order of the queue.
                 self.schedule_alone(std::mem::take(&mut alone), now, &mut batch);
@@ -447,7 +463,7 @@ impl Model {
         }
         // Default constraints and device classes may have changed since the pod was queued, but not within a batch.
         let of_profile = match &self.last_classified {
-            Some((last, class)) if last.is_sibling_of(&view) => Some(class.clone()),
+            Some((last, class)) if last.is_sibling_of(&view) && class.template().uid.is_none() => Some(class.clone()),
             _ => self.profile_template(&view).map(|template| self.cluster.class(&template)),
         };
         self.last_classified = of_profile.clone().map(|class| (view.clone(), class));
@@ -484,34 +500,13 @@ impl Model {
                 Decision::Unschedulable(diagnosis) => {
                     // Preemption needs at least one node.
                     let room = if diagnosis.nodes == 0 { Err(None) } else { self.preempt(pod, now) };
-                    let (deallocation, said) = self.find_deallocation(pod, &diagnosis);
-                    let said = said.filter(|_| deallocation.is_some() || self.features.reports_kept_claims());
-                    batch.deallocations.extend(deallocation);
-                    let before = self.queue.depths();
-                    self.queue.reject(pod.id, diagnosis.filters(), now);
-                    self.count_incoming("ScheduleAttemptFailure", before);
-                    batch.count_unschedulable(self.pods.get(&pod.id).and_then(|tracked| self.profile(&tracked.view)));
                     // Pods of a class share a diagnosis, so its text is created once for consecutive pods.
                     let tracked = message.take_if(|(of, _)| Arc::ptr_eq(of, &diagnosis));
-                    let (_, text) = message.insert(tracked.unwrap_or_else(|| {
+                    let (diagnosis, text) = message.insert(tracked.unwrap_or_else(|| {
                         let text = diagnosis.to_string().into();
                         (diagnosis, text)
                     }));
-                    let (text, nominated) = match room {
-                        Ok((node, victims)) if self.features.reports_victims() => {
-                            let found = format!("found a potential placement for pod on node {node}");
-                            (format!("{text} preemption: {found}, preempting {victims} victims").into(), Some(node))
-                        }
-                        Ok((node, _)) => (text.clone(), Some(node)),
-                        Err(None) => (text.clone(), self.withdraw_nomination(pod.id)),
-                        Err(Some(outlook)) => {
-                            let said = said.map_or_else(String::new, |said| format!("{said}, "));
-                            let is_kept = matches!(outlook, PreemptionFailure::Ineligible(_));
-                            let nominated = if is_kept { None } else { self.withdraw_nomination(pod.id) };
-                            (format!("{text} {said}{outlook}").into(), nominated)
-                        }
-                    };
-                    self.report(pod.id, UNSCHEDULABLE, &text, nominated);
+                    self.reject_pod(pod, diagnosis, text, room, now, batch);
                 }
             }
         }
@@ -543,51 +538,6 @@ impl Model {
             since: tracked.since.unwrap_or_default(),
             profile: self.profile(&tracked.view).unwrap_or(0),
         })
-    }
-
-    pub(super) fn report(&mut self, id: PodId, reason: &'static str, message: &Arc<str>, nominated: Option<Arc<str>>) {
-        let Some(tracked) = self.pods.get_mut(&id) else { return };
-        // Reported by an earlier scheduler process.
-        let told_before = |condition: &Condition| {
-            &*condition.status == "False" && *condition.reason == *reason && *condition.message == **message
-        };
-        let known_already = match &tracked.reported {
-            Some(reported) => reported == message,
-            None => tracked.view.condition.as_deref().is_some_and(told_before),
-        };
-        tracked.reported = Some(message.clone());
-        if known_already && nominated.is_none() {
-            return;
-        }
-        // An unsent report is replaced, but its change of the nominated node is kept.
-        let nominated = nominated.or_else(|| self.reports.get(&id)?.nominated.clone());
-        let report = StatusReport { id, view: tracked.view.clone(), reason, message: message.clone(), nominated };
-        self.queue_report(report);
-    }
-
-    fn queue_report(&mut self, report: StatusReport) {
-        let id = report.id;
-        if self.reports.insert(id, report).is_none() {
-            self.report_queue.push_back(id);
-        }
-    }
-
-    /// Returns the next report. At most one report per pod is queued.
-    pub fn next_report(&mut self) -> Option<StatusReport> {
-        while let Some(id) = self.report_queue.pop_front() {
-            if let Some(report) = self.reports.remove(&id) {
-                return Some(report);
-            }
-        }
-        None
-    }
-
-    /// Handles a lost report. The next failure is reported again.
-    pub fn report_failed(&mut self, id: PodId) {
-        self.queues.core.report_again(id);
-        if let Some(tracked) = self.pods.get_mut(&id) {
-            tracked.reported = None;
-        }
     }
 
     /// Applies the result of a binding. Returns the binding if it must be repeated.
@@ -683,6 +633,7 @@ impl Model {
     pub fn sizes(&self) -> Sizes {
         let [active, backoff, unschedulable] = self.queue.depths();
         let unschedulable = unschedulable + self.queues.core.waiting_pods();
+        let active = active + self.lanes.len();
         let nodes = self.cluster.nodes();
         let pods = self.cluster.pods();
         let gated = self.gated.len();

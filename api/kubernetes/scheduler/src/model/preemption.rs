@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kelson_sched::{ClusterEvents, DisruptionBudget, Pod, PodId, PreemptionFailure};
+use kelson_sched::{ClusterEvents, DisruptionBudget, Pod, PodId, Preemption, PreemptionFailure};
 use kelson_wire::kube::{Delta, Keyed};
 use rustc_hash::FxHashSet;
 
@@ -22,6 +22,11 @@ impl Model {
     /// # Errors
     /// Returns why preemption is not possible. `None` if the pod's profile disables preemption.
     pub(super) fn preempt(&mut self, pod: &Pod, now: u64) -> Result<(Arc<str>, usize), Option<PreemptionFailure>> {
+        self.find_preemption(pod).map(|found| self.begin_preemption(pod, &found, now))
+    }
+
+    /// The first half of [`Model::preempt`], which evicts no pod.
+    pub(super) fn find_preemption(&mut self, pod: &Pod) -> Result<Preemption, Option<PreemptionFailure>> {
         let tracked = self.pods.get(&pod.id).ok_or(None)?;
         let profile = self.profile(&tracked.view).and_then(|at| self.profiles.get(at));
         if profile.is_none_or(|profile| !profile.preempts) {
@@ -37,7 +42,11 @@ impl Model {
         self.update_disrupted_pods();
         let found = self.cluster.preempt(pod);
         self.metrics.preempted(found.as_ref().ok().map(|found| found.victims.len()));
-        let found = found.map_err(Some)?;
+        found.map_err(Some)
+    }
+
+    /// The second half of [`Model::preempt`].
+    pub(super) fn begin_preemption(&mut self, pod: &Pod, found: &Preemption, now: u64) -> (Arc<str>, usize) {
         let node = self.cluster.node_name(found.node).clone();
         self.cluster.nominate(pod, found.node);
         if found.victims.iter().filter_map(|id| self.pods.get(id)).any(|victim| !victim.view.meta().is_terminating()) {
@@ -47,7 +56,7 @@ impl Model {
             }
         }
         self.evict(pod.id, &found.victims, EvictionCause::Pod, now);
-        Ok((node, found.victims.len()))
+        (node, found.victims.len())
     }
 
     /// Queues evictions for a pod, or for the group with this queue entry.

@@ -43,7 +43,7 @@ fn configuration_files_are_read_strictly() {
             &format!("{head}profiles: [{{plugins: {{filter: {{enabled: [{{name: Mine}}]}}}}}}]\n"),
             "FilterPlugin \"Mine\" does not exist",
         ),
-        (&format!("{head}extenders: [{{urlPrefix: 'http://x'}}]\n"), "extenders are not supported"),
+        (&format!("{head}extenders: [{{urlPrefix: 'x'}}]\n"), "urlPrefix must be"),
         (head, "name a --kubeconfig"),
     ] {
         let error = refusal(text);
